@@ -61,8 +61,8 @@ async function openSqlite(path: string): Promise<Bank> {
       const db = open(path)
       handles.push(db)
       // Most applications set a busy timeout. `begin` disables it for the duration of a transaction.
-      const patient = (): void => void db.exec('pragma busy_timeout = 5000')
-      patient()
+      const enableBusyTimeout = (): void => void db.exec('pragma busy_timeout = 5000')
+      enableBusyTimeout()
       db.exec('pragma synchronous = full')
       const read = db.prepare(`select balance from ${TABLE} where id = 1`)
       return {
@@ -82,11 +82,11 @@ async function openSqlite(path: string): Promise<Bank> {
         },
         commit: async () => {
           db.exec('commit')
-          patient()
+          enableBusyTimeout()
         },
         rollback: async () => {
           if (db.inTransaction ?? db.isTransaction) db.exec('rollback')
-          patient()
+          enableBusyTimeout()
         },
       }
     },

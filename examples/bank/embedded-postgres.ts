@@ -53,14 +53,14 @@ export async function startEmbeddedPostgres(
     await exited
     rmSync(folder, { recursive: true, force: true })
   }
-  await accepts(url).catch(async (error: unknown) => {
+  await waitUntilReady(url).catch(async (error: unknown) => {
     await stop()
     throw error
   })
   return { url, stop }
 }
 
-async function accepts(url: string): Promise<void> {
+async function waitUntilReady(url: string): Promise<void> {
   const { default: pg } = await import('pg')
   const deadline = performance.now() + 30_000
   for (;;) {

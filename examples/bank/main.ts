@@ -20,9 +20,9 @@ try {
   for (const text of given.stores) {
     const address = await addressOf(text)
     for (const processes of given.processCounts) {
-      const ofThese = await runWays({ ...given, address, processes })
-      runs.push(...ofThese)
-      if (!given.json) process.stdout.write(printRuns(ofThese, ways))
+      const series = await runWays({ ...given, address, processes })
+      runs.push(...series)
+      if (!given.json) process.stdout.write(printRuns(series, ways))
     }
   }
 } catch (error) {

@@ -11,7 +11,9 @@ export interface Run {
   readonly deposits: number
   /** Deposits that were reported to the client as successful. */
   readonly confirmed: number
-  /** Deposits that failed with an error. They do not count as lost, because the client knows of the failure. */
+  /**
+   * Deposits that failed with an error. They do not count as lost, because the client knows of the failure.
+   */
   readonly refused: number
   readonly balance: number
   /** Confirmed deposits that are not in the account. */
@@ -36,7 +38,7 @@ export async function runWays(plan: Plan): Promise<Run[]> {
   const bank = await openBank(address, 1)
   await createAccount(bank)
   const workers = Array.from({ length: processes }, (_, i) =>
-    startWorker({ address, clients: share(clients, processes, i) }),
+    startWorker({ address, clients: splitEvenly(clients, processes, i) }),
   )
   try {
     await Promise.all(workers.map((w) => w.next('ready')))
@@ -45,7 +47,7 @@ export async function runWays(plan: Plan): Promise<Run[]> {
       await createAccount(bank)
       const startMs = performance.now()
       const results = await Promise.all(
-        workers.map((w, i) => w.run({ way: way.name, deposits: share(deposits, processes, i) })),
+        workers.map((w, i) => w.run({ way: way.name, deposits: splitEvenly(deposits, processes, i) })),
       )
       const seconds = (performance.now() - startMs) / 1000
       const balance = await balanceOf(bank)
@@ -111,7 +113,7 @@ function startWorker(setup: WorkerSetup): WorkerHandle {
 }
 
 /** Splits `total` as evenly as possible into `parts` integers, and returns part `i`. */
-function share(total: number, parts: number, i: number): number {
+function splitEvenly(total: number, parts: number, i: number): number {
   return Math.floor(total / parts) + (i < total % parts ? 1 : 0)
 }
 

@@ -23,7 +23,7 @@ const always = (): boolean => true
 const never = (): boolean => false
 const account = sql.ident(TABLE)
 /** These limits are far higher than sixteen clients need, so every transaction eventually succeeds. */
-const PATIENT = { retries: 1000, timeoutMs: 60_000 }
+const RETRY_LIMITS = { retries: 1000, timeoutMs: 60_000 }
 
 /** Yields to the event loop, as a real service would when it checks a limit or calls another service. */
 async function newBalance(balance: number): Promise<number> {
@@ -73,7 +73,7 @@ export const ways: readonly Way[] = [
         const [row] = await tx.lockRows<{ balance: number }>(TABLE, { id: 1 })
         const balance = await newBalance(row?.balance as number)
         await tx.execute(sql`update ${account} set balance = ${balance} where id = 1`)
-      }, PATIENT)
+      }, RETRY_LIMITS)
     },
   },
   {
@@ -101,7 +101,7 @@ export const ways: readonly Way[] = [
           const balance = await newBalance(row?.balance as number)
           await tx.execute(sql`update ${account} set balance = ${balance} where id = 1`)
         },
-        { ...PATIENT, isolation: 'serializable' },
+        { ...RETRY_LIMITS, isolation: 'serializable' },
       )
     },
   },
@@ -112,7 +112,7 @@ export const ways: readonly Way[] = [
     async deposit({ bank }) {
       await bank.store.transaction(
         (tx) => tx.execute(sql`update ${account} set balance = balance + 1 where id = 1`),
-        PATIENT,
+        RETRY_LIMITS,
       )
     },
   },

@@ -1,4 +1,7 @@
-/** Prevents lost updates over HTTP with ETag and If-Match. Uses node:http, but the approach fits any framework. */
+/**
+ * Prevents lost updates over HTTP with ETag and If-Match. Uses node:http, but the approach fits any
+ * framework.
+ */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { Store } from 'holdfast'
 import { fulfilsIfMatch, parseIfMatch, readVersioned, toEtag, updateVersioned } from 'holdfast/version'
@@ -41,7 +44,8 @@ async function answer(store: Store, request: IncomingMessage, response: ServerRe
   const version = await store.transaction(async (tx) => {
     const current = await readVersioned<Dish>(tx, 'dish', key)
     if (current === undefined || !fulfilsIfMatch(condition, current.version)) return undefined
-    // If another PUT has committed since the read, this throws VERSION_CONFLICT, which also becomes status 412.
+    // If another PUT has committed since the read, this throws VERSION_CONFLICT, which also becomes status
+    // 412.
     return updateVersioned(tx, 'dish', key, current.version, { name, price })
   })
   if (version === undefined) return send(response, 412, { error: 'PRECONDITION_FAILED' })

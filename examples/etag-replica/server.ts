@@ -1,4 +1,7 @@
-/** Serves replicated carts over HTTP. At every replica, a client can overwrite only versions that it has read. */
+/**
+ * Serves replicated carts over HTTP. At every replica, a client can overwrite only versions that it has
+ * read.
+ */
 
 import type { Store } from 'holdfast'
 import { answerPeerRequest, answerRecord, collection, createReplica } from 'holdfast/replica'

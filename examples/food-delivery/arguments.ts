@@ -45,11 +45,11 @@ export class Arguments {
     } catch (error) {
       const [sentence = ''] = (error as Error).message.split(/[.\n]/)
       const [, name] = /^Option '--([\w-]+).*' argument is ambiguous/.exec(sentence) ?? []
-      const said =
+      const problem =
         name === undefined
           ? `${sentence[0]?.toLowerCase() ?? ''}${sentence.slice(1)}`
           : `--${name} needs a value that does not start with "-"`
-      throw new UsageError(`${said}: run "${help}"`)
+      throw new UsageError(`${problem}: run "${help}"`)
     }
   }
 
@@ -62,7 +62,7 @@ export class Arguments {
   }
 
   /** @throws UsageError */
-  whole(name: string, { fallback, min, max }: { fallback: number; min: number; max: number }): number {
+  integer(name: string, { fallback, min, max }: { fallback: number; min: number; max: number }): number {
     const text = this.text(name)
     if (text === undefined) return fallback
     const value = Number(text)
@@ -114,8 +114,8 @@ export class Arguments {
       throw new UsageError('--without applies only to the Holdfast run; remove --only naive')
     return {
       help: this.flag('help'),
-      orders: this.whole('orders', { fallback: orders, min: 1, max: 100_000 }),
-      seed: this.whole('seed', { fallback: 1, min: 0, max: 2 ** 32 - 2 }),
+      orders: this.integer('orders', { fallback: orders, min: 1, max: 100_000 }),
+      seed: this.integer('seed', { fallback: 1, min: 0, max: 2 ** 32 - 2 }),
       faults: this.oneOf('faults', Object.keys(FAULT_LEVELS) as FaultLevel[]) ?? faults,
       only,
       without,

@@ -1,8 +1,8 @@
 import { resolve } from 'node:path'
 import type { Anomalies } from './audit/audit.ts'
 import type { Io } from './main.ts'
-import { type DemoOptions, type Edition, readOptions } from './options.ts'
-import { refuseUnwritable } from './outputs.ts'
+import { type DemoOptions, type OrderFlow, readOptions } from './options.ts'
+import { checkOutputPaths } from './outputs.ts'
 import { writePage } from './report/page.ts'
 import { type Screen, screen } from './report/progress.ts'
 import { ANOMALY_ROWS, totalAnomalies } from './report/rows.ts'
@@ -16,24 +16,24 @@ const EXIT = { ok: 0, problem: 1 }
 
 /** Runs the four services, either as a comparison or as an ablation. Returns the exit code. */
 export async function runDemo<Mechanism extends string>(
-  edition: Edition<Mechanism>,
+  flow: OrderFlow<Mechanism>,
   argv: readonly string[],
   io: Io,
   signal: AbortSignal,
 ): Promise<number> {
-  const options = readOptions(argv, edition)
+  const options = readOptions(argv, flow)
   if (options.help) {
-    io.out(edition.help)
+    io.out(flow.help)
     return EXIT.ok
   }
   // With PostgreSQL, `--keep` leaves the databases on the server and does not use the folder.
-  refuseUnwritable({
+  checkOutputPaths({
     ...options,
     keepFolder: options.postgresUrl === undefined ? options.keepFolder : undefined,
   })
   const history = openHistory(options.historyFile)
   try {
-    const demo = new Demo(edition, options, io, history, signal)
+    const demo = new Demo(flow, options, io, history, signal)
     return options.ablation ? await demo.ablation() : await demo.compare()
   } finally {
     await history.close()
@@ -41,7 +41,7 @@ export async function runDemo<Mechanism extends string>(
 }
 
 class Demo<Mechanism extends string> {
-  readonly #edition: Edition<Mechanism>
+  readonly #flow: OrderFlow<Mechanism>
   readonly #options: DemoOptions<Mechanism>
   readonly #io: Io
   readonly #history: History
@@ -49,13 +49,13 @@ class Demo<Mechanism extends string> {
   readonly #screen: Screen
 
   constructor(
-    edition: Edition<Mechanism>,
+    flow: OrderFlow<Mechanism>,
     options: DemoOptions<Mechanism>,
     io: Io,
     history: History,
     signal: AbortSignal,
   ) {
-    this.#edition = edition
+    this.#flow = flow
     this.#options = options
     this.#io = io
     this.#history = history
@@ -66,25 +66,25 @@ class Demo<Mechanism extends string> {
   /** Runs the naive version and the Holdfast version, and prints the results side by side. */
   async compare(): Promise<number> {
     const { only, without, faults, json, htmlFile, orders, seed } = this.#options
-    const say = (text: string): void => (json ? undefined : this.#io.out(text))
-    say(
+    const print = (text: string): void => (json ? undefined : this.#io.out(text))
+    print(
       `Placing ${orders} ${orders === 1 ? 'order' : 'orders'} with four services, each with its own process and ${this.#database()} database (faults: ${faults}, seed: ${seed}).\n`,
     )
     if (only === undefined)
-      say('The same workload runs twice: first without Holdfast ("naive"), then with it.\n')
+      print('The same workload runs twice: first without Holdfast ("naive"), then with it.\n')
     const runs: RunResult[] = []
     if (only !== 'holdfast') runs.push(await this.#run('naive'))
     if (only !== 'naive') runs.push(await this.#run('holdfast', without))
-    const ok = judge(runs, faults !== 'none')
+    const ok = isExpectedResult(runs, faults !== 'none')
     if (htmlFile !== undefined) writePage(htmlFile, runs, { ok, orders, seed, faults })
     if (json) {
       this.#io.out(`${JSON.stringify({ runs: runs.map(toJson), ok })}\n`)
     } else {
       const paints = paint(this.#io.colour)
-      say(comparison(runs, paints))
-      for (const result of runs) say(findings(result, paints))
-      say(verdict(runs, ok, paints))
-      if (htmlFile !== undefined) say(`  ${resolve(htmlFile)}\n`)
+      print(comparison(runs, paints))
+      for (const result of runs) print(findings(result, paints))
+      print(verdict(runs, ok, paints))
+      if (htmlFile !== undefined) print(`  ${resolve(htmlFile)}\n`)
     }
     return ok ? EXIT.ok : EXIT.problem
   }
@@ -92,7 +92,7 @@ class Demo<Mechanism extends string> {
   /** Disables one mechanism at a time. Each run must show the anomaly that its mechanism prevents. */
   async ablation(): Promise<number> {
     const results: { without: Mechanism; result: RunResult }[] = []
-    const { prevents } = this.#edition
+    const { prevents } = this.#flow
     for (const without of Object.keys(prevents) as Mechanism[]) {
       results.push({ without, result: await this.#run('holdfast', without) })
     }
@@ -115,7 +115,7 @@ class Demo<Mechanism extends string> {
     const name = without === undefined ? mode : `without-${without}`
     const result = await run({
       name,
-      version: mode === 'naive' ? { name: 'naive' } : this.#edition.version(without),
+      version: mode === 'naive' ? { name: 'naive' } : this.#flow.version(without),
       workload: planWorkload(orders, seed),
       seed,
       faults: FAULT_LEVELS[faults],
@@ -136,7 +136,7 @@ class Demo<Mechanism extends string> {
 }
 
 /** The Holdfast run must be free of anomalies. In a comparison with faults, the naive run must have some. */
-function judge(runs: readonly RunResult[], faults: boolean): boolean {
+function isExpectedResult(runs: readonly RunResult[], faults: boolean): boolean {
   return runs.every((result) =>
     result.mode === 'holdfast'
       ? totalAnomalies(result.anomalies) === 0 && result.everythingEnded
@@ -170,7 +170,7 @@ function toJson(result: RunResult): object {
 
 function comparisonOfAblation<Mechanism extends string>(
   results: readonly { without: Mechanism; result: RunResult }[],
-  prevents: Edition<Mechanism>['prevents'],
+  prevents: OrderFlow<Mechanism>['prevents'],
   complete: RunResult,
   colour: boolean,
 ): string {

@@ -3,7 +3,7 @@ import { pathToFileURL } from 'node:url'
 import { UsageError } from './arguments.ts'
 import { runDemo } from './demo.ts'
 import { readFlow } from './flows.ts'
-import { MESSAGES } from './options.ts'
+import { DEFAULT_FLOW } from './options.ts'
 import { killAllProcesses } from './process/child.ts'
 
 /** The output streams of the demo. */
@@ -24,12 +24,12 @@ export async function main(argv: readonly string[], io: Io): Promise<number> {
   try {
     const other = await readFlow(argv)
     if (other !== undefined) return await other.flow.main(other.argv, io, interrupted.signal)
-    return await runDemo(MESSAGES, argv, io, interrupted.signal)
+    return await runDemo(DEFAULT_FLOW, argv, io, interrupted.signal)
   } catch (error) {
     killAllProcesses()
     if (interrupted.signal.aborted) return EXIT.interrupted
     const usage = error instanceof UsageError
-    const message = inOneSentence((error as Error).message) + remedy(error)
+    const message = toOneLine((error as Error).message) + remedy(error)
     io.err(`demo: ${verbose ? (error as Error).stack : message}\n`)
     if (argv.includes('--json')) {
       const code = usage ? 'USAGE' : 'DEMO_FAILED'
@@ -42,7 +42,7 @@ export async function main(argv: readonly string[], io: Io): Promise<number> {
 }
 
 /** Removes stack frames and line breaks. The error for a crashed child process contains its stderr output. */
-function inOneSentence(message: string): string {
+function toOneLine(message: string): string {
   return message
     .replaceAll(/\n\s+at .*/g, '')
     .trim()
@@ -50,13 +50,14 @@ function inOneSentence(message: string): string {
 }
 
 /** Matches socket error codes and SQLSTATEs. */
-const OF_SERVER = /^(?:ECONNREFUSED|ECONNRESET|EHOSTUNREACH|ENOTFOUND|EAI_AGAIN|ETIMEDOUT|\d[0-9A-Z]{4})$/
+const SERVER_ERROR_CODE =
+  /^(?:ECONNREFUSED|ECONNRESET|EHOSTUNREACH|ENOTFOUND|EAI_AGAIN|ETIMEDOUT|\d[0-9A-Z]{4})$/
 
 /** Returns a hint for database errors, because the driver's message does not mention `--store`. */
 function remedy(error: unknown): string {
   const { code } = error as { code?: unknown }
-  const ofServer = typeof code === 'string' && OF_SERVER.test(code)
-  return ofServer ? ': check the address of --store, and that the server is running' : ''
+  const isServerError = typeof code === 'string' && SERVER_ERROR_CODE.test(code)
+  return isServerError ? ': check the address of --store, and that the server is running' : ''
 }
 
 /** The entry point of `npm start`. */

@@ -4,7 +4,7 @@ import { MECHANISMS, type Mechanism, PREVENTS } from './holdfast/without.ts'
 import type { RunOptions } from './run/run.ts'
 
 /** Describes a flow that uses the four services: the default flow or the saga flow. */
-export interface Edition<Mechanism extends string> {
+export interface OrderFlow<Mechanism extends string> {
   readonly help: string
   /** The command that prints `help`. */
   readonly helpCommand: string
@@ -74,14 +74,14 @@ const OPTIONS = {
   history: { type: 'string' },
 } as const
 
-const MESSAGES_ORDERS = 1000
+const DEFAULT_ORDERS = 1000
 
 /** The default flow, in which the services react to each other's events. */
-export const MESSAGES: Edition<Mechanism> = {
+export const DEFAULT_FLOW: OrderFlow<Mechanism> = {
   help: helpOf({
     title: 'demo: run four services with injected faults, without and with Holdfast, and compare the results',
     usage: 'npm start --',
-    orders: MESSAGES_ORDERS,
+    orders: DEFAULT_ORDERS,
     options:
       '  --flow NAME        run another scenario: replicas, saga or two-phase (add --help for its options)\n',
     mechanisms: MECHANISMS,
@@ -94,7 +94,7 @@ export const MESSAGES: Edition<Mechanism> = {
     ],
   }),
   helpCommand: 'npm start -- --help',
-  orders: MESSAGES_ORDERS,
+  orders: DEFAULT_ORDERS,
   version: (without) => ({ name: 'holdfast', without }),
   prevents: PREVENTS,
 }
@@ -102,14 +102,14 @@ export const MESSAGES: Edition<Mechanism> = {
 /** @throws UsageError */
 export function readOptions<Mechanism extends string>(
   argv: readonly string[],
-  edition: Edition<Mechanism>,
+  flow: OrderFlow<Mechanism>,
 ): DemoOptions<Mechanism> {
-  const given = new Arguments(argv, OPTIONS, edition.helpCommand)
+  const given = new Arguments(argv, OPTIONS, flow.helpCommand)
   const ablation = given.flag('ablation')
   const common = given.common({
-    orders: ablation ? 300 : edition.orders,
+    orders: ablation ? 300 : flow.orders,
     faults: ablation ? 'heavy' : 'default',
-    mechanisms: Object.keys(edition.prevents) as Mechanism[],
+    mechanisms: Object.keys(flow.prevents) as Mechanism[],
   })
   const htmlFile = given.text('html')
   if (ablation && (common.only !== undefined || common.without !== undefined))

@@ -6,7 +6,7 @@ import { UsageError } from './arguments.ts'
  * Checks that the output paths are writable, so that a bad path fails before the run instead of after it.
  * @throws UsageError
  */
-export function refuseUnwritable({
+export function checkOutputPaths({
   htmlFile,
   historyFile,
   keepFolder,

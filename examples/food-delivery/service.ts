@@ -1,4 +1,6 @@
-/** The entry point of a service process. The supervisor sends the service's name and configuration over IPC. */
+/**
+ * The entry point of a service process. The supervisor sends the service's name and configuration over IPC.
+ */
 import { failpoints } from 'holdfast/testing'
 import { startHoldfast } from './holdfast/start.ts'
 import { openNaiveDatabase } from './naive/database.ts'
@@ -27,61 +29,63 @@ export interface ServiceConfig {
   readonly kafka?: KafkaAddress | undefined
   readonly seed: number
   /** Starts at 1 and increases with each restart. */
-  readonly life: number
+  readonly incarnation: number
   readonly faults: FaultRates
   /** See `ordersToPauseIn`. */
   readonly pauseIn: readonly string[]
   /** The failpoint at which this process crashes. See `RunOptions.killAt`. */
   readonly killAt: string | undefined
-  /** True if a proxy cuts database connections, so that the service does not need to simulate commit faults. */
-  readonly commitsCutOutside: boolean
+  /**
+   * True if a proxy cuts database connections, so that the service does not need to simulate commit faults.
+   */
+  readonly proxyCutsCommits: boolean
 }
 
 /** The IPC messages from a service to the supervisor. */
 export type ServiceMessage =
   | { readonly kind: 'ready'; readonly port: number }
-  | { readonly kind: 'in-hand'; readonly count: number | null }
+  | { readonly kind: 'in-flight'; readonly count: number | null }
   | { readonly kind: 'fault'; readonly fault: FaultReport }
   /** Requests permission to pause. See `Pause`. */
-  | { readonly kind: 'may-pause'; readonly key: string; readonly sure: boolean }
+  | { readonly kind: 'may-pause'; readonly key: string; readonly forced: boolean }
   /** Reports that the process has resumed after a pause and sent its delayed request. */
   | { readonly kind: 'paused'; readonly key: string }
 
 /** The IPC messages from the supervisor to a service. */
-export type ServiceOrder =
-  | { readonly kind: 'in-hand' }
+export type ServiceCommand =
+  | { readonly kind: 'in-flight' }
   | { readonly kind: 'address'; readonly service: ServiceName; readonly url: string }
   | { readonly kind: 'may-pause'; readonly key: string; readonly granted: boolean }
 
-runAsChild<ServiceConfig, ServiceOrder, ServiceMessage>(async (config, parent) => {
-  const { service, seed, life, faults } = config
-  const report = (fault: FaultReport): void => parent.tell({ kind: 'fault', fault })
+runAsChild<ServiceConfig, ServiceCommand, ServiceMessage>(async (config, parent) => {
+  const { service, seed, incarnation, faults } = config
+  const report = (fault: FaultReport): void => parent.send({ kind: 'fault', fault })
 
   // Half of the simulated connection losses occur before the commit, and half after it.
   let commits = 0
-  const losesCommit = (share: number): 'before' | 'after' | undefined => {
-    const drawn = chance(seed, service, life, 'commit', commits++)
-    if (drawn >= share * faults.loseCommit) return undefined
-    const when = drawn < (share * faults.loseCommit) / 2 ? 'before' : 'after'
+  const losesCommit = (rateFactor: number): 'before' | 'after' | undefined => {
+    const drawn = chance(seed, service, incarnation, 'commit', commits++)
+    if (drawn >= rateFactor * faults.loseCommit) return undefined
+    const when = drawn < (rateFactor * faults.loseCommit) / 2 ? 'before' : 'after'
     report({ kind: 'commit', detail: `connection lost ${when} the commit` })
     return when
   }
 
   // Only idempotent requests lose responses. The choice depends on the seed, the key and the attempt number.
-  const came = new Map<string, number>()
+  const attemptsByKey = new Map<string, number>()
   const losesAnswer = ({ headers }: Pick<Request, 'headers'>): boolean => {
     const key = headers['idempotency-key']
     if (key === undefined) return false
-    const attempt = Number(headers.attempt ?? (came.get(String(key)) ?? 0) + 1)
-    came.set(String(key), attempt)
+    const attempt = Number(headers.attempt ?? (attemptsByKey.get(String(key)) ?? 0) + 1)
+    attemptsByKey.set(String(key), attempt)
     const lost = chance(seed, 'answer', String(key), String(attempt)) < faults.loseHttpAnswer
     if (lost) report({ kind: 'http-answer', detail: String(key) })
     return lost
   }
 
   const addresses = new Map<string, string>()
-  parent.onOrder((order) => {
-    if (order.kind === 'address') addresses.set(order.service, order.url)
+  parent.onCommand((command) => {
+    if (command.kind === 'address') addresses.set(command.service, command.url)
   })
   const pause = pauser(parent, config.kafka ? [config.database] : [config.database, config.queue])
 
@@ -97,13 +101,13 @@ runAsChild<ServiceConfig, ServiceOrder, ServiceMessage>(async (config, parent) =
         query: await openNaiveDatabase(database, () => losesCommit(1)),
       })
     }
-    const given = { database, broker, losesCommit: config.commitsCutOutside ? undefined : losesCommit }
+    const given = { database, broker, losesCommit: config.proxyCutsCommits ? undefined : losesCommit }
     if (version.name === 'holdfast') return startHoldfast(service, { ...given, without: version.without })
     const fetch = faultyFetch({
       addressOf: (name) => addresses.get(name),
       faults,
       seed,
-      life,
+      incarnation,
       report,
       pause,
       pauseIn: config.pauseIn,
@@ -116,18 +120,18 @@ runAsChild<ServiceConfig, ServiceOrder, ServiceMessage>(async (config, parent) =
   const { port } = await serve(routes, { losesAnswer, handlers })
 
   /** Returns Infinity if counting fails, because injected faults also affect these queries. */
-  async function countInHand(): Promise<number> {
+  async function countInFlight(): Promise<number> {
     try {
-      return (await running.inHand()) + (await queue.unread(service))
+      return (await running.inFlight()) + (await queue.unread(service))
     } catch {
       return Number.POSITIVE_INFINITY
     }
   }
 
-  parent.onOrder(async ({ kind }) => {
-    if (kind === 'in-hand') parent.tell({ kind, count: await countInHand() })
+  parent.onCommand(async ({ kind }) => {
+    if (kind === 'in-flight') parent.send({ kind, count: await countInFlight() })
   })
-  parent.tell({ kind: 'ready', port })
+  parent.send({ kind: 'ready', port })
 
   return async () => {
     await running.stop()

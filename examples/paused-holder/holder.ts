@@ -11,20 +11,21 @@ import { openStore } from './store.ts'
 const [, , path = '', name = '', guarded = ''] = process.argv
 const store = openStore(path)
 const locks = createLocks(store)
-const say = (line: object): void => void process.stdout.write(`${JSON.stringify({ name, ...line })}\n`)
+const report = (line: object): void => void process.stdout.write(`${JSON.stringify({ name, ...line })}\n`)
 
 const lock = await locks.acquire('report', { ttlMs: 1_000 })
-say({ did: 'acquired', token: `${lock.token}` })
+report({ did: 'acquired', token: `${lock.token}` })
 
-for await (const _told of createInterface({ input: process.stdin })) {
-  // Checking lock.isHeld() here would not be enough, because the process could be paused right after the check.
+for await (const _line of createInterface({ input: process.stdin })) {
+  // Checking lock.isHeld() here would not be enough, because the process could be paused right after the
+  // check.
   try {
     await store.transaction(async (tx) => {
       if (guarded === 'guarded') await fence(tx, lock)
       await tx.execute(sql`update report set written_by = ${name}`)
     })
-    say({ did: 'wrote' })
+    report({ did: 'wrote' })
   } catch (error) {
-    say({ did: 'was refused', code: (error as { code?: string }).code, message: (error as Error).message })
+    report({ did: 'was refused', code: (error as { code?: string }).code, message: (error as Error).message })
   }
 }

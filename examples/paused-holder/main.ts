@@ -26,7 +26,7 @@ const children: ChildProcess[] = []
 try {
   const without = await run('unguarded')
   const withGuard = await run('guarded')
-  print(`\nwithout the guard the report is by ${without}, with it by ${withGuard}\n`)
+  print(`\nlast writer without fencing: ${without}; with fencing: ${withGuard}\n`)
   process.exitCode = without === 'alice' && withGuard === 'bob' ? 0 : 1
 } finally {
   for (const child of children) child.kill('SIGKILL')
@@ -34,7 +34,7 @@ try {
 }
 
 async function run(way: 'guarded' | 'unguarded'): Promise<string> {
-  print(`\n${way === 'guarded' ? 'with fence(tx, lock)' : 'without the guard'}\n`)
+  print(`\n${way === 'guarded' ? 'with fence(tx, lock)' : 'without fencing'}\n`)
   const path = join(folder, `${way}.db`)
   const store = openStore(path)
   await migrate(store, allTables)
@@ -47,11 +47,11 @@ async function run(way: 'guarded' | 'unguarded'): Promise<string> {
   print('  alice is paused\n')
   const bob = start('bob', path, way)
   await bob.did('acquired')
-  bob.tell()
+  bob.write()
   await bob.did('wrote')
   alice.child.kill('SIGCONT')
-  print('  alice goes on\n')
-  alice.tell()
+  print('  alice resumes\n')
+  alice.write()
   await alice.did('wrote', 'was refused')
   const by = await writtenBy(store)
   for (const { child } of [alice, bob]) child.kill('SIGKILL')
@@ -70,7 +70,7 @@ function start(name: string, path: string, way: string) {
   const child = spawn(process.execPath, [...program, path, name, way], { stdio: ['pipe', 'pipe', 'inherit'] })
   children.push(child)
   const lines: Line[] = []
-  let news = (): void => {}
+  let onLine = (): void => {}
   createInterface({ input: child.stdout }).on('line', (text) => {
     const line = JSON.parse(text) as Line
     lines.push(line)
@@ -78,7 +78,7 @@ function start(name: string, path: string, way: string) {
     print(
       `  ${name} ${line.did}${detail}${line.code === undefined ? '' : `: ${line.code}, ${line.message}`}\n`,
     )
-    news()
+    onLine()
   })
   const ended = new Promise<never>((_, reject) => {
     child.once('exit', (code) => reject(new Error(`${name} exited with status ${code}`)))
@@ -86,12 +86,12 @@ function start(name: string, path: string, way: string) {
   ended.catch(() => {})
   return {
     child,
-    tell: () => child.stdin.write('write\n'),
+    write: () => child.stdin.write('write\n'),
     async did(...what: string[]): Promise<void> {
       while (!lines.some((line) => what.includes(line.did))) {
         await Promise.race([
           new Promise<void>((resolve) => {
-            news = resolve
+            onLine = resolve
           }),
           ended,
         ])

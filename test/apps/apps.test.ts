@@ -1,4 +1,7 @@
-/** Tests each example application from its first start to its shutdown. Its tests share state and run in order. */
+/**
+ * Tests each example application from its first start to its shutdown. Its tests share state and run in
+ * order.
+ */
 import { listLeases } from 'holdfast/lease'
 import { postgres } from 'holdfast/postgres'
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'

@@ -14,7 +14,7 @@ const workload: Workload = {
 }
 
 /** Consistent rows for two orders. The first was delivered, and the second was cancelled and refunded. */
-const SOUND: readonly (readonly [ServiceName, string])[] = [
+const CONSISTENT_ROWS: readonly (readonly [ServiceName, string])[] = [
   [
     'order',
     `insert into orders values ('k1.a', 'k1', 'ada', 'soup', 2, 1000, 1, 2000, 'delivered', 'charged', 'accepted', 0, 0, 1, 9),
@@ -56,7 +56,7 @@ describe('audit', () => {
   beforeEach(async () => {
     storage = await createStorage('audit', workload, { postgresUrl: undefined, keepFolder: undefined })
     onTestFinished(storage.remove)
-    for (const [service, statement] of SOUND) await execute(service, statement)
+    for (const [service, statement] of CONSISTENT_ROWS) await execute(service, statement)
   })
 
   async function execute(service: ServiceName, statement: string): Promise<void> {
@@ -67,7 +67,7 @@ describe('audit', () => {
     db.close()
   }
 
-  const look = async () => {
+  const runAudit = async () => {
     const { order, payment, restaurant, delivery } = storage.addresses
     return audit(
       { order, payment, restaurant, delivery },
@@ -81,7 +81,7 @@ describe('audit', () => {
   }
 
   it('finds no anomalies in consistent databases', async () => {
-    expect(await look()).toMatchObject({
+    expect(await runAudit()).toMatchObject({
       anomalies: NONE,
       findings: [],
       stuck: [],
@@ -173,6 +173,6 @@ describe('audit', () => {
 
   it.each(BROKEN)('finds %s', async (_, service, statement, expected) => {
     await execute(service, statement)
-    expect((await look()).anomalies).toEqual({ ...NONE, ...expected })
+    expect((await runAudit()).anomalies).toEqual({ ...NONE, ...expected })
   })
 })

@@ -231,7 +231,7 @@ it('runs a service that starts before its database', async () => {
   const server = { port: Number(url.port), host: url.hostname }
   let isUp = false
   let refused = 0
-  const door = createServer((socket) => {
+  const proxy = createServer((socket) => {
     socket.on('error', () => {})
     if (!isUp) {
       refused++
@@ -241,9 +241,9 @@ it('runs a service that starts before its database', async () => {
     const inside = connect(server).on('error', () => {})
     socket.pipe(inside).pipe(socket)
   })
-  await new Promise<void>((resolve) => door.listen(0, '127.0.0.1', resolve))
-  onTestFinished(() => void door.close())
-  url.host = `127.0.0.1:${(door.address() as AddressInfo).port}`
+  await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve))
+  onTestFinished(() => void proxy.close())
+  url.host = `127.0.0.1:${(proxy.address() as AddressInfo).port}`
 
   await using queue = await freshStore('sqlite', { tables: [queueTables] })
   await using broker = storeQueue(queue.store, { partitions: 1 })
@@ -253,7 +253,7 @@ it('runs a service that starts before its database', async () => {
     losesCommit: undefined,
     without: undefined,
   })
-  await until(() => refused > 1, { what: 'the service to look for its database' })
+  await until(() => refused > 1, { what: 'the service to retry its connection' })
   const order = { kind: 'placed', orderId: 'o1', customer: 'ada', totalCents: 2_000 }
   await broker.publish(
     [{ id: 'm1', topic: 'orders', key: 'o1', payload: JSON.stringify(order), headers: {}, publishedAtMs: 1 }],

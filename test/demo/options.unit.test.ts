@@ -1,10 +1,10 @@
 import { readdirSync } from 'node:fs'
 import { expect, it, onTestFinished } from 'vitest'
-import { MESSAGES, readOptions as read } from '../../examples/food-delivery/options.ts'
-import { refuseUnwritable } from '../../examples/food-delivery/outputs.ts'
+import { DEFAULT_FLOW, readOptions as read } from '../../examples/food-delivery/options.ts'
+import { checkOutputPaths } from '../../examples/food-delivery/outputs.ts'
 import { tempFolder } from '../support/files.ts'
 
-const readOptions = (argv: readonly string[]) => read(argv, MESSAGES)
+const readOptions = (argv: readonly string[]) => read(argv, DEFAULT_FLOW)
 
 it('uses defaults if there are no arguments', () => {
   expect(readOptions([])).toMatchObject({
@@ -51,7 +51,7 @@ it('rejects an unwritable --keep folder, and creates a missing folder', () => {
   const folder = tempFolder('keep')
   onTestFinished(folder.remove)
   const keep = (keepFolder: string) =>
-    refuseUnwritable({ keepFolder, htmlFile: undefined, historyFile: undefined })
+    checkOutputPaths({ keepFolder, htmlFile: undefined, historyFile: undefined })
   // On Linux, even root cannot create files in /proc.
   for (const path of ['/proc/nosuch', '/proc/nosuch/deeper', '/proc'])
     expect(() => keep(path)).toThrow(/^--keep: \/proc.* cannot be written/)

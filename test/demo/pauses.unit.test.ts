@@ -6,8 +6,10 @@ import { ordersToPauseIn } from '../../examples/food-delivery/saga/pause.ts'
 
 const keysOf = (count: number): string[] => Array.from({ length: count }, (_, i) => `order-${i}`)
 
-/** Creates `Pauses` and a factory for fake processes, which finish their pause as soon as they are resumed. */
-function world() {
+/**
+ * Creates `Pauses` and a factory for fake processes, which finish their pause as soon as they are resumed.
+ */
+function setUp() {
   const ended = new Set<string>()
   const orders = {
     has: (key: string) => ended.has(key),
@@ -19,17 +21,22 @@ function world() {
   const process = (key: string, hasSuccessor: () => boolean) => {
     const answers: boolean[] = []
     let alive = true
-    const one = {
+    const pausable = {
       isAlive: () => alive,
       hasSuccessor,
-      wake: () => pauses.over(one, key),
+      wake: () => pauses.finish(pausable, key),
     }
-    const ask = (sure: boolean, about = key): Promise<void> =>
-      pauses.ask(one, { service: 'order', key: about, sure, answer: (granted) => answers.push(granted) })
+    const ask = (forced: boolean, about = key): Promise<void> =>
+      pauses.ask(pausable, {
+        service: 'order',
+        key: about,
+        forced,
+        answer: (granted) => answers.push(granted),
+      })
     const die = (): void => {
       alive = false
     }
-    return { one, answers, ask, die }
+    return { pausable, answers, ask, die }
   }
   return { ended, pauses, process }
 }
@@ -46,30 +53,30 @@ it('selects at least one order for a forced pause, from the first half of the wo
 })
 
 it('resumes a paused process only after its order has finished', async () => {
-  const { ended, pauses, process } = world()
-  const { one, answers, ask } = process('order-1', () => true)
+  const { ended, pauses, process } = setUp()
+  const { pausable, answers, ask } = process('order-1', () => true)
   const asked = ask(true)
-  expect([answers, pauses.isUnder(one), pauses.count]).toEqual([[true], true, 1])
+  expect([answers, pauses.isPaused(pausable), pauses.count]).toEqual([[true], true, 1])
   ended.add('order-1')
   await asked
-  expect([pauses.isUnder(one), pauses.count]).toEqual([false, 0])
+  expect([pauses.isPaused(pausable), pauses.count]).toEqual([false, 0])
 })
 
 it('delays a forced pause and refuses an optional pause while no process can take over', async () => {
-  const { ended, process } = world()
-  let there = false
-  const { answers, ask } = process('order-1', () => there)
+  const { ended, process } = setUp()
+  let canTakeOver = false
+  const { answers, ask } = process('order-1', () => canTakeOver)
   await ask(false)
   expect(answers).toEqual([false])
   const asked = ask(true)
   ended.add('order-1')
-  there = true
+  canTakeOver = true
   await asked
   expect(answers).toEqual([false, true])
 })
 
 it('grants the forced pause of an order only once', async () => {
-  const { ended, process } = world()
+  const { ended, process } = setUp()
   const [first, second] = [process('order-1', () => true), process('order-1', () => true)]
   const asked = first.ask(true)
   await second.ask(true)
@@ -79,7 +86,7 @@ it('grants the forced pause of an order only once', async () => {
 })
 
 it('refuses a second pause while the process is paused', async () => {
-  const { ended, process } = world()
+  const { ended, process } = setUp()
   const { answers, ask } = process('order-1', () => true)
   const asked = ask(true)
   await ask(false, 'order-2')
@@ -89,7 +96,7 @@ it('refuses a second pause while the process is paused', async () => {
 })
 
 it('grants a forced pause to another process if the first process dies', async () => {
-  const { ended, pauses, process } = world()
+  const { ended, pauses, process } = setUp()
   const gone = process('order-1', () => false)
   const asked = gone.ask(true)
   gone.die()

@@ -15,5 +15,5 @@ it('rejects the stale write of a paused holder only if the write is fenced', asy
   expect(out).toContain(
     `alice was refused: STALE_FENCE, fencing token ${alice} of "report" is stale; ${bob} has been accepted (if new holders are refused too, see "holdfast fences reset")`,
   )
-  expect(out).toContain('without the guard the report is by alice, with it by bob')
+  expect(out).toContain('last writer without fencing: alice; with fencing: bob')
 })

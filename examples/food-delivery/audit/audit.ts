@@ -1,4 +1,4 @@
-import { openReadOnly, type Place } from './read-only.ts'
+import { type DatabaseLocation, openReadOnly } from './read-only.ts'
 
 /** Maps each idempotency key that received status 201 to the order id in that response. */
 export interface CustomersView {
@@ -34,7 +34,7 @@ const FINDINGS_PER_KIND = 5
 
 /** Reads the four databases and checks the business rules. */
 export async function audit(
-  places: Readonly<Record<'order' | 'payment' | 'restaurant' | 'delivery', Place>>,
+  places: Readonly<Record<'order' | 'payment' | 'restaurant' | 'delivery', DatabaseLocation>>,
   customers: CustomersView,
 ): Promise<AuditResult> {
   const rows = await readEverything(places)
@@ -103,12 +103,12 @@ interface Rows {
   couriers: { id: string; trips: number; earned: number; made: number; fees: number }[]
   deliveries: Map<string, number>
   /** The status on the customer's tracking page, by order id. */
-  told: Map<string, string>
+  trackedStatus: Map<string, string>
 }
 
 /** Converts all numeric columns with `Number`, because some drivers return int8 values as text. */
 async function readEverything(
-  places: Readonly<Record<'order' | 'payment' | 'restaurant' | 'delivery', Place>>,
+  places: Readonly<Record<'order' | 'payment' | 'restaurant' | 'delivery', DatabaseLocation>>,
 ): Promise<Rows> {
   const read = async (service: keyof typeof places, text: string): Promise<Record<string, unknown>[]> => {
     const database = await openReadOnly(places[service])
@@ -219,7 +219,7 @@ async function readEverything(
       fees: Number(row.fees),
     })),
     deliveries: new Map(deliveries.map((row) => [text(row.order_id), Number(row.number)])),
-    told: new Map(tracking.map((row) => [text(row.order_id), text(row.says)])),
+    trackedStatus: new Map(tracking.map((row) => [text(row.order_id), text(row.says)])),
   }
 }
 
@@ -252,7 +252,7 @@ function checkStock({ dishes }: Rows, found: Found): void {
       )
     }
     if (left !== total - reserved) {
-      found('stockMiscounted', `${id}: the stock is ${left} portions but should be ${total - reserved}`)
+      found('stockMiscounted', `${id}: the stock is ${left} but should be ${total - reserved}`)
     }
   }
 }
@@ -272,7 +272,7 @@ function checkPrices({ menuLog }: Rows, found: Found): void {
 }
 
 /** Compares the records that the four services have of each order. */
-function checkOrders({ orders, ledger, tickets, deliveries, told }: Rows, found: Found): void {
+function checkOrders({ orders, ledger, tickets, deliveries, trackedStatus }: Rows, found: Found): void {
   for (const order of orders) {
     const { id, status, payment, kitchen } = order
     const money = ledger.get(id) ?? { charges: 0, declines: 0, refunds: 0, net: 0 }
@@ -333,9 +333,9 @@ function checkOrders({ orders, ledger, tickets, deliveries, told }: Rows, found:
       payment === 'declined' && money.charges > 0 && 'marked as declined, but the ledger has a charge',
       ticketCount > 1 && `${ticketCount} tickets in the kitchen`,
       order.endedAtMs !== null &&
-        told.has(id) &&
-        told.get(id) !== status &&
-        `${status}, but the tracking page shows "${told.get(id)}"`,
+        trackedStatus.has(id) &&
+        trackedStatus.get(id) !== status &&
+        `${status}, but the tracking page shows "${trackedStatus.get(id)}"`,
     ].filter((text) => text !== false)
     if (disagree.length > 0) found('servicesDisagree', `${id}: ${disagree.join('; ')}`)
   }

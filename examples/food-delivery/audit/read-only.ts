@@ -4,11 +4,11 @@ export interface ReadOnly {
   close(): Promise<void>
 }
 
-export type Place =
+export type DatabaseLocation =
   | { readonly kind: 'sqlite'; readonly path: string }
   | { readonly kind: 'postgres'; readonly url: string }
 
-export async function openReadOnly(place: Place): Promise<ReadOnly> {
+export async function openReadOnly(place: DatabaseLocation): Promise<ReadOnly> {
   return place.kind === 'sqlite' ? openFile(place.path) : openServer(place.url)
 }
 

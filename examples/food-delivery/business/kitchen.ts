@@ -1,5 +1,5 @@
 import { type OwnTransaction, sql } from 'holdfast'
-import { readMenu, updatedAt } from './menu.ts'
+import { readMenu, tryUpdateMenu } from './menu.ts'
 import type { Order } from './orders.ts'
 
 export interface Ticket {
@@ -18,17 +18,17 @@ export interface Ticket {
 export type KitchenAnswer = 'accepted' | 'sold-out' | 'price-changed'
 
 /** The two checks of a ticket. `--without lock` and `--without version` each replace one of them. */
-export interface Judgement {
+export interface TicketChecks {
   /** Returns the stock of a dish. `seen` is the stock that the cook read before the transaction. */
   readonly portionsLeft: (tx: OwnTransaction, dish: string, seen: number) => Promise<number>
   /** Records the sale. Returns false if the current price differs from the price on the ticket. */
   readonly sell: (tx: OwnTransaction, ticket: Ticket) => Promise<boolean>
 }
 
-export const soundly: Judgement = { portionsLeft: lockPortions, sell: sellAtSeenPrice }
+export const safeChecks: TicketChecks = { portionsLeft: lockPortions, sell: sellAtSeenPrice }
 
 /** Queues an order for the cooks. */
-export async function takeTicket(tx: OwnTransaction, order: Order, askedBy: string | null = null) {
+export async function createTicket(tx: OwnTransaction, order: Order, askedBy: string | null = null) {
   const { orderId, dish, quantity, priceCents, menuVersion } = order
   await tx.execute(
     sql`insert into ticket (order_id, dish, quantity, price_cents, menu_version, state, asked_by, at_ms)
@@ -37,27 +37,27 @@ export async function takeTicket(tx: OwnTransaction, order: Order, askedBy: stri
 }
 
 /** Reads the stock without a lock, so the value may be stale when the cook decides. */
-export const boardOf = (dish: string) => sql`select portions_left from dish where id = ${dish}`
+export const selectStock = (dish: string) => sql`select portions_left from dish where id = ${dish}`
 
 /** Accepts or refuses a ticket and records the decision. Returns undefined if the ticket is no longer new. */
 export async function decideTicket(
   tx: OwnTransaction,
   ticket: Ticket,
   seenPortions: number,
-  how: Judgement = soundly,
+  checks: TicketChecks = safeChecks,
 ): Promise<KitchenAnswer | undefined> {
   const [current] = await tx.lockRows<Ticket>('ticket', { id: ticket.id })
   if (current?.state !== 'new') return undefined
-  const answer = await judge(tx, ticket, seenPortions, how)
+  const answer = await trySell(tx, ticket, seenPortions, checks)
   await tx.execute(sql`update ticket set state = ${answer}, at_ms = ${Date.now()} where id = ${ticket.id}`)
   return answer
 }
 
-async function judge(
+async function trySell(
   tx: OwnTransaction,
   ticket: Ticket,
   seenPortions: number,
-  { portionsLeft, sell }: Judgement,
+  { portionsLeft, sell }: TicketChecks,
 ): Promise<KitchenAnswer> {
   const { dish, quantity } = ticket
   const left = await portionsLeft(tx, dish, seenPortions)
@@ -98,7 +98,7 @@ async function lockPortions(tx: OwnTransaction, dish: string): Promise<number> {
 async function sellAtSeenPrice(tx: OwnTransaction, ticket: Ticket): Promise<boolean> {
   const { dish, order_id, price_cents } = ticket
   let version = BigInt(ticket.menu_version)
-  while (!(await updatedAt(tx, dish, version, { last_order: order_id }))) {
+  while (!(await tryUpdateMenu(tx, dish, version, { last_order: order_id }))) {
     const menu = await readMenu(tx, dish)
     if (menu.priceCents !== price_cents) return false
     version = menu.version

@@ -16,7 +16,7 @@ export async function readMenu(
 }
 
 /** Updates the menu row if it still has `version`. Otherwise writes nothing and returns false. */
-export async function updatedAt(
+export async function tryUpdateMenu(
   tx: OwnTransaction,
   dish: string,
   version: bigint,
@@ -34,7 +34,7 @@ export async function updatedAt(
 /** Sets and logs a new price. Retries if a concurrent sale changes the version. */
 export async function changePrice(tx: OwnTransaction, dish: string, priceCents: number): Promise<void> {
   let { version } = await readMenu(tx, dish)
-  while (!(await updatedAt(tx, dish, version, { price_cents: priceCents }))) {
+  while (!(await tryUpdateMenu(tx, dish, version, { price_cents: priceCents }))) {
     version = (await readMenu(tx, dish)).version
   }
   await tx.execute(

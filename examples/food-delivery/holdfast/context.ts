@@ -5,7 +5,7 @@ import type { Runtime } from './runtime.ts'
 import type { Mechanism } from './without.ts'
 
 /** The dependencies of a service in the Holdfast version. */
-export interface Holdfast extends Pick<Runtime, 'store' | 'transaction' | 'read'> {
+export interface HoldfastContext extends Pick<Runtime, 'store' | 'transaction' | 'read'> {
   /** Publishes through the outbox: the event is sent if, and only if, `tx` commits. */
   publish(tx: OwnTransaction, topic: Topic, event: Event): Promise<unknown>
   /** Handles each message of a topic once, in one transaction. */
@@ -19,8 +19,8 @@ export interface Holdfast extends Pick<Runtime, 'store' | 'transaction' | 'read'
 }
 
 /** Starts a service. `inFlight` counts its unfinished work other than messages. */
-export type HoldfastService = (context: Holdfast) => {
+export type HoldfastService = (context: HoldfastContext) => {
   readonly routes: Routes
-  readonly inHand?: () => Promise<number>
+  readonly inFlight?: () => Promise<number>
   readonly stop?: () => Promise<void>
 }

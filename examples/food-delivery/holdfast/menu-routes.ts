@@ -1,10 +1,10 @@
 import { sql } from 'holdfast'
 import { changePrice } from '../business/menu.ts'
 import type { Routes } from '../shared/http.ts'
-import type { Holdfast } from './context.ts'
+import type { HoldfastContext } from './context.ts'
 
 /** The routes with which customers read the menu and the restaurant's manager changes prices. */
-export function menuRoutes({ read, transaction }: Pick<Holdfast, 'read' | 'transaction'>): Routes {
+export function menuRoutes({ read, transaction }: Pick<HoldfastContext, 'read' | 'transaction'>): Routes {
   return {
     async 'GET /menu'() {
       const rows = await read<{ dish: string; price_cents: number; version: string }>(sql`select * from menu`)

@@ -5,7 +5,7 @@ import type { HoldfastService } from './context.ts'
 
 /** The payment service: charges and refunds accounts. */
 export const payment: HoldfastService = ({ publish, on, without }) => {
-  const readBalance = without === 'lock' ? seeBalance : lockBalance
+  const readBalance = without === 'lock' ? readBalanceUnlocked : lockBalance
   on<OrderEvent>('orders', 'payment', async (tx, event) => {
     const { orderId } = event
     if (event.kind === 'placed') {
@@ -17,7 +17,7 @@ export const payment: HoldfastService = ({ publish, on, without }) => {
   return { routes: {} }
 }
 
-const seeBalance: ReadBalance = async (tx, account) => {
+const readBalanceUnlocked: ReadBalance = async (tx, account) => {
   const [row] = await tx.query<{ balance_cents: number }>(
     sql`select balance_cents from account where id = ${account}`,
   )

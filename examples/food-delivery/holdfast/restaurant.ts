@@ -1,11 +1,11 @@
 import { sql } from 'holdfast'
 import {
+  createTicket,
   decideTicket,
-  type Judgement,
   logSale,
   returnPortions,
-  soundly,
-  takeTicket,
+  safeChecks,
+  type TicketChecks,
 } from '../business/kitchen.ts'
 import type { OrderEvent } from '../shared/domain.ts'
 import type { HoldfastService } from './context.ts'
@@ -16,11 +16,11 @@ import type { Mechanism } from './without.ts'
 /** The restaurant service: manages the menu and the stock, and accepts or refuses orders. */
 export const restaurant: HoldfastService = (context) => {
   const { publish, on, without } = context
-  const judgement = judgementWithout(without)
+  const checks = checksWithout(without)
   on<OrderEvent>('orders', 'restaurant', async (tx, event) => {
     const { orderId } = event
     if (event.kind === 'placed') {
-      await takeTicket(tx, event)
+      await createTicket(tx, event)
       tx.afterCommit(() => cooks.wake())
     } else if (event.returnStock && (await returnPortions(tx, orderId))) {
       await publish(tx, 'answers', { kind: 'returned', orderId })
@@ -28,18 +28,18 @@ export const restaurant: HoldfastService = (context) => {
   })
 
   const cooks = startCooks(context, async (tx, ticket, seenPortions) => {
-    const answer = await decideTicket(tx, ticket, seenPortions, judgement)
+    const answer = await decideTicket(tx, ticket, seenPortions, checks)
     if (answer !== undefined) await publish(tx, 'answers', { kind: answer, orderId: ticket.order_id })
   })
 
-  return { routes: menuRoutes(context), inHand: cooks.inHand, stop: cooks.stop }
+  return { routes: menuRoutes(context), inFlight: cooks.inFlight, stop: cooks.stop }
 }
 
-function judgementWithout(mechanism: Mechanism | undefined): Judgement {
-  if (mechanism === 'lock') return { ...soundly, portionsLeft: async (_tx, _dish, seen) => seen }
+function checksWithout(mechanism: Mechanism | undefined): TicketChecks {
+  if (mechanism === 'lock') return { ...safeChecks, portionsLeft: async (_tx, _dish, seen) => seen }
   if (mechanism === 'version') {
     return {
-      ...soundly,
+      ...safeChecks,
       async sell(tx, ticket) {
         await tx.execute(sql`update menu set last_order = ${ticket.order_id} where dish = ${ticket.dish}`)
         await logSale(tx, ticket)
@@ -47,5 +47,5 @@ function judgementWithout(mechanism: Mechanism | undefined): Judgement {
       },
     }
   }
-  return soundly
+  return safeChecks
 }

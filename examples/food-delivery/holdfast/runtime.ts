@@ -19,8 +19,9 @@ import { prepareTables } from '../shared/prepare.ts'
 import { openStore } from '../shared/store.ts'
 
 /**
- * Leases are short, so that the messages of a killed process wait only about a second. PostgreSQL needs longer
- * leases: a renewal takes three round trips, and losing a lease on a busy machine discards the work in flight.
+ * Leases are short, so that the messages of a killed process wait only about a second. PostgreSQL needs
+ * longer leases: a renewal takes three round trips, and losing a lease on a busy machine discards the work
+ * in flight.
  */
 const LEASE_MS = { sqlite: 700, postgres: 1_500 } as const
 
@@ -33,7 +34,7 @@ export interface RuntimeOptions {
    * Decides whether to simulate a lost connection before or after a commit. `rateFactor` scales the
    * probability. Undefined if a proxy cuts real connections instead.
    */
-  readonly losesCommit: ((share: number) => 'before' | 'after' | undefined) | undefined
+  readonly losesCommit: ((rateFactor: number) => 'before' | 'after' | undefined) | undefined
   /** Wraps each transaction before the service receives it. Used by `--without transaction`. */
   readonly around?: (tx: OwnTransaction) => OwnTransaction
 }
@@ -60,10 +61,12 @@ export interface Runtime {
     handle: (tx: OwnTransaction, message: Received<Payload>) => Promise<unknown>,
     source?: Broker,
   ): void
-  /** Injects commit faults into a transaction that the runtime did not start. Call it after the last write. */
-  atRisk(tx: OwnTransaction): void
+  /**
+   * Injects commit faults into a transaction that the runtime did not start. Call it after the last write.
+   */
+  injectCommitFault(tx: OwnTransaction): void
   /** Counts the unsent messages in the outbox. */
-  inHand(): Promise<number>
+  inFlight(): Promise<number>
   stop(): Promise<void>
 }
 
@@ -84,17 +87,17 @@ export async function startRuntime(options: RuntimeOptions): Promise<Runtime> {
   const ttlMs = LEASE_MS[database.kind]
   const retry = { baseMs: 20, capMs: 500 }
   const parts: Record<string, Background> = { relay: outbox.relay({ broker, ttlMs, pollMaxMs: 100, retry }) }
-  const atRisk = losesCommit === undefined ? () => {} : injectLostCommits(losesCommit)
+  const injectCommitFault = losesCommit === undefined ? () => {} : injectLostCommits(losesCommit)
   const work = async <T>(tx: OwnTransaction, run: (tx: OwnTransaction) => Promise<T>): Promise<T> => {
     const result = await run(around(tx))
-    atRisk(tx)
+    injectCommitFault(tx)
     return result
   }
 
   return {
     store,
     outbox,
-    atRisk,
+    injectCommitFault,
     transaction: (run) => store.transaction((tx) => work(tx, run)),
     read: (statement) => store.transaction((tx) => tx.query(statement), { readOnly: true }),
     on<Payload>(
@@ -113,7 +116,7 @@ export async function startRuntime(options: RuntimeOptions): Promise<Runtime> {
           work(tx, async (scope) => void (await handle(scope, message as Received<Payload>))),
       })
     },
-    async inHand() {
+    async inFlight() {
       const { backlog, later } = await outbox.figures()
       return backlog + later
     },
@@ -131,11 +134,11 @@ export async function startRuntime(options: RuntimeOptions): Promise<Runtime> {
  *
  * Returns a function that marks a transaction as a business transaction. Call it after the last write.
  */
-function injectLostCommits(losesCommit: (share: number) => 'before' | 'after' | undefined) {
+function injectLostCommits(losesCommit: (rateFactor: number) => 'before' | 'after' | undefined) {
   let marked: 'before' | 'after' | undefined
   let lostAfter = 0
   failpoints.arm('store.commit.before', () => {
-    const lost = marked ?? losesCommit(BACKGROUND_SHARE)
+    const lost = marked ?? losesCommit(BACKGROUND_RATE_FACTOR)
     marked = undefined
     if (lost === 'before') throw new Error('connection lost')
     if (lost === 'after') lostAfter += 1
@@ -154,4 +157,4 @@ function injectLostCommits(losesCommit: (share: number) => 'before' | 'after' | 
   }
 }
 
-const BACKGROUND_SHARE = 0.02
+const BACKGROUND_RATE_FACTOR = 0.02

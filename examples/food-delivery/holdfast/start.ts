@@ -1,13 +1,13 @@
 import type { Broker, Delivery } from 'holdfast/broker'
 import type { Event, ServiceName, Topic } from '../shared/domain.ts'
 import type { Service } from '../shared/service.ts'
-import type { Holdfast, HoldfastService } from './context.ts'
+import type { HoldfastContext, HoldfastService } from './context.ts'
 import { delivery } from './delivery.ts'
 import { order } from './order.ts'
 import { payment } from './payment.ts'
 import { restaurant } from './restaurant.ts'
 import { type RuntimeOptions, startRuntime } from './runtime.ts'
-import { eachStatementAlone, type Mechanism } from './without.ts'
+import { type Mechanism, withAutocommit } from './without.ts'
 
 const SERVICES: Readonly<Record<ServiceName, HoldfastService>> = { order, payment, restaurant, delivery }
 
@@ -19,23 +19,23 @@ export interface HoldfastOptions extends Pick<RuntimeOptions, 'database' | 'brok
 export async function startHoldfast(name: ServiceName, options: HoldfastOptions): Promise<Service> {
   const { without, ...given } = options
   const { broker, losesCommit } = given
-  const breaks = (): void => {
+  const maybeDisconnect = (): void => {
     if (losesCommit?.(1) !== undefined) throw new Error('connection lost')
   }
   const runtime = await startRuntime({
     ...given,
-    ...(without === 'transaction' ? { around: (tx) => eachStatementAlone(tx, breaks) } : {}),
+    ...(without === 'transaction' ? { around: (tx) => withAutocommit(tx, maybeDisconnect) } : {}),
   })
   const { store, outbox, transaction, read } = runtime
-  const source = without === 'inbox' ? forgetful(broker) : broker
-  const context: Holdfast = {
+  const source = without === 'inbox' ? withoutDeduplication(broker) : broker
+  const context: HoldfastContext = {
     store,
     without,
     transaction,
     read,
     publish:
       without === 'outbox'
-        ? async (tx, topic, event) => tx.afterCommit(() => sendAtOnce(broker, topic, event))
+        ? async (tx, topic, event) => tx.afterCommit(() => sendDirectly(broker, topic, event))
         : (tx, topic, event) => outbox.publish(tx, { topic, key: event.orderId, payload: event }),
     on: (topic, group, handle) =>
       runtime.on<never>(topic, group, (tx, { payload }) => handle(tx, payload), source),
@@ -43,7 +43,7 @@ export async function startHoldfast(name: ServiceName, options: HoldfastOptions)
   const service = SERVICES[name](context)
   return {
     routes: service.routes,
-    inHand: async () => (await runtime.inHand()) + ((await service.inHand?.()) ?? 0),
+    inFlight: async () => (await runtime.inFlight()) + ((await service.inFlight?.()) ?? 0),
     async stop() {
       await service.stop?.()
       await runtime.stop()
@@ -52,7 +52,7 @@ export async function startHoldfast(name: ServiceName, options: HoldfastOptions)
 }
 
 /** `--without outbox`: sends the event after the commit. A crash between commit and send loses the event. */
-async function sendAtOnce(broker: Broker, topic: Topic, event: Event): Promise<void> {
+async function sendDirectly(broker: Broker, topic: Topic, event: Event): Promise<void> {
   const message = {
     id: crypto.randomUUID(),
     topic,
@@ -65,7 +65,7 @@ async function sendAtOnce(broker: Broker, topic: Topic, event: Event): Promise<v
 }
 
 /** `--without inbox`: assigns a new id to each delivery, so that the inbox cannot detect duplicates. */
-function forgetful(broker: Broker): Broker {
+function withoutDeduplication(broker: Broker): Broker {
   return {
     name: broker.name,
     partitions: broker.partitions,

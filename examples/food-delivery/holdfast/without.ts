@@ -27,17 +27,17 @@ interface Unguarded {
  * `--without transaction`: commits each statement separately, as if every query went directly to the pool.
  * `maybeDisconnect` runs after each statement and may throw to simulate a lost connection.
  */
-export function eachStatementAlone(tx: OwnTransaction, breaks: () => void): OwnTransaction {
+export function withAutocommit(tx: OwnTransaction, maybeDisconnect: () => void): OwnTransaction {
   // The public methods reject COMMIT and BEGIN inside a transaction. `runLast` bypasses that check.
   const { runLast } = tx as unknown as Unguarded
   const run = (text: string): Promise<unknown> => runLast.call(tx, { text, values: [], prepare: false })
-  const alone =
+  const autocommit =
     <Arguments extends unknown[], Result>(perform: (...given: Arguments) => Promise<Result>) =>
     async (...given: Arguments): Promise<Result> => {
       const result = await perform(...given)
       await run('commit')
       await run(tx.store.dialect.singleWriter ? 'begin immediate' : 'begin')
-      breaks()
+      maybeDisconnect()
       return result
     }
   return {
@@ -48,11 +48,11 @@ export function eachStatementAlone(tx: OwnTransaction, breaks: () => void): OwnT
     get client() {
       return tx.client
     },
-    query: alone(tx.query.bind(tx)) as OwnTransaction['query'],
-    execute: alone(tx.execute.bind(tx)) as OwnTransaction['execute'],
-    lockRows: alone(tx.lockRows.bind(tx)) as OwnTransaction['lockRows'],
+    query: autocommit(tx.query.bind(tx)) as OwnTransaction['query'],
+    execute: autocommit(tx.execute.bind(tx)) as OwnTransaction['execute'],
+    lockRows: autocommit(tx.lockRows.bind(tx)) as OwnTransaction['lockRows'],
     beforeCommit: tx.beforeCommit.bind(tx),
     afterCommit: tx.afterCommit.bind(tx),
-    transaction: (work) => work(eachStatementAlone(tx, breaks)),
+    transaction: (work) => work(withAutocommit(tx, maybeDisconnect)),
   }
 }

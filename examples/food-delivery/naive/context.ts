@@ -2,7 +2,7 @@ import type { Event, Topic } from '../shared/domain.ts'
 import type { Routes } from '../shared/http.ts'
 
 /** The dependencies of a service in the naive version: a plain database client and a message client. */
-export interface Naive {
+export interface NaiveContext {
   /** Runs one statement in autocommit mode. */
   query<Row = Record<string, unknown>>(text: string, ...values: readonly unknown[]): Promise<Row[]>
   publish(topic: Topic, event: Event): Promise<void>
@@ -10,4 +10,4 @@ export interface Naive {
   on<E extends Event>(topic: Topic, group: string, handle: (event: E) => Promise<void>): Promise<void>
 }
 
-export type NaiveService = (context: Naive) => Promise<Routes>
+export type NaiveService = (context: NaiveContext) => Promise<Routes>

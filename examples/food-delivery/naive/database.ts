@@ -1,6 +1,6 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { type DatabaseAddress, loadSqlite, openPgPool } from '../shared/database.ts'
-import type { Naive } from './context.ts'
+import type { NaiveContext } from './context.ts'
 
 /**
  * Opens a plain database client in autocommit mode. Placeholders are `?` on both SQLite and PostgreSQL.
@@ -12,7 +12,7 @@ import type { Naive } from './context.ts'
 export async function openNaiveDatabase(
   address: DatabaseAddress,
   losesCommit: () => 'before' | 'after' | undefined,
-): Promise<Naive['query']> {
+): Promise<NaiveContext['query']> {
   const run = address.kind === 'sqlite' ? await openSqlite(address.path) : await openPostgres(address.url)
   return async <Row>(text: string, ...values: readonly unknown[]): Promise<Row[]> => {
     const lost = /^\s*select/i.test(text) ? undefined : losesCommit()

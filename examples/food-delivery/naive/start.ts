@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import type { Broker } from 'holdfast/broker'
 import type { Event, ServiceName, Topic } from '../shared/domain.ts'
 import type { Service } from '../shared/service.ts'
-import type { Naive, NaiveService } from './context.ts'
+import type { NaiveContext, NaiveService } from './context.ts'
 import { delivery } from './delivery.ts'
 import { order } from './order.ts'
 import { payment } from './payment.ts'
@@ -11,7 +11,7 @@ import { restaurant } from './restaurant.ts'
 const SERVICES: Readonly<Record<ServiceName, NaiveService>> = { order, payment, restaurant, delivery }
 
 export interface NaiveOptions {
-  readonly query: Naive['query']
+  readonly query: NaiveContext['query']
   readonly broker: Broker
 }
 
@@ -22,7 +22,7 @@ export interface NaiveOptions {
 export async function startNaive(name: ServiceName, { query, broker }: NaiveOptions): Promise<Service> {
   const { signal } = new AbortController()
   /** The number of running handlers. The supervisor uses it to detect that the system is idle. */
-  let underWay = 0
+  let inFlight = 0
 
   async function publish(topic: Topic, event: Event): Promise<void> {
     const message = {
@@ -40,16 +40,16 @@ export async function startNaive(name: ServiceName, { query, broker }: NaiveOpti
     for (let partition = 0; partition < broker.partitions; partition++) {
       await broker.subscribe({ topic, group, partition, prefetch: 32 }, (delivery) => {
         delivery.ack()
-        underWay += 1
+        inFlight += 1
         handle(JSON.parse(delivery.message.payload) as E)
           .catch(() => {}) // a real service would log the error, but still lose the message
           .finally(() => {
-            underWay -= 1
+            inFlight -= 1
           })
       })
     }
   }
 
   const routes = await SERVICES[name]({ query, publish, on })
-  return { routes, inHand: async () => underWay, stop: async () => {} }
+  return { routes, inFlight: async () => inFlight, stop: async () => {} }
 }

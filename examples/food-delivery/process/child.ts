@@ -1,6 +1,6 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
-import type { ToProgram } from './program.ts'
+import type { ParentMessage } from './program.ts'
 
 /** The child processes of all runs. They are killed when this process exits. */
 const children = new Set<ChildProcess>()
@@ -18,7 +18,7 @@ export function programOf(moduleUrl: string, name: string): string {
 }
 
 /** The configuration of a child process, and the parent's callbacks. */
-export interface Life<Config, Message> {
+export interface StartOptions<Config, Message> {
   /** The name for error messages, such as `the payment service`. */
   readonly name: string
   readonly config: Config
@@ -34,12 +34,12 @@ export interface Life<Config, Message> {
  * `fail` is called if the process cannot be spawned, is not ready in time, or exits unexpectedly. SIGKILL is
  * expected. After a timeout or an exit, the error includes the end of the child's stderr output.
  */
-export class Child<Config, Order, Message extends { kind: string }> {
+export class Child<Config, Command, Message extends { kind: string }> {
   readonly #process: ChildProcess
   readonly #exited: Promise<void>
   readonly #fail: (error: Error) => void
-  #life: Life<Config, Message> | undefined
-  #late: NodeJS.Timeout | undefined
+  #options: StartOptions<Config, Message> | undefined
+  #startTimer: NodeJS.Timeout | undefined
   #stderr = ''
   #ready = false
   #stopping = false
@@ -54,7 +54,7 @@ export class Child<Config, Order, Message extends { kind: string }> {
       this.#stderr = (this.#stderr + text).slice(-4_000)
     })
     child.once('error', fail)
-    child.on('message', (message: Message) => this.#hear(message))
+    child.on('message', (message: Message) => this.#receive(message))
     this.#exited = new Promise((resolve) => {
       child.once('close', (code, signal) => {
         children.delete(child)
@@ -73,15 +73,15 @@ export class Child<Config, Order, Message extends { kind: string }> {
     return this.#isKilled
   }
 
-  start(life: Life<Config, Message>): void {
-    this.#life = life
-    this.#late = setTimeout(() => this.#failed(`did not start within ${START_MS} ms`), START_MS)
-    this.#tell({ kind: 'start', config: life.config })
+  start(options: StartOptions<Config, Message>): void {
+    this.#options = options
+    this.#startTimer = setTimeout(() => this.#failed(`did not start within ${START_MS} ms`), START_MS)
+    this.#sendToChild({ kind: 'start', config: options.config })
   }
 
   /** Does nothing if the process has exited. */
-  send(order: Order): void {
-    this.#tell({ kind: 'order', order })
+  send(command: Command): void {
+    this.#sendToChild({ kind: 'command', command })
   }
 
   kill(): void {
@@ -99,31 +99,31 @@ export class Child<Config, Order, Message extends { kind: string }> {
     this.#stopping = true
     const timer = setTimeout(() => this.kill(), withinMs)
     this.resume()
-    this.#tell({ kind: 'stop' })
+    this.#sendToChild({ kind: 'stop' })
     await this.#exited
     clearTimeout(timer)
   }
 
-  #hear(message: Message): void {
+  #receive(message: Message): void {
     if (message.kind === 'ready') {
-      clearTimeout(this.#late)
+      clearTimeout(this.#startTimer)
       this.#ready = true
     }
-    this.#life?.onMessage(message)
+    this.#options?.onMessage(message)
   }
 
   #end(code: number | null, signal: NodeJS.Signals | null): void {
-    clearTimeout(this.#late)
+    clearTimeout(this.#startTimer)
     this.#ready = false
-    this.#life?.onEnd(signal === 'SIGKILL' && !this.#stopping)
+    this.#options?.onEnd(signal === 'SIGKILL' && !this.#stopping)
     if (signal !== 'SIGKILL' && !this.#stopping) this.#failed(`exited unexpectedly (${code ?? signal})`)
   }
 
   #failed(what: string): void {
-    this.#fail(new Error(`${this.#life?.name ?? 'a spare process'} ${what}\n${this.#stderr}`))
+    this.#fail(new Error(`${this.#options?.name ?? 'a spare process'} ${what}\n${this.#stderr}`))
   }
 
-  #tell(message: ToProgram<Config, Order>): void {
+  #sendToChild(message: ParentMessage<Config, Command>): void {
     if (this.#process.connected) this.#process.send(message, () => {})
   }
 }

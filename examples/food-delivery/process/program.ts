@@ -1,31 +1,31 @@
 /** The IPC messages from parent to child: `start`, then any number of commands, then `stop`. */
-export type ToProgram<Config, Order> =
+export type ParentMessage<Config, Command> =
   | { readonly kind: 'start'; readonly config: Config }
-  | { readonly kind: 'order'; readonly order: Order }
+  | { readonly kind: 'command'; readonly command: Command }
   | { readonly kind: 'stop' }
 
 /** A child's IPC channel to its parent. */
-export interface Parent<Order, Message> {
-  tell(message: Message): void
+export interface Parent<Command, Message> {
+  send(message: Message): void
   /** Adds a listener for future commands. Earlier commands are not replayed. */
-  onOrder(read: (order: Order) => void): void
+  onCommand(read: (command: Command) => void): void
 }
 
 /**
  * Runs the child's side of `Child`. `begin` receives the parent's configuration and returns a stop function.
  * The process exits if the parent sends `stop` or disconnects, or if starting or stopping fails.
  */
-export function runAsChild<Config, Order, Message>(
-  begin: (config: Config, parent: Parent<Order, Message>) => Promise<() => Promise<void>>,
+export function runAsChild<Config, Command, Message>(
+  begin: (config: Config, parent: Parent<Command, Message>) => Promise<() => Promise<void>>,
 ): void {
-  type Told = ToProgram<Config, Order>
-  const parent: Parent<Order, Message> = {
-    tell(message) {
+  type Incoming = ParentMessage<Config, Command>
+  const parent: Parent<Command, Message> = {
+    send(message) {
       if (process.connected) process.send?.(message, undefined, {}, () => {})
     },
-    onOrder(read) {
-      process.on('message', (told: Told) => {
-        if (told.kind === 'order') read(told.order)
+    onCommand(read) {
+      process.on('message', (message: Incoming) => {
+        if (message.kind === 'command') read(message.command)
       })
     },
   }
@@ -33,11 +33,11 @@ export function runAsChild<Config, Order, Message>(
   // The parent handles Ctrl-C and then stops its children.
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => {})
   let begun: Promise<() => Promise<void>> | undefined
-  process.on('message', (told: Told) => {
-    if (told.kind === 'start') {
-      begun = begin(told.config, parent)
+  process.on('message', (message: Incoming) => {
+    if (message.kind === 'start') {
+      begun = begin(message.config, parent)
       begun.catch(fail)
-    } else if (told.kind === 'stop') {
+    } else if (message.kind === 'stop') {
       end(begun).catch(fail)
     }
   })

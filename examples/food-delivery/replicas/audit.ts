@@ -1,7 +1,7 @@
 /**
- * Compares the final state of the sites with their logs of committed operations. The audit does not use version
- * vectors or merge functions. A version counts as replaced if a committed operation read it before writing.
- * Every other version must still be visible, or appear in a conflict log.
+ * Compares the final state of the sites with their logs of committed operations. The audit does not use
+ * version vectors or merge functions. A version counts as replaced if a committed operation read it before
+ * writing. Every other version must still be visible, or appear in a conflict log.
  */
 import type { CollectionName, Entry, Reading, SiteName } from './operations.ts'
 
@@ -67,13 +67,13 @@ export function audit(dumps: readonly SiteDump[], answers: readonly Answer[]): A
       continue
     }
     const replaced = new Set(own.flatMap(({ saw }) => saw))
-    const standing = new Set(readings.flatMap(({ versions }) => versions))
+    const visible = new Set(readings.flatMap(({ versions }) => versions))
     for (const { id, site, wrote, kind } of own) {
-      if (replaced.has(wrote) && standing.has(wrote)) {
+      if (replaced.has(wrote) && visible.has(wrote)) {
         find('cameBack', `${record.key}: ${wrote} is visible although a later operation replaced it`)
       }
       // A deletion does not leave a visible version.
-      if (kind === 'delete' || replaced.has(wrote) || standing.has(wrote) || inConflicts.has(wrote)) continue
+      if (kind === 'delete' || replaced.has(wrote) || visible.has(wrote) || inConflicts.has(wrote)) continue
       find('lost', `${record.key}: ${wrote} from ${site} is missing although no operation replaced it`)
       if (confirmed.has(id))
         find('confirmedAndLost', `${record.key}: ${wrote} had been confirmed by two sites`)

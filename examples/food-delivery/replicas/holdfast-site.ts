@@ -7,7 +7,7 @@ import {
   type PeerLink,
   type RecordVersion,
 } from 'holdfast/replica'
-import { type LocalSite, type SiteParts, writeDown } from './local-site.ts'
+import { type LocalSite, logOperation, type SiteParts } from './local-site.ts'
 import {
   type CollectionName,
   KEYS,
@@ -16,7 +16,7 @@ import {
   SITES,
   type SiteName,
 } from './operations.ts'
-import { type Missing, spoilBroker, spoilLink } from './without.ts'
+import { brokerWithout, linkWithout, type ReplicaMechanism } from './without.ts'
 
 interface Named {
   readonly id: string
@@ -30,14 +30,17 @@ const COLLECTIONS = {
 
 const CONFIRM_MS = 1_500
 
-export async function startHoldfastSite(parts: SiteParts, without: Missing | undefined): Promise<LocalSite> {
+export async function startHoldfastSite(
+  parts: SiteParts,
+  without: ReplicaMechanism | undefined,
+): Promise<LocalSite> {
   const { site, store } = parts
   const replica = createReplica(store, { id: site, members: SITES, collections: COLLECTIONS })
   const link = (peer: SiteName): PeerLink =>
-    spoilLink({ ask: (question) => parts.ask(peer, question) }, without)
+    linkWithout({ ask: (question) => parts.ask(peer, question) }, without)
   const peers = Object.fromEntries(SITES.filter((peer) => peer !== site).map((peer) => [peer, link(peer)]))
   const running = replica.start({
-    broker: spoilBroker(parts.broker, without),
+    broker: brokerWithout(parts.broker, without),
     ...(without === 'pulls' ? {} : { peers }),
     pullEveryMs: 700,
     pulseEveryMs: 500,
@@ -72,10 +75,10 @@ export async function startHoldfastSite(parts: SiteParts, without: Missing | und
     stop: () => running.stop({ drainMs: 1_000 }),
   }
 
-  async function perform(tx: Parameters<typeof writeDown>[0], operation: Operation) {
+  async function perform(tx: Parameters<typeof logOperation>[0], operation: Operation) {
     const { id, kind, collection: name, key, confirm } = operation
     if (name === 'likes') {
-      await writeDown(tx, operation, { wrote: id, saw: [] })
+      await logOperation(tx, operation, { wrote: id, saw: [] })
       return replica.update(
         tx,
         name,
@@ -92,7 +95,7 @@ export async function startHoldfastSite(parts: SiteParts, without: Missing | und
         ? await replica.delete(tx, name, key, { confirm })
         : await replica.put(tx, name, key, { id }, { confirm })
     if (change === undefined) return undefined // nothing to delete
-    await writeDown(tx, operation, { wrote: id, saw })
+    await logOperation(tx, operation, { wrote: id, saw })
     return change
   }
 

@@ -5,7 +5,7 @@ import type { SiteDump } from './audit.ts'
 import type { Entry, Operation, Reading, SiteName } from './operations.ts'
 
 /** The response to a successful operation. */
-export interface Done {
+export interface OperationResult {
   readonly confirmed: boolean
   /** How far the site may lag behind its peers, or null if that is unknown. */
   readonly staleMs: number | null
@@ -13,7 +13,7 @@ export interface Done {
 
 /** The interface that both the naive site and the Holdfast site implement. */
 export interface LocalSite {
-  operate(operation: Operation): Promise<Done>
+  operate(operation: Operation): Promise<OperationResult>
   readings(): Promise<readonly Reading[]>
   /** Returns the versions that appear in the conflict log. */
   inConflicts(): Promise<readonly string[]>
@@ -34,7 +34,7 @@ export const ENTRY_TABLE =
   'create table if not exists demo_entry (id text primary key, collection text not null, key text not null, kind text not null, wrote text not null, saw text not null)'
 
 /** Logs an operation for the audit. `tx` must be the transaction that performs the operation. */
-export async function writeDown(
+export async function logOperation(
   tx: Transaction,
   { id, collection, key, kind }: Operation,
   { wrote, saw }: Pick<Entry, 'wrote' | 'saw'>,

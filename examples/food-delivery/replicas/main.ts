@@ -24,14 +24,14 @@ export async function main(argv: readonly string[], io: Io, signal: AbortSignal)
     const missing = mode === 'holdfast' ? without : undefined
     results.push(await run({ mode, without: missing, orders, seed, faults, signal }))
   }
-  const ok = judge(results, faults !== 'none')
+  const ok = isExpectedResult(results, faults !== 'none')
   if (json) io.out(`${JSON.stringify({ flow: 'replicas', runs: results.map(toJson), ok })}\n`)
   else io.out(flowReport(results, { anomalies: ANOMALIES, figures: FIGURES, ok, colour: io.colour }))
   return ok ? 0 : 1
 }
 
 /** The Holdfast run must be free of anomalies. In a comparison with faults, the naive run must have some. */
-function judge(results: readonly RunResult[], faults: boolean): boolean {
+function isExpectedResult(results: readonly RunResult[], faults: boolean): boolean {
   return results.every((result) =>
     result.mode === 'naive'
       ? !faults || results.length === 1 || totalAnomalies(result.anomalies) > 0

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { sql } from 'holdfast/store'
 import type { LocalSite, SiteParts } from './local-site.ts'
-import { writeDown } from './local-site.ts'
+import { logOperation } from './local-site.ts'
 import { type CollectionName, type Operation, SITES } from './operations.ts'
 
 const TOPIC = 'rows'
@@ -44,7 +44,7 @@ export async function startNaiveSite({ site, store, broker }: SiteParts): Promis
         }
         if (kind === 'delete') await tx.execute(sql`delete from naive_row where key = ${key}`)
         else await upsert(tx, next)
-        await writeDown(tx, operation, { wrote: id, saw: old === undefined ? [] : [old.version] })
+        await logOperation(tx, operation, { wrote: id, saw: old === undefined ? [] : [old.version] })
         return next
       })
       await send(operation, row)
@@ -83,7 +83,9 @@ export async function startNaiveSite({ site, store, broker }: SiteParts): Promis
     )
   }
 
-  /** Publishes a committed change. The change is never replicated if all attempts fail or the site crashes. */
+  /**
+   * Publishes a committed change. The change is never replicated if all attempts fail or the site crashes.
+   */
   async function send({ kind }: Operation, row: NaiveRow): Promise<void> {
     const payload = JSON.stringify({ from: site, kind, row })
     const message = {

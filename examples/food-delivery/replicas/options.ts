@@ -1,5 +1,5 @@
 import { Arguments, COMMON_OPTIONS, type CommonOptions } from '../arguments.ts'
-import { MISSING, type Missing } from './without.ts'
+import { REPLICA_MECHANISMS, type ReplicaMechanism } from './without.ts'
 
 export const HELP = `npm start -- --flow replicas: replicate dishes, carts and likes between three writable sites
 
@@ -13,7 +13,7 @@ An audit then compares the databases.
   --seed N           random seed for the operations and the faults (default 1)
   --faults LEVEL     none, default or heavy
   --only MODE        run only "holdfast" or only "naive" (the row with the newest timestamp wins)
-  --without NAME     disable one mechanism in the Holdfast run: ${MISSING.join(', ')}
+  --without NAME     disable one mechanism in the Holdfast run: ${REPLICA_MECHANISMS.join(', ')}
   --json             print one JSON object on standard output
   --verbose          show stack traces of errors
   --help             show this text
@@ -23,7 +23,7 @@ The Holdfast run is expected to have no anomalies. In a comparison with faults, 
 `
 
 /** @throws UsageError */
-export function readReplicasOptions(argv: readonly string[]): CommonOptions<Missing> {
+export function readReplicasOptions(argv: readonly string[]): CommonOptions<ReplicaMechanism> {
   const given = new Arguments(argv, COMMON_OPTIONS, 'npm start -- --flow replicas --help')
-  return given.common({ orders: 1500, faults: 'default', mechanisms: MISSING })
+  return given.common({ orders: 1500, faults: 'default', mechanisms: REPLICA_MECHANISMS })
 }

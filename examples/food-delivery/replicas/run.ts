@@ -7,7 +7,7 @@ import { chance } from '../shared/random.ts'
 import { type Answer, type Audit, audit, type SiteDump } from './audit.ts'
 import { planOperations, SITES, type SiteName } from './operations.ts'
 import { Sites } from './sites.ts'
-import type { Missing } from './without.ts'
+import type { ReplicaMechanism } from './without.ts'
 
 export interface RunResult extends Audit {
   readonly mode: string
@@ -31,25 +31,25 @@ export interface RunResult extends Audit {
 
 export interface RunOptions {
   readonly mode: 'naive' | 'holdfast'
-  readonly without: Missing | undefined
+  readonly without: ReplicaMechanism | undefined
   readonly orders: number
   readonly seed: number
   readonly faults: FaultLevel
   readonly signal: AbortSignal
 }
 
-const IN_HAND = 12
-const WEATHER_MS = { none: 0, default: 1_200, heavy: 700 } as const
+const CUSTOMERS = 12
+const FAULT_EVERY_MS = { none: 0, default: 1_200, heavy: 700 } as const
 /** A customer's pause between operations. It makes the run long enough for faults to occur. */
 const THINK_MS = 50
-const AWAY_MS = 500
+const DOWNTIME_MS = 500
 /** How long the final overwrite waits for a restart, or for a version that may never arrive. */
-const LAST_WORD_MS = 3_000
+const FINAL_WAIT_MS = 3_000
 /** How long to wait for the sites to agree. Deliberately broken runs may never agree, so they wait less. */
 const SETTLE_MS = { broken: 6_000, holdfast: 45_000 } as const
 
 /** The operation that `#finalOverwrite` sends to two sites. */
-const LAST = { kind: 'write', collection: 'cart', key: 'cart-0', confirm: false } as const
+const FINAL_WRITE = { kind: 'write', collection: 'cart', key: 'cart-0', confirm: false } as const
 
 /** Runs the workload with faults, then stops the faults, waits for the sites to agree, and audits them. */
 export async function run(options: RunOptions): Promise<RunResult> {
@@ -101,11 +101,11 @@ class Run {
 
   async finish(): Promise<RunResult> {
     const { orders, seed, mode, without, signal } = this.#options
-    const weather = new AbortController()
-    const blowing = this.#weather(AbortSignal.any([weather.signal, signal])).catch(() => {})
+    const stopFaults = new AbortController()
+    const injecting = this.#injectFaults(AbortSignal.any([stopFaults.signal, signal])).catch(() => {})
     const startMs = performance.now()
     const waiting = planOperations(orders, seed)
-    const customers = Array.from({ length: IN_HAND }, async (_, customer) => {
+    const customers = Array.from({ length: CUSTOMERS }, async (_, customer) => {
       for (let operation = waiting.shift(); operation; operation = waiting.shift()) {
         await this.#operate(operation, customer)
         await sleep(THINK_MS)
@@ -113,10 +113,10 @@ class Run {
     })
     await Promise.all(customers)
     const seconds = (performance.now() - startMs) / 1_000
-    weather.abort()
-    await blowing
+    stopFaults.abort()
+    await injecting
     this.#sites.cut([])
-    await this.#lastWord()
+    await this.#finalOverwrite()
     const { dumps, settledMs } = await this.#settled()
     return {
       mode: without === undefined ? mode : `without ${without}`,
@@ -162,12 +162,12 @@ class Run {
    * Writes a record at one site, waits until a second site sees it, and overwrites it there. If a disabled
    * mechanism lets the old version reappear, no later write can hide that anomaly from the audit.
    */
-  async #lastWord(): Promise<void> {
+  async #finalOverwrite(): Promise<void> {
     const [first, second] = SITES
-    const { collection, key } = LAST
+    const { collection, key } = FINAL_WRITE
     const write = async (site: SiteName, id: string): Promise<void> => {
       await this.#until(() => this.#sites.isUp(site))
-      const outcome = await this.#sites.operate(site, { ...LAST, id })
+      const outcome = await this.#sites.operate(site, { ...FINAL_WRITE, id })
       if (outcome.kind === 'done') this.#answers.push({ id, site, confirmed: false })
     }
     await write(first, 'last-1')
@@ -180,7 +180,7 @@ class Run {
   }
 
   async #until(holds: () => boolean | Promise<boolean>): Promise<void> {
-    const untilMs = performance.now() + LAST_WORD_MS
+    const untilMs = performance.now() + FINAL_WAIT_MS
     while (!(await holds()) && performance.now() < untilMs) {
       this.#options.signal.throwIfAborted()
       await sleep(50)
@@ -188,16 +188,16 @@ class Run {
   }
 
   /** At fixed intervals, kills a site, disconnects sites or restores the network, as chosen by the seed. */
-  async #weather(signal: AbortSignal): Promise<void> {
+  async #injectFaults(signal: AbortSignal): Promise<void> {
     const { faults, seed } = this.#options
-    const everyMs = WEATHER_MS[faults]
+    const everyMs = FAULT_EVERY_MS[faults]
     if (everyMs === 0) return
     for (let n = 0; ; n++) {
       await sleep(everyMs, undefined, { signal })
       const drawn = chance(seed, 'weather', n)
-      const whom = SITES[Math.floor(chance(seed, 'whom', n) * SITES.length)] as SiteName
-      if (drawn < 0.3) this.#sites.kill(whom, AWAY_MS)
-      const affected = drawn < 0.45 ? SITES : [whom]
+      const victim = SITES[Math.floor(chance(seed, 'whom', n) * SITES.length)] as SiteName
+      if (drawn < 0.3) this.#sites.kill(victim, DOWNTIME_MS)
+      const affected = drawn < 0.45 ? SITES : [victim]
       this.#cut = drawn < 0.3 || drawn > 0.8 ? [] : affected
       if (this.#cut.length > 0) this.#counts.cuts += 1
       this.#sites.cut(this.#cut)

@@ -11,15 +11,15 @@ import { openStore } from '../shared/store.ts'
 import type { SiteDump } from './audit.ts'
 import { gate } from './gate.ts'
 import { startHoldfastSite } from './holdfast-site.ts'
-import { type Done, dump, ENTRY_TABLE, type SiteParts } from './local-site.ts'
+import { dump, ENTRY_TABLE, type OperationResult, type SiteParts } from './local-site.ts'
 import { startNaiveSite } from './naive-site.ts'
 import type { Operation, SiteName } from './operations.ts'
-import type { Missing } from './without.ts'
+import type { ReplicaMechanism } from './without.ts'
 
 export interface SiteConfig {
   readonly site: SiteName
   readonly mode: 'naive' | 'holdfast'
-  readonly without: Missing | undefined
+  readonly without: ReplicaMechanism | undefined
   readonly storePath: string
   readonly queuePath: string
   /** 0 at the first start, to choose a free port. A restarted site reuses that port. */
@@ -28,7 +28,7 @@ export interface SiteConfig {
   readonly seed: number
 }
 
-export type SiteOrder =
+export type SiteCommand =
   | { readonly kind: 'peers'; readonly ports: Readonly<Record<string, number>> }
   | { readonly kind: 'network'; readonly cut: boolean }
   | { readonly kind: 'operation'; readonly operation: Operation }
@@ -36,17 +36,17 @@ export type SiteOrder =
 
 export type FromSite =
   | { readonly kind: 'ready'; readonly port: number }
-  | { readonly kind: 'answer'; readonly id: string; readonly done?: Done; readonly error?: string }
+  | { readonly kind: 'answer'; readonly id: string; readonly done?: OperationResult; readonly error?: string }
   | { readonly kind: 'dumped'; readonly number: number; readonly dump?: SiteDump }
 
 /** The fraction of messages that the broker loses. Only a pull from a peer can recover their changes. */
 const LOSE = { none: 0, default: 0.02, heavy: 0.06 } as const
 
-runAsChild<SiteConfig, SiteOrder, FromSite>(async (siteConfig, parent) => {
+runAsChild<SiteConfig, SiteCommand, FromSite>(async (siteConfig, parent) => {
   const { site, mode, without, faults, seed, ...config } = siteConfig
   let ports: Readonly<Record<string, number>> = {}
-  parent.onOrder((order) => {
-    if (order.kind === 'peers') ports = order.ports
+  parent.onCommand((command) => {
+    if (command.kind === 'peers') ports = command.ports
   })
   const { store } = await openStore({ kind: 'sqlite', path: config.storePath })
   const queue = await openStore({ kind: 'sqlite', path: config.queuePath })
@@ -94,23 +94,23 @@ runAsChild<SiteConfig, SiteOrder, FromSite>(async (siteConfig, parent) => {
   })
   await new Promise<void>((resolve) => server.listen(config.port, '127.0.0.1', resolve))
 
-  parent.onOrder((order) => {
-    if (order.kind === 'network') order.cut ? network.cut() : network.heal()
-    if (order.kind === 'operation') void operate(order.operation)
-    if (order.kind === 'dump') {
+  parent.onCommand((command) => {
+    if (command.kind === 'network') command.cut ? network.cut() : network.heal()
+    if (command.kind === 'operation') void operate(command.operation)
+    if (command.kind === 'dump') {
       dump(site, store, local).then(
-        (found) => parent.tell({ kind: 'dumped', number: order.number, dump: found }),
-        () => parent.tell({ kind: 'dumped', number: order.number }),
+        (found) => parent.send({ kind: 'dumped', number: command.number, dump: found }),
+        () => parent.send({ kind: 'dumped', number: command.number }),
       )
     }
   })
-  parent.tell({ kind: 'ready', port: (server.address() as AddressInfo).port })
+  parent.send({ kind: 'ready', port: (server.address() as AddressInfo).port })
 
   async function operate(operation: Operation): Promise<void> {
     try {
-      parent.tell({ kind: 'answer', id: operation.id, done: await local.operate(operation) })
+      parent.send({ kind: 'answer', id: operation.id, done: await local.operate(operation) })
     } catch (error) {
-      parent.tell({ kind: 'answer', id: operation.id, error: (error as Error).message })
+      parent.send({ kind: 'answer', id: operation.id, error: (error as Error).message })
     }
   }
 

@@ -1,28 +1,28 @@
 import { Child, programOf } from '../process/child.ts'
 import type { SiteDump } from './audit.ts'
-import type { Done } from './local-site.ts'
+import type { OperationResult } from './local-site.ts'
 import { type Operation, SITES, type SiteName } from './operations.ts'
-import type { FromSite, SiteConfig, SiteOrder } from './site.ts'
+import type { FromSite, SiteCommand, SiteConfig } from './site.ts'
 
 const PROGRAM = programOf(import.meta.url, './site')
 const STOP_MS = 5_000
 
 export type Outcome =
-  | { readonly kind: 'done'; readonly done: Done }
+  | { readonly kind: 'done'; readonly done: OperationResult }
   | { readonly kind: 'failed'; readonly error: string }
   /** The site was killed before it responded. */
   | { readonly kind: 'unanswered' }
 
-interface Life {
-  readonly child: Child<SiteConfig, SiteOrder, FromSite>
-  readonly inHand: Map<string, (outcome: Outcome) => void>
+interface SiteProcess {
+  readonly child: Child<SiteConfig, SiteCommand, FromSite>
+  readonly inFlight: Map<string, (outcome: Outcome) => void>
   readonly dumps: Map<number, (dump: SiteDump | undefined) => void>
 }
 
 /** Starts, kills, restarts and disconnects the three site processes. */
 export class Sites {
   readonly #config: (site: SiteName, port: number) => SiteConfig
-  readonly #lives = new Map<SiteName, Life>()
+  readonly #processes = new Map<SiteName, SiteProcess>()
   readonly #ports: Record<string, number> = {}
   readonly #cut = new Set<SiteName>()
   #stopping = false
@@ -45,33 +45,34 @@ export class Sites {
   }
 
   isUp(site: SiteName): boolean {
-    return this.#lives.get(site)?.child.isReady === true
+    return this.#processes.get(site)?.child.isReady === true
   }
 
   operate(site: SiteName, operation: Operation): Promise<Outcome> {
-    const life = this.#lives.get(site)
-    if (life === undefined || !life.child.isReady) return Promise.resolve({ kind: 'failed', error: 'down' })
+    const running = this.#processes.get(site)
+    if (running === undefined || !running.child.isReady)
+      return Promise.resolve({ kind: 'failed', error: 'down' })
     return new Promise((resolve) => {
-      life.inHand.set(operation.id, resolve)
-      life.child.send({ kind: 'operation', operation })
+      running.inFlight.set(operation.id, resolve)
+      running.child.send({ kind: 'operation', operation })
     })
   }
 
   /** Kills a site with SIGKILL and restarts it after `downtimeMs`. */
-  kill(site: SiteName, awayMs: number): void {
-    const life = this.#lives.get(site)
-    if (life === undefined || !life.child.isReady) return
+  kill(site: SiteName, downtimeMs: number): void {
+    const running = this.#processes.get(site)
+    if (running === undefined || !running.child.isReady) return
     this.kills += 1
-    life.child.kill()
+    running.child.kill()
     setTimeout(() => {
       if (!this.#stopping) void this.#start(site).catch(() => {})
-    }, awayMs)
+    }, downtimeMs)
   }
 
   cut(sites: readonly SiteName[]): void {
     this.#cut.clear()
     for (const site of sites) this.#cut.add(site)
-    for (const [site, { child }] of this.#lives) child.send({ kind: 'network', cut: this.#cut.has(site) })
+    for (const [site, { child }] of this.#processes) child.send({ kind: 'network', cut: this.#cut.has(site) })
   }
 
   /** Returns the contents of all sites, or undefined if a site is unavailable. */
@@ -79,11 +80,11 @@ export class Sites {
     const number = ++this.#dumps
     const dumps = await Promise.all(
       SITES.map((site) => {
-        const life = this.#lives.get(site)
-        if (life === undefined || !life.child.isReady) return undefined
+        const running = this.#processes.get(site)
+        if (running === undefined || !running.child.isReady) return undefined
         return new Promise<SiteDump | undefined>((resolve) => {
-          life.dumps.set(number, resolve)
-          life.child.send({ kind: 'dump', number })
+          running.dumps.set(number, resolve)
+          running.child.send({ kind: 'dump', number })
         })
       }),
     )
@@ -92,42 +93,48 @@ export class Sites {
 
   async stop(): Promise<void> {
     this.#stopping = true
-    await Promise.all([...this.#lives.values()].map(({ child }) => child.stop(STOP_MS)))
+    await Promise.all([...this.#processes.values()].map(({ child }) => child.stop(STOP_MS)))
   }
 
   /** Resolves when the site is ready. */
   #start(site: SiteName): Promise<void> {
-    const life: Life = { child: new Child(PROGRAM, this.#fail), inHand: new Map(), dumps: new Map() }
-    this.#lives.set(site, life)
+    const running: SiteProcess = {
+      child: new Child(PROGRAM, this.#fail),
+      inFlight: new Map(),
+      dumps: new Map(),
+    }
+    this.#processes.set(site, running)
     return new Promise((resolve) => {
-      life.child.start({
+      running.child.start({
         name: site,
         config: this.#config(site, this.#ports[site] ?? 0),
         onMessage: (message) => {
           if (message.kind === 'answer') {
             const { id, done, error = '' } = message
-            life.inHand.get(id)?.(done === undefined ? { kind: 'failed', error } : { kind: 'done', done })
-            life.inHand.delete(id)
+            running.inFlight.get(id)?.(
+              done === undefined ? { kind: 'failed', error } : { kind: 'done', done },
+            )
+            running.inFlight.delete(id)
           } else if (message.kind === 'dumped') {
-            life.dumps.get(message.number)?.(message.dump)
-            life.dumps.delete(message.number)
+            running.dumps.get(message.number)?.(message.dump)
+            running.dumps.delete(message.number)
           } else {
-            this.#introduce(site, life, message.port)
+            this.#introduce(site, running, message.port)
             resolve()
           }
         },
         onEnd: () => {
-          for (const answer of life.inHand.values()) answer({ kind: 'unanswered' })
-          for (const answer of life.dumps.values()) answer(undefined)
+          for (const answer of running.inFlight.values()) answer({ kind: 'unanswered' })
+          for (const answer of running.dumps.values()) answer(undefined)
         },
       })
     })
   }
 
   /** Sends the network state to a newly started site, and the updated list of ports to all sites. */
-  #introduce(site: SiteName, { child }: Life, port: number): void {
+  #introduce(site: SiteName, { child }: SiteProcess, port: number): void {
     this.#ports[site] = port
     if (this.#cut.has(site)) child.send({ kind: 'network', cut: true })
-    for (const other of this.#lives.values()) other.child.send({ kind: 'peers', ports: this.#ports })
+    for (const other of this.#processes.values()) other.child.send({ kind: 'peers', ports: this.#ports })
   }
 }

@@ -9,15 +9,15 @@ import type { PeerLink } from 'holdfast/replica'
  * - `siblings`: if a record has concurrent versions, only one of them arrives.
  * - `pulls`: sites do not pull missed changes from their peers, and rely on the broker alone.
  */
-export const MISSING = ['vector', 'siblings', 'pulls'] as const
-export type Missing = (typeof MISSING)[number]
+export const REPLICA_MECHANISMS = ['vector', 'siblings', 'pulls'] as const
+export type ReplicaMechanism = (typeof REPLICA_MECHANISMS)[number]
 
 interface State {
   readonly context: readonly (readonly [string, number])[]
   readonly alive: readonly (readonly [string, number, unknown])[]
 }
 
-function spoil(state: State, without: Missing): State {
+function stateWithout(state: State, without: ReplicaMechanism): State {
   if (without === 'siblings') return { ...state, alive: state.alive.slice(-1) }
   if (without === 'vector') {
     const context = state.context.filter(([replica]) => state.alive.some(([writer]) => writer === replica))
@@ -26,7 +26,7 @@ function spoil(state: State, without: Missing): State {
   return state
 }
 
-export function spoilBroker(broker: Broker, without: Missing | undefined): Broker {
+export function brokerWithout(broker: Broker, without: ReplicaMechanism | undefined): Broker {
   if (without === undefined) return broker
   return {
     ...broker,
@@ -34,7 +34,7 @@ export function spoilBroker(broker: Broker, without: Missing | undefined): Broke
     subscribe: (subscription, deliver) =>
       broker.subscribe(subscription, (delivery) => {
         const change = JSON.parse(delivery.message.payload) as { state?: State }
-        const payload = change.state ? { ...change, state: spoil(change.state, without) } : change
+        const payload = change.state ? { ...change, state: stateWithout(change.state, without) } : change
         deliver({
           message: { ...delivery.message, payload: JSON.stringify(payload) },
           redelivered: delivery.redelivered,
@@ -45,7 +45,7 @@ export function spoilBroker(broker: Broker, without: Missing | undefined): Broke
   }
 }
 
-export function spoilLink(link: PeerLink, without: Missing | undefined): PeerLink {
+export function linkWithout(link: PeerLink, without: ReplicaMechanism | undefined): PeerLink {
   if (without === undefined) return link
   return {
     async ask(question, options) {
@@ -53,7 +53,7 @@ export function spoilLink(link: PeerLink, without: Missing | undefined): PeerLin
       if (answer.states === undefined) return answer
       return {
         ...answer,
-        states: answer.states.map(([name, key, state]) => [name, key, spoil(state, without)]),
+        states: answer.states.map(([name, key, state]) => [name, key, stateWithout(state, without)]),
       }
     },
   }

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs'
 import type { RunResult } from '../run/run.ts'
 import type { TimelineEvent } from '../run/timeline.ts'
 import { SERVICES } from '../shared/domain.ts'
-import { ANOMALY_ROWS, FAULT_WORDS, totalAnomalies } from './rows.ts'
+import { ANOMALY_ROWS, FAULT_LABELS, totalAnomalies } from './rows.ts'
 
 export interface PageContext {
   readonly ok: boolean
@@ -18,7 +18,7 @@ export function writePage(path: string, runs: readonly RunResult[], context: Pag
 
 function page(runs: readonly RunResult[], { ok, orders, seed, faults }: PageContext): string {
   const longestMs = Math.max(...runs.map((r) => r.durationMs))
-  const scale = { longestMs, endedMost: Math.max(1, ...runs.flatMap((r) => endedPerBucket(r, longestMs))) }
+  const scale = { longestMs, finishedMax: Math.max(1, ...runs.flatMap((r) => endedPerBucket(r, longestMs))) }
   return `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -57,16 +57,16 @@ function table(runs: readonly RunResult[]): string {
   const row = (name: string, cells: readonly string[], classes: readonly string[] = []): string =>
     `<tr><th scope="row">${html(name)}</th>${cells.map((c, i) => `<td class="${classes[i] ?? ''}">${c}</td>`).join('')}</tr>`
   const all = (cell: (run: RunResult) => string): string[] => runs.map(cell)
-  const anomalies = ANOMALY_ROWS.map(([kind, words]) =>
+  const anomalies = ANOMALY_ROWS.map(([kind, title]) =>
     row(
-      words,
+      title,
       all((r) => String(r.anomalies[kind])),
       runs.map((r) => (r.anomalies[kind] > 0 ? 'bad' : 'good')),
     ),
   )
-  const faults = Object.entries(FAULT_WORDS).map(([kind, words]) =>
+  const faults = Object.entries(FAULT_LABELS).map(([kind, title]) =>
     row(
-      words,
+      title,
       all((r) => String(r.faults[kind] ?? 0)),
     ),
   )
@@ -112,13 +112,13 @@ const LANES: readonly (readonly [TimelineEvent['kind'], string])[] = [
 /** All charts on a page use the same scale, so that readers can compare them. */
 interface Scale {
   readonly longestMs: number
-  readonly endedMost: number
+  readonly finishedMax: number
 }
 
-function chart(run: RunResult, { longestMs, endedMost }: Scale): string {
+function chart(run: RunResult, { longestMs, finishedMax }: Scale): string {
   const x = (atMs: number): number => LEFT + (Math.min(atMs, longestMs) / longestMs) * (WIDTH - LEFT - 10)
   const lanesTop = AREA + 24
-  const parts: string[] = [throughput(run, { longestMs, endedMost }, x)]
+  const parts: string[] = [throughput(run, { longestMs, finishedMax }, x)]
   SERVICES.forEach((service, lane) => {
     const y = lanesTop + lane * LANE
     parts.push(laneLine(service, y, x(run.durationMs)))
@@ -132,9 +132,9 @@ function chart(run: RunResult, { longestMs, endedMost }: Scale): string {
       )
     }
   })
-  LANES.forEach(([kind, words], i) => {
+  LANES.forEach(([kind, title], i) => {
     const y = lanesTop + (SERVICES.length + i) * LANE
-    parts.push(laneLine(words, y, x(run.durationMs)))
+    parts.push(laneLine(title, y, x(run.durationMs)))
     const marks = run.timeline
       .filter((e) => e.kind === kind)
       .map((e) => `M${f(x(e.atMs))} ${y - 6}v12`)
@@ -155,13 +155,13 @@ function endedPerBucket(run: RunResult, longestMs: number): number[] {
   return buckets
 }
 
-function throughput(run: RunResult, { longestMs, endedMost }: Scale, x: (atMs: number) => number): string {
+function throughput(run: RunResult, { longestMs, finishedMax }: Scale, x: (atMs: number) => number): string {
   const buckets = endedPerBucket(run, longestMs)
-  const perSecond = (endedMost * 1000) / BUCKET_MS
+  const perSecond = (finishedMax * 1000) / BUCKET_MS
   const bars = buckets
     .map((count, i) => {
       if (count === 0) return ''
-      const height = (count / endedMost) * (AREA - 14)
+      const height = (count / finishedMax) * (AREA - 14)
       const from = x(i * BUCKET_MS)
       return `<rect class="ended" x="${f(from)}" y="${f(AREA - height)}" width="${f(Math.max(1, x((i + 1) * BUCKET_MS) - from - 1))}" height="${f(height)}"><title>${count} orders finished at ${seconds(i * BUCKET_MS)}</title></rect>`
     })
@@ -187,10 +187,10 @@ function legend(): string {
 }
 
 function details(run: RunResult): string {
-  const groups = ANOMALY_ROWS.flatMap(([kind, words]) => {
+  const groups = ANOMALY_ROWS.flatMap(([kind, title]) => {
     const texts = run.findings.filter((f) => f.kind === kind).map((f) => f.text)
     const more = run.anomalies[kind] - texts.length
-    return texts.length === 0 ? [] : [group(words, texts, kind === 'dishesOversold' ? 0 : more)]
+    return texts.length === 0 ? [] : [group(title, texts, kind === 'dishesOversold' ? 0 : more)]
   })
   const stuck = run.stuck.map(({ state, count }) => `${count} ${state}`)
   if (stuck.length > 0) groups.push(group('unfinished orders', stuck, 0))

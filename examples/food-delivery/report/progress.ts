@@ -25,7 +25,7 @@ function bar(write: (text: string) => void, columns: number): Screen {
       const drawn = '█'.repeat(filled) + '░'.repeat(cells - filled)
       const words = phase === 'running' ? '' : `, ${phase}`
       write(
-        `\r\u001b[K  ${run.padEnd(NAME)}${drawn} ${ended}/${orders} orders, ${kills} kills, ${faults} faults${words}`,
+        `\r\u001b[K  ${run.padEnd(NAME)}${drawn} ${ended}/${orders} orders, ${formatKills(kills)}, ${faults} faults${words}`,
       )
     },
     done(run, result) {
@@ -35,19 +35,25 @@ function bar(write: (text: string) => void, columns: number): Screen {
 }
 
 function lines(write: (text: string) => void): Screen {
-  let said = ''
+  let lastKey = ''
   return {
     show(run, { phase, ended, orders, kills, faults }) {
       const quarter = Math.floor((4 * ended) / orders)
       const key = `${run} ${phase} ${phase === 'running' ? quarter : ''}`
-      if (key === said || phase === 'starting') return
-      said = key
-      write(`  ${run}: ${phase}, ${ended}/${orders} orders finished, ${kills} kills, ${faults} faults\n`)
+      if (key === lastKey || phase === 'starting') return
+      lastKey = key
+      write(
+        `  ${run}: ${phase}, ${ended}/${orders} orders finished, ${formatKills(kills)}, ${faults} faults\n`,
+      )
     },
     done: (run, result) => write(summary(run, result)),
   }
 }
 
 function summary(run: string, { ended, orders, durationMs, kills }: RunResult): string {
-  return `  ${run.padEnd(NAME)}${ended} of ${orders} orders finished in ${(durationMs / 1000).toFixed(1)} s, ${kills} kills\n`
+  return `  ${run.padEnd(NAME)}${ended} of ${orders} orders finished in ${(durationMs / 1000).toFixed(1)} s, ${formatKills(kills)}\n`
+}
+
+function formatKills(count: number): string {
+  return count === 1 ? '1 kill' : `${count} kills`
 }

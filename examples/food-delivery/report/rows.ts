@@ -12,7 +12,7 @@ export const ANOMALY_ROWS: readonly (readonly [keyof Anomalies, string])[] = [
   ['servicesDisagree', 'orders on which services disagree'],
 ]
 
-export const FAULT_WORDS: Readonly<Record<string, string>> = {
+export const FAULT_LABELS: Readonly<Record<string, string>> = {
   kill: 'processes killed',
   pause: 'processes paused',
   duplicate: 'messages duplicated',

@@ -1,5 +1,5 @@
 import type { RunResult } from '../run/run.ts'
-import { ANOMALY_ROWS, FAULT_WORDS, formatAnomalyCount, totalAnomalies } from './rows.ts'
+import { ANOMALY_ROWS, FAULT_LABELS, formatAnomalyCount, totalAnomalies } from './rows.ts'
 
 interface Paint {
   bad(text: string): string
@@ -31,10 +31,10 @@ export function comparison(runs: readonly RunResult[], { bad, good, dim, strong 
       all((r) => r.name),
     ),
   )}`
-  for (const [kind, words] of ANOMALY_ROWS) {
+  for (const [kind, title] of ANOMALY_ROWS) {
     const colours = runs.map((r) => (r.anomalies[kind] > 0 ? bad : good))
     text += line(
-      words,
+      title,
       all((r) => String(r.anomalies[kind])),
       colours,
     )
@@ -60,12 +60,14 @@ export function comparison(runs: readonly RunResult[], { bad, good, dim, strong 
     'order latency, 99th percentile',
     all((r) => milliseconds(r.p99Ms)),
   )
-  const met = Object.entries(FAULT_WORDS).filter(([kind]) => runs.some((r) => (r.faults[kind] ?? 0) > 0))
-  if (met.length > 0) text += `\n  ${strong('injected faults')}\n`
-  for (const [kind, words] of met)
+  const injected = Object.entries(FAULT_LABELS).filter(([kind]) =>
+    runs.some((r) => (r.faults[kind] ?? 0) > 0),
+  )
+  if (injected.length > 0) text += `\n  ${strong('injected faults')}\n`
+  for (const [kind, title] of injected)
     text += dim(
       line(
-        words,
+        title,
         all((r) => String(r.faults[kind] ?? 0)),
       ),
     )

@@ -25,7 +25,7 @@ export interface CustomersOptions {
 
 const REQUEST_MS = 3_000
 const RETRY_MS = 60
-const MANAGER_LOOKS_MS = 10
+const MANAGER_POLL_MS = 10
 /** A customer stops retrying after this time. The order may then be unfinished or missing in the audit. */
 const GIVE_UP_MS = 60_000
 
@@ -50,7 +50,7 @@ async function placeOrder(
   record: CustomersRecord,
 ): Promise<void> {
   const { processes, signal } = options
-  const say = (type: Operation['type'], value: unknown): void =>
+  const log = (type: Operation['type'], value: unknown): void =>
     options.record({ process: order.key, type, f: 'place-order', value })
   const menu = await untilAnswered<MenuItem[]>(
     () => request(processes.url('restaurant'), 'GET', '/menu', undefined, {}, signal),
@@ -70,14 +70,14 @@ async function placeOrder(
   const answer = await untilAnswered<{ orderId: string } | null>(async () => {
     attempt += 1
     if (attempt > 1) record.retries += 1
-    say('invoke', { key: order.key, attempt, ...body })
+    log('invoke', { key: order.key, attempt, ...body })
     try {
       const headers = { 'idempotency-key': order.key, attempt: String(attempt) }
       const answered = await request(processes.url('order'), 'POST', '/orders', body, headers, signal)
-      say('ok', answered)
+      log('ok', answered)
       return answered
     } catch (error) {
-      say('info', { key: order.key, attempt, error: (error as Error).message })
+      log('info', { key: order.key, attempt, error: (error as Error).message })
       throw error
     }
   }, signal)
@@ -98,19 +98,19 @@ export async function runManager(options: {
   let changedAt = 0
   for (const { afterOrders, dish, priceCents } of workload.priceChanges()) {
     while (!signal.aborted && ended() < changedAt + afterOrders) {
-      await sleep(MANAGER_LOOKS_MS, undefined, { signal }).catch(() => {})
+      await sleep(MANAGER_POLL_MS, undefined, { signal }).catch(() => {})
     }
     if (signal.aborted) return
     changedAt = ended()
-    const say = (type: Operation['type'], value: unknown): void =>
+    const log = (type: Operation['type'], value: unknown): void =>
       record({ process: 'manager', type, f: 'change-price', value })
     await untilAnswered(async () => {
-      say('invoke', { dish, priceCents })
+      log('invoke', { dish, priceCents })
       try {
         await request(processes.url('restaurant'), 'PUT', `/menu/${dish}`, { priceCents }, {}, signal)
-        say('ok', { dish, priceCents })
+        log('ok', { dish, priceCents })
       } catch (error) {
-        say('info', { dish, priceCents, error: (error as Error).message })
+        log('info', { dish, priceCents, error: (error as Error).message })
         throw error
       }
     }, signal)

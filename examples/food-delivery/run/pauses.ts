@@ -1,5 +1,6 @@
 /**
- * The supervisor's side of process pauses, which test fencing in the saga flow. `saga/pause.ts` is the other side.
+ * The supervisor's side of process pauses, which test fencing in the saga flow. `saga/pause.ts` is the
+ * other side.
  *
  * 1. Just before it sends a status update, a process requests a pause. The supervisor grants the request only
  *    if another process of the same service can take over. Otherwise both could pause and block all orders.
@@ -20,10 +21,10 @@ export interface Pausable {
 }
 
 /** A request to pause during the order `key`. A `forced` request waits until a pause is possible. */
-export interface Wish {
+export interface PauseRequest {
   readonly service: string
   readonly key: string
-  readonly sure: boolean
+  readonly forced: boolean
   readonly answer: (granted: boolean) => void
 }
 
@@ -33,38 +34,40 @@ export interface Orders {
   readonly count: number
 }
 
-/** If no order finishes for this long, the paused process is resumed, because it may be blocking the others. */
+/**
+ * If no order finishes for this long, the paused process is resumed, because it may be blocking the others.
+ */
 const STALLED_MS = 25_000
-const LOOK_EVERY_MS = 20
+const POLL_MS = 20
 
 export class Pauses {
   readonly #timeline: Timeline
   readonly #ended: Orders
   /** The keys of the orders whose forced pause has already been granted. */
-  readonly #had = new Set<string>()
-  readonly #under = new Map<Pausable, string>()
+  readonly #forcedKeys = new Set<string>()
+  readonly #paused = new Map<Pausable, string>()
 
   constructor(timeline: Timeline, ended: Orders) {
     this.#timeline = timeline
     this.#ended = ended
   }
 
-  /** True from the grant of a pause until the stale update is sent. The process must not be killed meanwhile. */
-  isUnder(process: Pausable): boolean {
-    return this.#under.has(process)
+  /** True from the grant of a pause until the stale update is sent. A paused process must not be killed. */
+  isPaused(process: Pausable): boolean {
+    return this.#paused.has(process)
   }
 
   get count(): number {
-    return this.#under.size
+    return this.#paused.size
   }
 
-  async ask(process: Pausable, { service, key, sure, answer }: Wish): Promise<void> {
-    while (sure && !this.#had.has(key) && !this.#mayStop(process) && process.isAlive())
-      await sleep(LOOK_EVERY_MS)
-    const granted = this.#mayStop(process) && !(sure && this.#had.has(key))
+  async ask(process: Pausable, { service, key, forced, answer }: PauseRequest): Promise<void> {
+    while (forced && !this.#forcedKeys.has(key) && !this.#mayPause(process) && process.isAlive())
+      await sleep(POLL_MS)
+    const granted = this.#mayPause(process) && !(forced && this.#forcedKeys.has(key))
     if (granted) {
-      this.#under.set(process, key)
-      if (sure) this.#had.add(key)
+      this.#paused.set(process, key)
+      if (forced) this.#forcedKeys.add(key)
       this.#timeline.add('pause', service, key)
     }
     answer(granted)
@@ -72,32 +75,32 @@ export class Pauses {
   }
 
   /** Records that the process has resumed and sent its stale update. */
-  over(process: Pausable, key: string): void {
-    if (this.#under.get(process) === key) this.#under.delete(process)
+  finish(process: Pausable, key: string): void {
+    if (this.#paused.get(process) === key) this.#paused.delete(process)
   }
 
-  #mayStop(process: Pausable): boolean {
-    return !this.isUnder(process) && process.isAlive() && process.hasSuccessor()
+  #mayPause(process: Pausable): boolean {
+    return !this.isPaused(process) && process.isAlive() && process.hasSuccessor()
   }
 
   async #wakeLate(process: Pausable, key: string): Promise<void> {
     await this.#untilEnded(process, key)
     // Repeat SIGCONT, because the first signal may arrive before the process has stopped itself.
-    while (this.isUnder(process) && process.isAlive()) {
+    while (this.isPaused(process) && process.isAlive()) {
       process.wake()
-      await sleep(LOOK_EVERY_MS)
+      await sleep(POLL_MS)
     }
-    if (!this.isUnder(process)) return
+    if (!this.isPaused(process)) return
     // The process died during its pause, so another process may pause for this order.
-    this.over(process, key)
-    this.#had.delete(key)
+    this.finish(process, key)
+    this.#forcedKeys.delete(key)
   }
 
   async #untilEnded(process: Pausable, key: string): Promise<void> {
     let { count } = this.#ended
     let sinceMs = performance.now()
     while (!this.#ended.has(key) && process.isAlive() && performance.now() - sinceMs < STALLED_MS) {
-      await sleep(LOOK_EVERY_MS)
+      await sleep(POLL_MS)
       if (this.#ended.count === count) continue
       count = this.#ended.count
       sinceMs = performance.now()

@@ -1,5 +1,5 @@
 import { Child, programOf } from '../process/child.ts'
-import type { ServiceConfig, ServiceMessage, ServiceOrder } from '../service.ts'
+import type { ServiceCommand, ServiceConfig, ServiceMessage } from '../service.ts'
 import type { ServiceName } from '../shared/domain.ts'
 import { type Orders, type Pausable, Pauses } from './pauses.ts'
 import type { Timeline } from './timeline.ts'
@@ -7,7 +7,7 @@ import type { Timeline } from './timeline.ts'
 const PROGRAM = programOf(import.meta.url, '../service')
 const STOP_MS = 1_500
 
-type ServiceProcess = Child<ServiceConfig, ServiceOrder, ServiceMessage>
+type ServiceProcess = Child<ServiceConfig, ServiceCommand, ServiceMessage>
 
 /** One instance of a service. Each restart replaces its process. */
 interface Instance {
@@ -16,12 +16,12 @@ interface Instance {
   pausable?: Pausable
   /** Undefined while the instance is down. */
   url: string | undefined
-  readonly questions: ((inHand: number) => void)[]
+  readonly questions: ((inFlight: number) => void)[]
 }
 
 /** Starts the service processes of one run, restarts them after kills, and tracks their addresses. */
 export class Processes {
-  readonly #config: (service: ServiceName, life: number) => ServiceConfig
+  readonly #config: (service: ServiceName, incarnation: number) => ServiceConfig
   readonly #timeline: Timeline
   readonly #pauses: Pauses
   readonly #instances: readonly Instance[]
@@ -39,7 +39,7 @@ export class Processes {
    */
   constructor(
     services: readonly ServiceName[],
-    config: (service: ServiceName, life: number) => ServiceConfig,
+    config: (service: ServiceName, incarnation: number) => ServiceConfig,
     timeline: Timeline,
     ended: Orders,
   ) {
@@ -78,18 +78,19 @@ export class Processes {
   /** @param index from 0 to `count` - 1 */
   kill(index: number): void {
     const { child, service } = this.#instances[index] as Instance
-    // During a pause, spare the whole service: the paused process and its successor must both finish their work.
+    // During a pause, spare the whole service: the paused process and its successor must both finish their
+    // work.
     const isPausing = this.#instances.some(
-      (one) => one.service === service && one.pausable !== undefined && this.#pauses.isUnder(one.pausable),
+      (one) => one.service === service && one.pausable !== undefined && this.#pauses.isPaused(one.pausable),
     )
     // Spare a process that is still starting. It has no work to lose, and repeated kills would keep it down.
     if (child?.isReady && !isPausing) child.kill()
   }
 
   /** Counts the unfinished work of all services. Returns Infinity while a process is down or paused. */
-  async inHand(): Promise<number> {
+  async inFlight(): Promise<number> {
     if (this.#pauses.count > 0) return Number.POSITIVE_INFINITY
-    const counts = await Promise.all(this.#instances.map(askInHand))
+    const counts = await Promise.all(this.#instances.map(askInFlight))
     return counts.reduce((a, b) => a + b, 0)
   }
 
@@ -100,7 +101,7 @@ export class Processes {
   }
 
   /** Resolves when the instance listens, which may be after further restarts. */
-  #start(instance: Instance, life: number): Promise<void> {
+  #start(instance: Instance, incarnation: number): Promise<void> {
     const { service, questions } = instance
     const child = this.#spare ?? this.#spawn()
     instance.child = child
@@ -109,25 +110,25 @@ export class Processes {
     const ready = new Promise<void>((resolve) => {
       child.start({
         name: `the ${service} service`,
-        config: this.#config(service, life),
+        config: this.#config(service, incarnation),
         onMessage: (message) => {
           if (message.kind === 'ready') {
             instance.url = `http://127.0.0.1:${message.port}`
-            this.#tellAddresses(instance)
-            if (life > 1) this.#timeline.add('up', service)
+            this.#exchangeAddresses(instance)
+            if (incarnation > 1) this.#timeline.add('up', service)
             resolve()
-          } else if (message.kind === 'in-hand') {
+          } else if (message.kind === 'in-flight') {
             questions.shift()?.(message.count ?? Number.POSITIVE_INFINITY) // JSON encodes Infinity as null
           } else if (message.kind === 'may-pause') {
-            const { key, sure } = message
+            const { key, forced } = message
             void this.#pauses.ask(pausable, {
               service,
               key,
-              sure,
+              forced,
               answer: (granted) => child.send({ kind: 'may-pause', key, granted }),
             })
           } else if (message.kind === 'paused') {
-            this.#pauses.over(pausable, message.key)
+            this.#pauses.finish(pausable, message.key)
           } else {
             this.#timeline.add(message.fault.kind, service, message.fault.detail)
           }
@@ -137,7 +138,7 @@ export class Processes {
           instance.url = undefined
           if (!killed) return
           this.#timeline.add('kill', service)
-          void this.#start(instance, life + 1).then(resolve)
+          void this.#start(instance, incarnation + 1).then(resolve)
         },
       })
     })
@@ -155,14 +156,14 @@ export class Processes {
             other !== instance &&
             other.service === instance.service &&
             other.pausable?.isAlive() &&
-            !this.#pauses.isUnder(other.pausable),
+            !this.#pauses.isPaused(other.pausable),
         ),
       wake: () => child.resume(),
     }
   }
 
   /** Exchanges addresses between a newly started instance and all other instances. */
-  #tellAddresses(instance: Instance): void {
+  #exchangeAddresses(instance: Instance): void {
     for (const other of this.#instances) {
       if (instance.url !== undefined)
         other.child?.send({ kind: 'address', service: instance.service, url: instance.url })
@@ -176,10 +177,10 @@ export class Processes {
   }
 }
 
-function askInHand({ child, url, questions }: Instance): Promise<number> {
+function askInFlight({ child, url, questions }: Instance): Promise<number> {
   if (child === undefined || url === undefined) return Promise.resolve(Number.POSITIVE_INFINITY)
   return new Promise((resolve) => {
     questions.push(resolve)
-    child.send({ kind: 'in-hand' })
+    child.send({ kind: 'in-flight' })
   })
 }

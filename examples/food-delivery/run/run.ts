@@ -11,7 +11,7 @@ import { chance } from '../shared/random.ts'
 import type { Version } from '../version.ts'
 import { type CustomersRecord, runCustomers, runManager } from './customers.ts'
 import { type CuttingProxy, startCuttingProxy } from './cutting-proxy.ts'
-import { Ends } from './ends.ts'
+import { FinishedOrders } from './finished-orders.ts'
 import type { History } from './history.ts'
 import { Processes } from './processes.ts'
 import { createStorage, type Storage, type StorageOptions } from './storage.ts'
@@ -25,7 +25,9 @@ export interface RunOptions {
   readonly workload: Workload
   readonly seed: number
   readonly faults: FaultRates
-  /** The failpoints at which each service crashes. After each restart, the service uses the next failpoint. */
+  /**
+   * The failpoints at which each service crashes. After each restart, the service uses the next failpoint.
+   */
   readonly killAt: readonly string[]
   readonly storage: StorageOptions
   /** `host:port` of the Kafka nodes that replace the embedded queue. */
@@ -53,7 +55,9 @@ export interface RunResult extends Omit<AuditResult, 'endedAtMs'> {
   /** True if every planned order was created and has finished. */
   readonly everythingEnded: boolean
   readonly ordersPerSecond: number
-  /** The median time from the customer's first request until the order finished. Null if no order finished. */
+  /**
+   * The median time from the customer's first request until the order finished. Null if no order finished.
+   */
   readonly p50Ms: number | null
   readonly p99Ms: number | null
   readonly kills: number
@@ -75,72 +79,75 @@ const PROCESSES: Readonly<Record<Version['name'], readonly ServiceName[]>> = {
 /** The number of concurrent customers. */
 const CONCURRENCY = 48
 /** How long a customer waits for an order to finish before placing the next order. */
-const PATIENCE_MS = 2_000
+const ORDER_WAIT_MS = 2_000
 /** The run fails if no order finishes for this long. Customers would otherwise keep retrying. */
-const STANDSTILL_MS = 120_000
+const STALL_MS = 120_000
 /** Draining stops if no order finishes for this long. The audit then reports the stuck orders. */
 const DRAIN_MS = 30_000
 /** The total time limit for draining, even if orders are still finishing. */
 const DRAIN_MAX_MS = 180_000
 
-/** Starts the services, places the orders while injecting faults, waits until all is idle, and runs the audit. */
+/**
+ * Starts the services, places the orders while injecting faults, waits until all is idle, and runs the
+ * audit.
+ */
 export async function run(options: RunOptions): Promise<RunResult> {
   const { name, workload, signal } = options
   const storage = await createStorage(name, workload, options.storage)
   try {
     const prefix = `holdfast-demo-${randomBytes(6).toString('hex')}`
     const kafka = options.kafkaNodes && { bootstrapBrokers: options.kafkaNodes, prefix }
-    const lived = await (kafka
-      ? withTopics(kafka, () => live(options, storage, kafka))
-      : live(options, storage))
-    options.onProgress(lived.progress('auditing'))
-    const audited = await audit(placesOf(storage), { answered: lived.customers.answered })
+    const execution = await (kafka
+      ? withTopics(kafka, () => execute(options, storage, kafka))
+      : execute(options, storage))
+    options.onProgress(execution.progress('auditing'))
+    const audited = await audit(placesOf(storage), { answered: execution.customers.answered })
     for (const [key, atMs] of audited.endedAtMs) {
       options.history.add(name, { process: 'audit', type: 'invoke', f: 'end-order', value: { key } })
       options.history.add(name, { process: 'audit', type: 'ok', f: 'end-order', value: { key, atMs } })
     }
     signal.throwIfAborted()
-    return summarize(options, lived, audited)
+    return summarize(options, execution, audited)
   } finally {
     await storage.remove()
   }
 }
 
-interface Lived {
+interface Execution {
   readonly customers: CustomersRecord
   readonly timeline: Timeline
   readonly durationMs: number
   progress(phase: Progress['phase']): Progress
 }
 
-async function live(options: RunOptions, storage: Storage, kafka?: KafkaAddress): Promise<Lived> {
+async function execute(options: RunOptions, storage: Storage, kafka?: KafkaAddress): Promise<Execution> {
   const { name, version, workload, seed, faults, killAt, history, onProgress, signal } = options
   const timeline = new Timeline()
   const proxy = await startProxy(options, timeline)
   const through = (address: DatabaseAddress): DatabaseAddress =>
     address.kind === 'postgres' && proxy ? { kind: 'postgres', url: proxy.url(address.url) } : address
   const pauseIn = faults.pause === 0 ? [] : ordersToPauseIn(keysOf(workload), seed)
-  const ends = new Ends(storage.addresses.order, PATIENCE_MS)
+  const ends = new FinishedOrders(storage.addresses.order, ORDER_WAIT_MS)
   const processes = new Processes(
     PROCESSES[version.name],
-    (service, life) => ({
+    (service, incarnation) => ({
       service,
       version,
       database: through(storage.addresses[service]),
       queue: storage.addresses.queue,
       kafka,
       seed,
-      life,
+      incarnation,
       faults,
       pauseIn,
-      killAt: killAt[life - 1],
-      commitsCutOutside: proxy !== undefined,
+      killAt: killAt[incarnation - 1],
+      proxyCutsCommits: proxy !== undefined,
     }),
     timeline,
     ends,
   )
-  const over = new AbortController()
-  const customersSignal = AbortSignal.any([over.signal, signal])
+  const cleanup = new AbortController()
+  const customersSignal = AbortSignal.any([cleanup.signal, signal])
   setMaxListeners(0, customersSignal) // one listener per request in flight
   const placing = new AbortController()
   const stopPlacing = AbortSignal.any([placing.signal, signal])
@@ -151,7 +158,7 @@ async function live(options: RunOptions, storage: Storage, kafka?: KafkaAddress)
     kills: timeline.count('kill'),
     faults: [...timeline.counts].reduce((sum, [kind, n]) => (kind === 'up' ? sum : sum + n), 0),
   })
-  const interrupted = aborted(signal, over.signal)
+  const interrupted = aborted(signal, cleanup.signal)
   interrupted.catch(() => {})
   let phase: Progress['phase'] = 'starting'
   const ticker = setInterval(() => onProgress(progress(phase)), 100)
@@ -162,7 +169,7 @@ async function live(options: RunOptions, storage: Storage, kafka?: KafkaAddress)
     await ends.start()
     phase = 'running'
     timeline.start()
-    const aside = Promise.all([
+    const background = Promise.all([
       runManager({ workload, processes, ended: () => ends.count, record, signal: stopPlacing }),
       killAtRandom(processes, options, stopPlacing),
     ])
@@ -177,16 +184,16 @@ async function live(options: RunOptions, storage: Storage, kafka?: KafkaAddress)
       }),
       processes.failed,
       interrupted,
-      standstill(ends, customersSignal),
+      rejectIfStalled(ends, customersSignal),
     ])
     placing.abort()
-    await aside
+    await background
     phase = 'draining'
     await Promise.race([drain(processes, ends, options), processes.failed, interrupted])
     return { customers, timeline, durationMs: timeline.nowMs(), progress }
   } finally {
     placing.abort()
-    over.abort()
+    cleanup.abort()
     clearInterval(ticker)
     await ends.stop()
     // `stop` throws if a service has crashed. Close the proxy anyway, or it would keep this process alive.
@@ -194,7 +201,10 @@ async function live(options: RunOptions, storage: Storage, kafka?: KafkaAddress)
   }
 }
 
-/** For Holdfast on PostgreSQL, starts a proxy that cuts connections. In other runs, the services simulate that. */
+/**
+ * For Holdfast on PostgreSQL, starts a proxy that cuts connections. In other runs, the services simulate
+ * that.
+ */
 async function startProxy(
   { version, seed, faults, storage }: RunOptions,
   timeline: Timeline,
@@ -204,15 +214,15 @@ async function startProxy(
   let commits = 0
   return startCuttingProxy(storage.postgresUrl, () => {
     const drawn = chance(seed, 'wire', commits++)
-    if (drawn >= faults.loseCommit * WIRE_SHARE) return undefined
-    const when = drawn < (faults.loseCommit * WIRE_SHARE) / 2 ? 'before' : 'after'
+    if (drawn >= faults.loseCommit * PROXY_RATE_FACTOR) return undefined
+    const when = drawn < (faults.loseCommit * PROXY_RATE_FACTOR) / 2 ? 'before' : 'after'
     timeline.add('commit', 'wire', `connection cut ${when} the commit`)
     return when
   })
 }
 
 /** Lowers the proxy's fault rate, because it also sees the many commits of reads, relays and consumers. */
-const WIRE_SHARE = 0.3
+const PROXY_RATE_FACTOR = 0.3
 
 /**
  * Kills a service about every `killEveryMs`. The seed determines the service and the exact interval.
@@ -226,8 +236,8 @@ async function killAtRandom(
   const pause = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
   let restartMs = 0
   for (let kill = 0; killEveryMs > 0; kill++) {
-    const share = kill === 0 ? 0.4 : 0.7 + 0.6 * chance(seed, 'kill', 'when', kill)
-    await pause(Math.max(killEveryMs * share - restartMs, 2 * restartMs))
+    const fraction = kill === 0 ? 0.4 : 0.7 + 0.6 * chance(seed, 'kill', 'when', kill)
+    await pause(Math.max(killEveryMs * fraction - restartMs, 2 * restartMs))
     if (signal.aborted) return
     const [index, killedMs] = [
       Math.floor(processes.count * chance(seed, 'kill', 'whom', kill)),
@@ -240,29 +250,33 @@ async function killAtRandom(
 }
 
 /** Rejects if no order finishes for `STALL_MS`. */
-async function standstill(ends: Ends, signal: AbortSignal): Promise<never> {
+async function rejectIfStalled(ends: FinishedOrders, signal: AbortSignal): Promise<never> {
   const startMs = performance.now()
   for (;;) {
     // After `signal` aborts, the promise stays pending forever.
     await sleep(1_000, undefined, { signal }).catch(() => new Promise<never>(() => {}))
-    if (performance.now() - Math.max(startMs, ends.lastEndMs) > STANDSTILL_MS)
+    if (performance.now() - Math.max(startMs, ends.lastEndMs) > STALL_MS)
       throw new Error(
-        `the run was aborted because no order finished for ${STANDSTILL_MS / 1_000} s (${ends.count} orders finished earlier)`,
+        `the run was aborted because no order finished for ${STALL_MS / 1_000} s (${ends.count} orders finished earlier)`,
       )
   }
 }
 
 /** Waits until all services have been idle for longer than the maximum message delay. */
-async function drain(processes: Processes, ends: Ends, { faults, signal }: RunOptions): Promise<void> {
+async function drain(
+  processes: Processes,
+  ends: FinishedOrders,
+  { faults, signal }: RunOptions,
+): Promise<void> {
   const startMs = performance.now()
   const quietMs = faults.delayMaxMs + 350
   let quietSinceMs: number | undefined
   const deadlineMs = (): number =>
     Math.min(Math.max(startMs, ends.lastEndMs) + DRAIN_MS, startMs + DRAIN_MAX_MS)
   while (!signal.aborted && performance.now() < deadlineMs()) {
-    const inHand = await processes.inHand()
+    const inFlight = await processes.inFlight()
     const nowMs = performance.now()
-    if (inHand > 0 || nowMs - ends.lastEndMs < quietMs) quietSinceMs = undefined
+    if (inFlight > 0 || nowMs - ends.lastEndMs < quietMs) quietSinceMs = undefined
     else quietSinceMs ??= nowMs
     if (quietSinceMs !== undefined && nowMs - quietSinceMs >= quietMs) return
     await sleep(40)
@@ -270,10 +284,10 @@ async function drain(processes: Processes, ends: Ends, { faults, signal }: RunOp
 }
 
 /** Rejects when `signal` aborts. The listener is removed when `cleanup` aborts. */
-function aborted(signal: AbortSignal, over: AbortSignal): Promise<never> {
+function aborted(signal: AbortSignal, cleanup: AbortSignal): Promise<never> {
   return new Promise((_, reject) => {
     if (signal.aborted) reject(signal.reason)
-    signal.addEventListener('abort', () => reject(signal.reason), { once: true, signal: over })
+    signal.addEventListener('abort', () => reject(signal.reason), { once: true, signal: cleanup })
   })
 }
 
@@ -286,9 +300,9 @@ function placesOf({ addresses }: Storage): Parameters<typeof audit>[0] {
   return { order, payment, restaurant, delivery }
 }
 
-function summarize(options: RunOptions, lived: Lived, audited: AuditResult): RunResult {
+function summarize(options: RunOptions, execution: Execution, audited: AuditResult): RunResult {
   const { name, version, workload } = options
-  const { customers, timeline } = lived
+  const { customers, timeline } = execution
   const { endedAtMs, ...rest } = audited
   const firstMs = Math.min(...customers.placedAtMs.values())
   const endsMs = [...endedAtMs.values()].map((atMs) => atMs - firstMs).sort((a, b) => a - b)
@@ -312,14 +326,14 @@ function summarize(options: RunOptions, lived: Lived, audited: AuditResult): Run
     kills: timeline.count('kill'),
     retries: customers.retries,
     faults: Object.fromEntries([...timeline.counts].filter(([kind]) => kind !== 'up')),
-    durationMs: Math.round(lived.durationMs),
+    durationMs: Math.round(execution.durationMs),
     timeline: timeline.events,
     endsMs,
   }
 }
 
-function percentile(sorted: readonly number[], share: number): number | null {
-  return sorted[Math.min(sorted.length - 1, Math.floor(share * sorted.length))] ?? null
+function percentile(sorted: readonly number[], fraction: number): number | null {
+  return sorted[Math.min(sorted.length - 1, Math.floor(fraction * sorted.length))] ?? null
 }
 
 function round(value: number): number {

@@ -9,7 +9,9 @@ export interface PlannedOrder {
 }
 
 interface PriceChange {
-  /** The number of orders that must finish first. A timer would cause more price changes on a slow machine. */
+  /**
+   * The number of orders that must finish first. A timer would cause more price changes on a slow machine.
+   */
   readonly afterOrders: number
   readonly dish: string
   readonly priceCents: number

@@ -1,12 +1,12 @@
 /** `npm start -- --flow saga`: the order service runs each order as a saga. */
 import { runDemo } from '../demo.ts'
 import type { Io } from '../main.ts'
-import { type Edition, helpOf } from '../options.ts'
+import { helpOf, type OrderFlow } from '../options.ts'
 import { SAGA_MECHANISMS, SAGA_PREVENTS, type SagaMechanism } from './without.ts'
 
 const ORDERS = 500
 
-const SAGAS: Edition<SagaMechanism> = {
+const SAGA_FLOW: OrderFlow<SagaMechanism> = {
   help: helpOf({
     title: `npm start -- --flow saga: run each order as a saga, with the same workload and faults as the default flow
 
@@ -25,5 +25,5 @@ have expired and the other process has taken over.`,
 }
 
 export function main(argv: readonly string[], io: Io, signal: AbortSignal): Promise<number> {
-  return runDemo(SAGAS, argv, io, signal)
+  return runDemo(SAGA_FLOW, argv, io, signal)
 }

@@ -16,11 +16,11 @@ export async function performMessage(
   try {
     await participant.run(tx, callOf(message), async (context) => void (await work(context)))
   } catch (error) {
-    if (!PASSED.has((error as { code?: string }).code ?? '')) throw error
+    if (!IGNORED_CODES.has((error as { code?: string }).code ?? '')) throw error
   }
 }
 
-const PASSED = new Set(['STEP_UNDONE', 'STALE_EPOCH'])
+const IGNORED_CODES = new Set(['STEP_UNDONE', 'STALE_EPOCH'])
 
 function callOf({ headers }: Received<unknown>): StepCall {
   return {

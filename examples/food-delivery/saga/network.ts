@@ -8,30 +8,30 @@ export interface NetworkOptions {
   readonly addressOf: (service: string) => string | undefined
   readonly faults: FaultRates
   readonly seed: number
-  readonly life: number
+  readonly incarnation: number
   readonly report: (fault: FaultReport) => void
   readonly pause: Pause
   /** The keys of the orders that have a forced pause, in addition to the random pauses. */
   readonly pauseIn: readonly string[]
 }
 
-const AGAIN_MS = 25
+const RETRY_MS = 25
 /** Much longer than the restart of a killed service. */
-const ARRIVES_MS = 30_000
+const DELIVERY_TIMEOUT_MS = 30_000
 
 /**
  * Returns a `fetch` that resolves service names (`http://payment/charge`) and delays or duplicates requests.
  *
- * It may also pause the process just before a status update. The process has already checked its lease at that
- * point, so it sends the update after the pause, although another process has taken over the saga.
+ * It may also pause the process just before a status update. The process has already checked its lease at
+ * that point, so it sends the update after the pause, although another process has taken over the saga.
  */
 export function faultyFetch(options: NetworkOptions): typeof fetch {
-  const { addressOf, faults, seed, life, report, pause, pauseIn } = options
+  const { addressOf, faults, seed, incarnation, report, pause, pauseIn } = options
   let requests = 0
   return async (input, init) => {
     const { hostname, pathname } = new URL(String(input))
     const number = requests++
-    const draw = (what: string): number => chance(seed, 'network', life, number, what)
+    const draw = (what: string): number => chance(seed, 'network', incarnation, number, what)
     const happens = (kind: 'duplicate' | 'delay', rate: number): boolean => {
       if (draw(kind) >= rate) return false
       report({ kind, detail: `${hostname}${pathname}` })
@@ -46,12 +46,14 @@ export function faultyFetch(options: NetworkOptions): typeof fetch {
       const { signal } = init ?? {}
       await sleep(draw('how long') * faults.delayMaxMs, undefined, signal ? { signal } : {})
     }
-    const key = orderTold(hostname, pathname)
+    const key = trackedOrderKey(hostname, pathname)
     if (key !== undefined) {
-      const sure = pauseIn.includes(key) && isReplaced(init)
-      const answered = sure || draw('pause') < faults.pause ? await pause({ key, sure }) : undefined
-      // Ignore the abort signal, to simulate a request that is already on the network and cannot be cancelled.
-      if (answered !== undefined) return arrive(() => send({ ...init, signal: null })).finally(answered)
+      const forced = pauseIn.includes(key) && isFirstStatus(init)
+      const answered = forced || draw('pause') < faults.pause ? await pause({ key, forced }) : undefined
+      // Ignore the abort signal, to simulate a request that is already on the network and cannot be
+      // cancelled.
+      if (answered !== undefined)
+        return retryUntilDelivered(() => send({ ...init, signal: null })).finally(answered)
     }
     const response = await send()
     if (happens('duplicate', faults.duplicate)) {
@@ -67,18 +69,18 @@ export function faultyFetch(options: NetworkOptions): typeof fetch {
 }
 
 /** Returns the order's idempotency key if the request is a status update for the tracking page. */
-function orderTold(hostname: string, pathname: string): string | undefined {
+function trackedOrderKey(hostname: string, pathname: string): string | undefined {
   return hostname === 'delivery' ? /([^/.]*)[^/]*$/.exec(pathname)?.[1] : undefined
 }
 
 /** Detects the status "asked". Every order replaces that status, so a late write of it is always wrong. */
-function isReplaced(request: RequestInit | undefined): boolean {
+function isFirstStatus(request: RequestInit | undefined): boolean {
   return (JSON.parse(String(request?.body)) as { says?: unknown }).says === 'asked'
 }
 
 /** Retries a request until the response has a status below 500, as a retrying proxy would. */
-async function arrive(send: () => Promise<Response>): Promise<Response> {
-  const untilMs = performance.now() + ARRIVES_MS
+async function retryUntilDelivered(send: () => Promise<Response>): Promise<Response> {
+  const untilMs = performance.now() + DELIVERY_TIMEOUT_MS
   for (;;) {
     try {
       const response = await send()
@@ -87,7 +89,8 @@ async function arrive(send: () => Promise<Response>): Promise<Response> {
     } catch {
       // The service is down, or the response was lost.
     }
-    if (performance.now() > untilMs) throw new Error(`could not deliver the request within ${ARRIVES_MS} ms`)
-    await sleep(AGAIN_MS)
+    if (performance.now() > untilMs)
+      throw new Error(`could not deliver the request within ${DELIVERY_TIMEOUT_MS} ms`)
+    await sleep(RETRY_MS)
   }
 }

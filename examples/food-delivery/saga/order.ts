@@ -8,15 +8,15 @@ import { placeOrderSaga } from './place-order.ts'
 const LEASE_MS = 2_500
 
 /** The order service: accepts orders and runs a saga for each order. */
-export const order: SagaService = (surroundings) => {
-  const { store, outbox, fetch, without, read, on } = surroundings
+export const order: SagaService = (context) => {
+  const { store, outbox, fetch, without, read, on } = context
   const placeOrder = placeOrderSaga({ store, outbox, fetch, without })
   on('answers', 'order', (tx, message) => deliverReply(tx, message))
   const runner = sagaRunner(store, { sagas: [placeOrder], ttlMs: LEASE_MS, pollMs: 50 })
 
   return {
-    routes: orderRoutes(surroundings, (tx, placed) => placeOrder.start(tx, placed, { id: placed.orderId })),
-    async inHand() {
+    routes: orderRoutes(context, (tx, placed) => placeOrder.start(tx, placed, { id: placed.orderId })),
+    async inFlight() {
       const [row] = await read<{ waiting: number }>(
         sql`select count(*) as waiting from orders where ended_at_ms is null`,
       )

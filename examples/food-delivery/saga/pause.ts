@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Parent } from '../process/program.ts'
-import type { ServiceMessage, ServiceOrder } from '../service.ts'
+import type { ServiceCommand, ServiceMessage } from '../service.ts'
 import { type DatabaseAddress, loadSqlite } from '../shared/database.ts'
 import { chance } from '../shared/random.ts'
 
-const ORDERS_FOR_ONE = 250
+const ORDERS_PER_PAUSE = 250
 
 /**
  * Selects the orders that have a forced pause, from the first half of the workload. Even a short run then
@@ -12,7 +12,7 @@ const ORDERS_FOR_ONE = 250
  */
 export function ordersToPauseIn(keys: readonly string[], seed: number): string[] {
   const early = Math.ceil(keys.length / 2)
-  const picked = Array.from({ length: Math.ceil(keys.length / ORDERS_FOR_ONE) }, (_, i) => {
+  const picked = Array.from({ length: Math.ceil(keys.length / ORDERS_PER_PAUSE) }, (_, i) => {
     return keys[Math.floor(early * chance(seed, 'pause in', i))]
   })
   return [...new Set(picked)].filter((key) => key !== undefined)
@@ -26,28 +26,28 @@ export type Pause = (about: {
   /** The idempotency key of the current order. */
   readonly key: string
   /** If a pause is not possible now, true waits until it is, and false skips the pause. */
-  readonly sure: boolean
+  readonly forced: boolean
 }) => Promise<(() => void) | undefined>
 
 /** Creates a `Pause` that asks the supervisor for permission. `run/pauses.ts` describes the protocol. */
 export function pauser(
-  parent: Parent<ServiceOrder, ServiceMessage>,
+  parent: Parent<ServiceCommand, ServiceMessage>,
   databases: readonly DatabaseAddress[],
 ): Pause {
   const asked = new Map<string, (granted: boolean) => void>()
-  parent.onOrder((order) => {
-    if (order.kind !== 'may-pause') return
-    asked.get(order.key)?.(order.granted)
-    asked.delete(order.key)
+  parent.onCommand((command) => {
+    if (command.kind !== 'may-pause') return
+    asked.get(command.key)?.(command.granted)
+    asked.delete(command.key)
   })
-  return async ({ key, sure }) => {
+  return async ({ key, forced }) => {
     const granted = await new Promise<boolean>((resolve) => {
       asked.set(key, resolve)
-      parent.tell({ kind: 'may-pause', key, sure })
+      parent.send({ kind: 'may-pause', key, forced })
     })
     if (!granted) return undefined
     await stopBetweenTransactions(databases)
-    return () => parent.tell({ kind: 'paused', key })
+    return () => parent.send({ kind: 'paused', key })
   }
 }
 

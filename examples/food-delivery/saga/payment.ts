@@ -4,7 +4,7 @@ import type { SagaService } from './context.ts'
 import { participantWithout } from './without.ts'
 
 /** The payment service: offers the charge and its refund as a saga step over HTTP. */
-export const payment: SagaService = ({ store, without, atRisk }) => {
+export const payment: SagaService = ({ store, without, injectCommitFault }) => {
   const participant = participantWithout(without, createParticipant(store))
   return {
     routes: {},
@@ -12,12 +12,12 @@ export const payment: SagaService = ({ store, without, atRisk }) => {
       'POST /charge': expressStep<Charge>(participant, {
         do: async (tx, input) => {
           const kind = await charge(tx, input)
-          atRisk(tx)
+          injectCommitFault(tx)
           return { kind }
         },
         undo: async (tx, input) => {
           await refund(tx, (input as Charge).orderId)
-          atRisk(tx)
+          injectCommitFault(tx)
         },
       }),
     },

@@ -4,10 +4,10 @@ import type { Outbox } from 'holdfast/outbox'
 import { type Saga, saga } from 'holdfast/saga'
 import type { KitchenAnswer } from '../business/kitchen.ts'
 import { endOrder, type Order } from '../business/orders.ts'
-import { type Attempt, sayWhereItIs } from './tracking.ts'
+import { type Attempt, sendStatus } from './tracking.ts'
 import type { SagaMechanism } from './without.ts'
 
-export interface Surroundings {
+export interface PlaceOrderOptions {
   readonly store: Store
   readonly outbox: Outbox
   /** Calls another service by name. */
@@ -19,13 +19,13 @@ export interface Surroundings {
 const RETRY = { attemptsMax: 500, baseMs: 20, capMs: 400 }
 
 /**
- * Defines the saga of one order. It starts in the transaction that inserts the order, so a crash cannot lose it.
- * Either all four services complete their steps, or the completed steps are compensated.
+ * Defines the saga of one order. It starts in the transaction that inserts the order, so a crash cannot
+ * lose it. Either all four services complete their steps, or the completed steps are compensated.
  */
-export function placeOrderSaga({ store, outbox, fetch, without }: Surroundings): Saga<Order, void> {
-  const undone = without !== 'undo'
-  const say = (orderId: string, says: string) => (attempt: Attempt) =>
-    sayWhereItIs(fetch, orderId, says, attempt)
+export function placeOrderSaga({ store, outbox, fetch, without }: PlaceOrderOptions): Saga<Order, void> {
+  const compensates = without !== 'undo'
+  const showStatus = (orderId: string, status: string) => (attempt: Attempt) =>
+    sendStatus(fetch, orderId, status, attempt)
 
   return saga('place-order', async (s, order: Order) => {
     const { orderId, customer, totalCents } = order
@@ -33,8 +33,8 @@ export function placeOrderSaga({ store, outbox, fetch, without }: Surroundings):
       undo: (tx) => endOrder(tx, orderId, 'cancelled'),
       ...retried,
     })
-    await s.step('show status asked', say(orderId, 'asked'), {
-      undo: say(orderId, 'cancelled'),
+    await s.step('show status asked', showStatus(orderId, 'asked'), {
+      undo: showStatus(orderId, 'cancelled'),
       ...retried,
     })
     const answers = await s.all('ask', {
@@ -43,7 +43,7 @@ export function placeOrderSaga({ store, outbox, fetch, without }: Surroundings):
           url: 'http://payment/charge',
           input: { orderId, customer, totalCents },
           schema: answerOf('charged', 'declined'),
-          undo: undone,
+          undo: compensates,
           fetch,
           ...retried,
         }),
@@ -53,7 +53,7 @@ export function placeOrderSaga({ store, outbox, fetch, without }: Surroundings):
           topic: 'tickets',
           payload: order,
           reply: { schema: answerOf<KitchenAnswer>('accepted', 'sold-out', 'price-changed') },
-          ...(undone ? { undo: { payload: order } } : {}),
+          ...(compensates ? { undo: { payload: order } } : {}),
         }),
     })
     const [payment, kitchen] = [answers.payment.kind, answers.kitchen.kind]
@@ -63,10 +63,10 @@ export function placeOrderSaga({ store, outbox, fetch, without }: Surroundings):
     if (payment !== 'charged' || kitchen !== 'accepted') throw new Error(`${payment}, ${kitchen}`)
 
     // Once the customer has seen the confirmation, the order must be delivered and is never compensated.
-    const forward = await s.pivot('show status confirmed', say(orderId, 'confirmed'), { retry: RETRY })
+    const forward = await s.pivot('show status confirmed', showStatus(orderId, 'confirmed'), { retry: RETRY })
     await forward.transaction('confirm', store, (tx) => setStatus(tx, orderId, 'confirmed'))
     await forward.message('courier', { outbox, topic: 'dispatch', payload: { orderId }, reply: {} })
-    await forward.step('show status delivered', say(orderId, 'delivered'), { retry: RETRY })
+    await forward.step('show status delivered', showStatus(orderId, 'delivered'), { retry: RETRY })
     await forward.transaction('end', store, (tx) => endOrder(tx, orderId, 'delivered'))
   })
 }

@@ -1,6 +1,6 @@
 import { createParticipant } from 'holdfast/participant'
 import { MESSAGE_HEADERS, replyToSaga } from 'holdfast/saga'
-import { decideTicket, takeTicket, withdrawTicket } from '../business/kitchen.ts'
+import { createTicket, decideTicket, withdrawTicket } from '../business/kitchen.ts'
 import type { Order } from '../business/orders.ts'
 import { startCooks } from '../holdfast/cooks.ts'
 import { menuRoutes } from '../holdfast/menu-routes.ts'
@@ -15,7 +15,7 @@ export const restaurant: SagaService = (context) => {
   on<Order>('tickets', 'restaurant', (tx, message) =>
     performMessage(participant, tx, message, async ({ phase, step }) => {
       if (phase === 'undo') return withdrawTicket(tx, message.payload.orderId)
-      await takeTicket(tx, message.payload, step)
+      await createTicket(tx, message.payload, step)
       tx.afterCommit(() => cooks.wake())
     }),
   )
@@ -31,5 +31,5 @@ export const restaurant: SagaService = (context) => {
     await replyToSaga(tx, outbox, { headers }, { topic: 'answers', payload: { kind } })
   })
 
-  return { routes: menuRoutes(context), inHand: cooks.inHand, stop: cooks.stop }
+  return { routes: menuRoutes(context), inFlight: cooks.inFlight, stop: cooks.stop }
 }

@@ -25,7 +25,7 @@ export async function startSaga(name: ServiceName, options: SagaVersionOptions):
   return {
     routes: service.routes,
     ...(service.handlers === undefined ? {} : { handlers: service.handlers }),
-    inHand: async () => (await runtime.inHand()) + ((await service.inHand?.()) ?? 0),
+    inFlight: async () => (await runtime.inFlight()) + ((await service.inFlight?.()) ?? 0),
     async stop() {
       await service.stop?.()
       await runtime.stop()

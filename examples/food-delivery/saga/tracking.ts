@@ -10,7 +10,7 @@ export type Attempt = Pick<AttemptContext, 'epoch' | 'key' | 'signal'>
  * Sends an order's status to the tracking page. Each update overwrites the previous status, so late updates
  * must be rejected. The request therefore carries an idempotency key, and the epoch as a fencing token.
  */
-export async function sayWhereItIs(
+export async function sendStatus(
   send: typeof fetch,
   orderId: string,
   says: string,
@@ -43,8 +43,8 @@ export function trackingRoutes({
         if (fenced) await fence(tx, lock)
         // Skip duplicates, which could overwrite a newer status from the same process.
         // The id includes the token, so an update from another process does not count as a duplicate.
-        const said = { scope: 'tracking', id: `${headers['idempotency-key']}/${lock.token}` }
-        await once(tx, said, () =>
+        const effect = { scope: 'tracking', id: `${headers['idempotency-key']}/${lock.token}` }
+        await once(tx, effect, () =>
           tx.execute(
             sql`insert into tracking (order_id, says, at_ms) values (${orderId}, ${says}, ${Date.now()})
               on conflict (order_id) do update set says = excluded.says, at_ms = excluded.at_ms`,

@@ -17,13 +17,13 @@ export function participantWithout(
   mechanism: SagaMechanism | undefined,
   participant: Participant,
 ): Participant {
-  if (mechanism === 'barrier') return forgetful(participant)
-  if (mechanism === 'epoch') return ageless(participant)
+  if (mechanism === 'barrier') return withoutDeduplication(participant)
+  if (mechanism === 'epoch') return withoutEpochs(participant)
   return participant
 }
 
 /** `--without barrier`: runs every call, including duplicates. */
-function forgetful(participant: Participant): Participant {
+function withoutDeduplication(participant: Participant): Participant {
   const contextOf = (call: StepCall, signal: AbortSignal): StepContext => ({
     ...call,
     forward: undefined,
@@ -44,7 +44,7 @@ function forgetful(participant: Participant): Participant {
 }
 
 /** `--without epoch`: sets the epoch of every call to 0, so that no call is rejected as stale. */
-function ageless(participant: Participant): Participant {
+function withoutEpochs(participant: Participant): Participant {
   return {
     ...participant,
     run: (tx, call, work) => participant.run(tx, { ...call, epoch: 0n }, work),

@@ -13,7 +13,9 @@ export interface Response {
   readonly body: unknown
 }
 
-/** Maps routes such as `'PUT /menu/:name'` to functions. If a function throws, the response has status 503. */
+/**
+ * Maps routes such as `'PUT /menu/:name'` to functions. If a function throws, the response has status 503.
+ */
 export type Routes = Readonly<Record<string, (request: Request) => Promise<Response>>>
 
 /** A raw handler that reads the request and writes the response, such as a participant's middleware. */
@@ -38,7 +40,7 @@ export async function serve(
   const server = createServer(async (incoming, outgoing) => {
     const handler = handlers[`${incoming.method} ${incoming.url}`]
     if (handler !== undefined) {
-      await handler(incoming, losesAnswer(incoming) ? unheard(outgoing) : outgoing)
+      await handler(incoming, losesAnswer(incoming) ? droppedResponse(outgoing) : outgoing)
       return
     }
     const [route, name] = match(incoming.method ?? '', incoming.url ?? '', routes)
@@ -61,7 +63,7 @@ export async function serve(
 }
 
 /** Returns a response object that closes the connection instead of sending the response. */
-function unheard(outgoing: ServerResponse): Parameters<Handler>[1] {
+function droppedResponse(outgoing: ServerResponse): Parameters<Handler>[1] {
   return { writeHead: () => outgoing, end: () => outgoing.destroy() }
 }
 

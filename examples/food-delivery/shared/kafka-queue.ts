@@ -24,7 +24,9 @@ export async function openKafkaQueue(address: KafkaAddress): Promise<Queue & { d
   }
 }
 
-/** Creates the topics of a run, and deletes them after `work`. Kafka deletes the groups' offsets with them. */
+/**
+ * Creates the topics of a run, and deletes them after `work`. Kafka deletes the groups' offsets with them.
+ */
 export async function withTopics<T>(address: KafkaAddress, work: () => Promise<T>): Promise<T> {
   const queue = await openKafkaQueue(address)
   await queue.declare().finally(queue.close)

@@ -15,7 +15,7 @@ export async function prepareTables(store: Store, sets: readonly TableSet[]): Pr
       await migrate(store, sets)
       return
     } catch (error) {
-      if (!isHoldfastError(error) || !LOST.has(error.code)) throw error
+      if (!isHoldfastError(error) || !RETRYABLE_CODES.has(error.code)) throw error
       if (clock.monotonic() >= warnAtMs) {
         warnAtMs = clock.monotonic() + WARN_EVERY_MS
         console.warn(`could not create the tables; retrying: ${error.message}`)
@@ -25,4 +25,8 @@ export async function prepareTables(store: Store, sets: readonly TableSet[]): Pr
   }
 }
 
-const LOST: ReadonlySet<string> = new Set(['COMMIT_UNKNOWN', 'STORE_UNAVAILABLE', 'TRANSACTION_TIMEOUT'])
+const RETRYABLE_CODES: ReadonlySet<string> = new Set([
+  'COMMIT_UNKNOWN',
+  'STORE_UNAVAILABLE',
+  'TRANSACTION_TIMEOUT',
+])

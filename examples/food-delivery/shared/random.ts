@@ -1,4 +1,6 @@
-/** Hashes the arguments to a number in [0, 1), so that faults are reproducible. Uses FNV-1a and a bit mixer. */
+/**
+ * Hashes the arguments to a number in [0, 1), so that faults are reproducible. Uses FNV-1a and a bit mixer.
+ */
 export function chance(...words: readonly (string | number)[]): number {
   let hash = 0x811c9dc5
   for (const character of words.join('/')) hash = Math.imul(hash ^ character.charCodeAt(0), 0x01000193)

@@ -5,6 +5,6 @@ export interface Service {
   readonly routes: Routes
   readonly handlers?: Handlers
   /** Counts the service's unfinished work, excluding messages that still wait in the queue. */
-  inHand(): Promise<number>
+  inFlight(): Promise<number>
   stop(): Promise<void>
 }

@@ -1,4 +1,6 @@
-/** A coordinator process. It places the orders from the supervisor concurrently and reports their outcomes. */
+/**
+ * A coordinator process. It places the orders from the supervisor concurrently and reports their outcomes.
+ */
 import { postgres } from 'holdfast/postgres'
 import { armFailpointsFromEnv } from 'holdfast/testing'
 import { createTwoPhase } from 'holdfast/two-phase'
@@ -57,16 +59,16 @@ runAsChild<CoordinatorConfig, Order, FromCoordinator>(async (config, parent) => 
   }[config.mode]
   armFailpointsFromEnv(config.failpoints)
 
-  parent.onOrder(async (order) => {
+  parent.onCommand(async (order) => {
     try {
       await place(order)
-      parent.tell({ kind: 'answer', id: order.id, outcome: 'placed' })
+      parent.send({ kind: 'answer', id: order.id, outcome: 'placed' })
     } catch (error) {
       const outcome = error instanceof Refused ? 'refused' : 'failed'
-      parent.tell({ kind: 'answer', id: order.id, outcome, why: (error as Error).message })
+      parent.send({ kind: 'answer', id: order.id, outcome, why: (error as Error).message })
     }
   })
-  parent.tell({ kind: 'ready' })
+  parent.send({ kind: 'ready' })
 
   return async () => {
     clearInterval(guessing)

@@ -3,13 +3,13 @@ import type { CoordinatorConfig, FromCoordinator } from './coordinator.ts'
 import type { Order } from './orders.ts'
 
 const PROGRAM = programOf(import.meta.url, './coordinator')
-const IN_HAND_MAX = 8
+const IN_FLIGHT_MAX = 8
 const STOP_MS = 5_000
 
 interface Coordinator {
-  readonly life: number
+  readonly incarnation: number
   readonly child: Child<CoordinatorConfig, Order, FromCoordinator>
-  readonly inHand: Set<string>
+  readonly inFlight: Set<string>
 }
 
 export interface Answered {
@@ -24,10 +24,13 @@ export interface Answered {
 /** Distributes orders among coordinator processes, and restarts killed coordinators. */
 export class Coordinators {
   readonly answered: Answered = { placed: [], refused: 0, failed: 0, unanswered: 0, kills: 0 }
-  readonly #config: (index: number, life: number) => CoordinatorConfig
+  readonly #config: (index: number, incarnation: number) => CoordinatorConfig
   readonly #orders: Order[]
   readonly #running = new Map<number, Coordinator>()
-  /** Set once all coordinators are ready. Orders wait until then, or the first coordinator could take them all. */
+  /**
+   * Set once all coordinators are ready. Orders wait until then, or the first coordinator could take them
+   * all.
+   */
   #begun = false
   readonly #done: Promise<void>
   #finish!: () => void
@@ -36,7 +39,7 @@ export class Coordinators {
   constructor(
     count: number,
     orders: readonly Order[],
-    config: (index: number, life: number) => CoordinatorConfig,
+    config: (index: number, incarnation: number) => CoordinatorConfig,
   ) {
     this.#config = config
     this.#orders = [...orders]
@@ -54,33 +57,33 @@ export class Coordinators {
   }
 
   /** Kills coordinator `index` if it has orders in flight, unless `isSpared` returns true. */
-  kill(index: number, isSpared: (index: number, life: number) => boolean): void {
+  kill(index: number, isSpared: (index: number, incarnation: number) => boolean): void {
     const running = this.#running.get(index)
-    if (running === undefined || isSpared(index, running.life)) return
-    if (running.child.isReady && running.inHand.size > 0) running.child.kill()
+    if (running === undefined || isSpared(index, running.incarnation)) return
+    if (running.child.isReady && running.inFlight.size > 0) running.child.kill()
   }
 
   async stop(): Promise<void> {
     await Promise.all([...this.#running.values()].map(({ child }) => child.stop(STOP_MS)))
   }
 
-  #start(index: number, life: number): void {
-    const running: Coordinator = { life, child: new Child(PROGRAM, this.#fail), inHand: new Set() }
+  #start(index: number, incarnation: number): void {
+    const running: Coordinator = { incarnation, child: new Child(PROGRAM, this.#fail), inFlight: new Set() }
     this.#running.set(index, running)
     running.child.start({
       name: `coordinator ${index + 1}`,
-      config: this.#config(index, life),
+      config: this.#config(index, incarnation),
       onMessage: (message) => {
         if (message.kind === 'answer') this.#count(running, message)
         if (this.#begun) this.#handOut(running)
         else this.#begin()
       },
       onEnd: (killed) => {
-        this.answered.unanswered += running.inHand.size
-        running.inHand.clear()
+        this.answered.unanswered += running.inFlight.size
+        running.inFlight.clear()
         if (!killed) return
         this.answered.kills += 1
-        this.#start(index, life + 1)
+        this.#start(index, incarnation + 1)
         this.#finishIfDone()
       },
     })
@@ -93,25 +96,25 @@ export class Coordinators {
     for (const one of all) this.#handOut(one)
   }
 
-  #count({ inHand }: Coordinator, { id, outcome }: FromCoordinator & { kind: 'answer' }): void {
-    inHand.delete(id)
+  #count({ inFlight }: Coordinator, { id, outcome }: FromCoordinator & { kind: 'answer' }): void {
+    inFlight.delete(id)
     if (outcome === 'placed') this.answered.placed.push(id)
     else if (outcome === 'refused') this.answered.refused += 1
     else this.answered.failed += 1
   }
 
-  #handOut({ child, inHand }: Coordinator): void {
-    while (inHand.size < IN_HAND_MAX) {
+  #handOut({ child, inFlight }: Coordinator): void {
+    while (inFlight.size < IN_FLIGHT_MAX) {
       const order = this.#orders.shift()
       if (order === undefined) break
-      inHand.add(order.id)
+      inFlight.add(order.id)
       child.send(order)
     }
     this.#finishIfDone()
   }
 
   #finishIfDone(): void {
-    const busy = [...this.#running.values()].some(({ inHand }) => inHand.size > 0)
+    const busy = [...this.#running.values()].some(({ inFlight }) => inFlight.size > 0)
     if (this.#orders.length === 0 && !busy) this.#finish()
   }
 }

@@ -21,8 +21,8 @@ const KILL_EVERY_MS = { none: undefined, default: 700, heavy: 350 } as const
 const SETTLE_MS = 20_000
 
 /** The failpoints at which a coordinator may crash. Every successful order passes the first in each list. */
-const PLACES: Readonly<Record<Mode, readonly string[]>> = {
-  naive: ['demo.between', 'demo.giving-back'],
+const FAILPOINTS: Readonly<Record<Mode, readonly string[]>> = {
+  naive: ['demo.between', 'demo.refunding'],
   holdfast: [
     'two-phase.worked',
     'two-phase.preparing',
@@ -76,7 +76,7 @@ export async function main(argv: readonly string[], io: Io, signal: AbortSignal)
     if (only !== 'naive') modes.push(without === undefined ? 'holdfast' : 'without-decision')
     const results: Result[] = []
     for (const mode of modes) results.push(await run(mode, server.url, options, signal))
-    const ok = judge(results, faults !== 'none')
+    const ok = isExpectedResult(results, faults !== 'none')
     if (json) io.out(`${JSON.stringify({ flow: 'two-phase', runs: results.map(toJson), ok })}\n`)
     else io.out(flowReport(results, { anomalies: ROWS, figures: FIGURES, ok, colour: io.colour }))
     return ok ? 0 : 1
@@ -98,11 +98,11 @@ async function run(
     await fill(restaurant, restaurantTables(portionsOf(orders)))
     if (mode === 'holdfast') await migrate(postgres(payment.pool), [twoPhaseTables])
     const everyMs = KILL_EVERY_MS[faults]
-    const coordinators = new Coordinators(COORDINATORS, planOrders(orders, seed), (index, life) => ({
+    const coordinators = new Coordinators(COORDINATORS, planOrders(orders, seed), (index, incarnation) => ({
       mode,
       paymentUrl: payment.url,
       restaurantUrl: restaurant.url,
-      failpoints: everyMs === undefined ? '' : placeToDie({ mode, orders, seed, index, life }),
+      failpoints: everyMs === undefined ? '' : chooseFailpoint({ mode, orders, seed, index, incarnation }),
     }))
     const startMs = performance.now()
     let kills = 0
@@ -112,7 +112,7 @@ async function run(
         : setInterval(() => {
             kills += 1
             if (chance(seed, 'kill', kills) < 0.6)
-              coordinators.kill(Math.floor(chance(seed, 'whom', kills) * COORDINATORS), isSure)
+              coordinators.kill(Math.floor(chance(seed, 'whom', kills) * COORDINATORS), hasForcedCrash)
           }, everyMs)
     const interrupted = new Promise<never>((_, reject) => {
       signal.addEventListener('abort', () => reject(signal.reason), { once: true })
@@ -135,32 +135,36 @@ async function run(
   }
 }
 
-/** The first process of the first coordinator always crashes at a failpoint, so that even short runs have a crash. */
-const isSure = (index: number, life: number): boolean => index === 0 && life === 1
+/**
+ * The first process of the first coordinator always crashes at a failpoint, so that even short runs have a
+ * crash.
+ */
+const hasForcedCrash = (index: number, incarnation: number): boolean => index === 0 && incarnation === 1
 
 const ORDERS_BEFORE_MAX = 40
 
 /**
  * Chooses from the seed at which failpoint a process crashes, and after how many hits. About 20 % of the
- * processes have no failpoint. The forced crash uses the first failpoint and few hits, so that it always occurs.
+ * processes have no failpoint. The forced crash uses the first failpoint and few hits, so that it always
+ * occurs.
  */
-function placeToDie(about: {
+function chooseFailpoint(options: {
   mode: Mode
   orders: number
   seed: number
   index: number
-  life: number
+  incarnation: number
 }): string {
-  const { mode, orders, seed, index, life } = about
-  const hit = chance(seed, 'hit', index, life)
-  const places = PLACES[mode]
-  if (isSure(index, life)) {
+  const { mode, orders, seed, index, incarnation } = options
+  const hit = chance(seed, 'hit', index, incarnation)
+  const failpoints = FAILPOINTS[mode]
+  if (hasForcedCrash(index, incarnation)) {
     const most = Math.min(ORDERS_BEFORE_MAX, orders / COORDINATORS / 8)
-    return `${places[0]}=kill@${1 + Math.floor(hit * most)}`
+    return `${failpoints[0]}=kill@${1 + Math.floor(hit * most)}`
   }
-  if (chance(seed, 'lives', index, life) < 0.2) return ''
-  const place = places[Math.floor(chance(seed, 'place', index, life) * places.length)]
-  return `${place}=kill@${3 + Math.floor(hit * ORDERS_BEFORE_MAX)}`
+  if (chance(seed, 'lives', index, incarnation) < 0.2) return ''
+  const failpoint = failpoints[Math.floor(chance(seed, 'place', index, incarnation) * failpoints.length)]
+  return `${failpoint}=kill@${3 + Math.floor(hit * ORDERS_BEFORE_MAX)}`
 }
 
 interface Database {
@@ -201,7 +205,10 @@ async function fill({ pool }: Database, statements: readonly string[]): Promise<
   await pool.query(statements.join(';\n'))
 }
 
-/** Waits up to `SETTLE_MS` for recovery to resolve all prepared transactions. The audit reports any that remain. */
+/**
+ * Waits up to `SETTLE_MS` for recovery to resolve all prepared transactions. The audit reports any that
+ * remain.
+ */
 async function settled(pools: readonly PgPool[]): Promise<void> {
   const untilMs = performance.now() + SETTLE_MS
   for (;;) {
@@ -219,7 +226,7 @@ async function settled(pools: readonly PgPool[]): Promise<void> {
 }
 
 /** The Holdfast run must be free of anomalies. In a comparison with faults, the naive run must have some. */
-function judge(results: readonly Result[], faults: boolean): boolean {
+function isExpectedResult(results: readonly Result[], faults: boolean): boolean {
   return results.every(({ mode, anomalies }) =>
     mode === 'naive'
       ? !faults || results.length === 1 || totalAnomalies(anomalies) > 0

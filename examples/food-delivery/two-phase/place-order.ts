@@ -53,7 +53,7 @@ export async function placeNaively({ payment, restaurant }: Databases, order: Or
     await restaurant.transaction((tx) => reserve(tx, order))
   } catch (error) {
     if (!(error instanceof Refused)) throw error
-    await failpoint('demo.giving-back')
+    await failpoint('demo.refunding')
     await payment.transaction(async (tx) => {
       const { account, totalCents, id } = order
       await tx.execute(
@@ -68,16 +68,16 @@ export async function placeNaively({ payment, restaurant }: Databases, order: Or
 /** Prepares and commits both transactions, but does not record the commit decision. */
 export async function placeWithoutDecision({ payment, restaurant }: Databases, order: Order): Promise<void> {
   const id = randomUUID()
-  const shares = [await prepared(payment).prepare(`demo:${id}:payment`, (tx) => charge(tx, order))]
+  const branches = [await prepared(payment).prepare(`demo:${id}:payment`, (tx) => charge(tx, order))]
   try {
-    shares.push(await prepared(restaurant).prepare(`demo:${id}:restaurant`, (tx) => reserve(tx, order)))
+    branches.push(await prepared(restaurant).prepare(`demo:${id}:restaurant`, (tx) => reserve(tx, order)))
   } catch (error) {
-    for (const share of shares) await share.rollback()
+    for (const branch of branches) await branch.rollback()
     throw error
   }
-  for (const [i, share] of shares.entries()) {
+  for (const [i, branch] of branches.entries()) {
     if (i > 0) await failpoint('demo.between-commits')
-    await share.commit()
+    await branch.commit()
   }
 }
 

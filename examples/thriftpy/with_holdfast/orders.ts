@@ -15,7 +15,9 @@ interface Order {
 
 const { STOCK_PORT, ACCOUNTS_PORT, SHIPPING_PORT, ORDERS_PORT, ORDERS_DATABASE_URL } = process.env
 
-/** If a service refuses, the earlier steps are compensated. Otherwise the transfer is confirmed at the end. */
+/**
+ * If a service refuses, the earlier steps are compensated. Otherwise the transfer is confirmed at the end.
+ */
 const placeOrder = saga('place-order', async (s, order: Order) => {
   await s.thrift('reserve', { url: `thrift://127.0.0.1:${STOCK_PORT}/reserve`, input: order, undo: true })
   await s.tcc('transfer', {

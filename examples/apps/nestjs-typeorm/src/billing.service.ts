@@ -6,7 +6,9 @@ import { OnMessage, type topics } from './topics'
 
 @Injectable()
 export class BillingService {
-  /** Writes through `manager` take effect once. An injected repository would write outside the transaction. */
+  /**
+   * Writes through `manager` take effect once. An injected repository would write outside the transaction.
+   */
   @OnMessage('billing', { topic: 'order.placed' })
   async createInvoice(manager: EntityManager, { payload }: MessageOf<typeof topics, 'order.placed'>) {
     await manager.insert(Invoice, { ...payload })

@@ -1,9 +1,9 @@
-import { openReadOnly, type Place, type ReadOnly } from '../audit/read-only.ts'
+import { type DatabaseLocation, openReadOnly, type ReadOnly } from '../audit/read-only.ts'
 
 /** Tracks finished orders by polling the order service's database, which also works while the service is down. */
-export class Ends {
-  readonly #place: Place
-  readonly #patienceMs: number
+export class FinishedOrders {
+  readonly #place: DatabaseLocation
+  readonly #waitMs: number
   #database: ReadOnly | undefined
   readonly #waiting = new Map<string, () => void>()
   readonly #ended = new Set<string>()
@@ -12,9 +12,9 @@ export class Ends {
   /** The monotonic time at which a poll last found a newly finished order. */
   lastEndMs = performance.now()
 
-  constructor(place: Place, patienceMs: number) {
+  constructor(place: DatabaseLocation, waitMs: number) {
     this.#place = place
-    this.#patienceMs = patienceMs
+    this.#waitMs = waitMs
   }
 
   /** The number of idempotency keys that have a finished order. */
@@ -34,7 +34,7 @@ export class Ends {
   wait(key: string): Promise<void> {
     if (this.#ended.has(key)) return Promise.resolve()
     return new Promise((resolve) => {
-      const timer = setTimeout(done, this.#patienceMs)
+      const timer = setTimeout(done, this.#waitMs)
       const waiting = this.#waiting
       waiting.set(key, done)
       function done(): void {
@@ -53,11 +53,11 @@ export class Ends {
 
   async #follow(): Promise<void> {
     let sinceMs = 0
-    for (let look = 1; !this.#stopped; look++) {
+    for (let poll = 1; !this.#stopped; poll++) {
       try {
         // Polls overlap, because a row commits some time after its timestamp is taken.
         // An occasional full scan finds rows that committed even later.
-        const fromMs = look % FROM_START_EVERY === 0 ? 0 : sinceMs - OVERLAP_MS
+        const fromMs = poll % FROM_START_EVERY === 0 ? 0 : sinceMs - OVERLAP_MS
         const rows = await this.#database?.read<{ idempotency_key: string; ended_at_ms: number | string }>(
           `select idempotency_key, ended_at_ms from orders where ended_at_ms >= ${fromMs}`,
         )
@@ -71,11 +71,11 @@ export class Ends {
       } catch {
         // The database was busy or unavailable. The next poll retries.
       }
-      await new Promise((resolve) => setTimeout(resolve, LOOK_EVERY_MS))
+      await new Promise((resolve) => setTimeout(resolve, POLL_MS))
     }
   }
 }
 
-const LOOK_EVERY_MS = 25
+const POLL_MS = 25
 const OVERLAP_MS = 1_500
 const FROM_START_EVERY = 40
