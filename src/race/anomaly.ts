@@ -1,3 +1,9 @@
+/**
+ * Names the anomaly in a schedule that is already known to be wrong, such as "lost update" or "write skew".
+ *
+ * The diagnosis is a heuristic that compares the text and order of the statements. It chooses the wording of
+ * the report, but never decides whether a schedule is a race.
+ */
 import { checkArguments, isList, show } from '../core/arguments.ts'
 import { conditionOf, numberedColumn } from './remedy/plain-select.ts'
 import type { WaitEdge } from './scheduler.ts'
@@ -20,22 +26,26 @@ export type RaceAnomaly =
 
 export interface Diagnosis {
   readonly anomaly: RaceAnomaly
-  /** Numbers of the steps that make it. */
+  /** The numbers of the steps that cause the anomaly. */
   readonly responsible: readonly number[]
-  /** What removes it, in the words of the field. */
+  /** Describes the standard fixes for the anomaly. */
   readonly remedy: string
 }
 
 export interface RowAccess {
   readonly step: number
-  /** Its place in the order of effects, in steps: one that waited for a lock took effect when it was let go. */
+  /** When the access took effect, as a step number. A blocked statement takes effect when its wait ends. */
   readonly at: number
   readonly task: string
   readonly kind: 'read' | 'update' | 'insert' | 'delete'
   readonly table: string
-  /** The condition with its parameters: the same text means the same rows. */
+  /**
+   * The WHERE condition with its parameters filled in. Equal conditions are assumed to match the same rows.
+   */
   readonly where: string
-  /** The read adds up rows, so that the decision is about how many or how much there is, not whether there is one. */
+  /**
+   * True if the statement uses an aggregate: the task checks a count or a total, not whether a row exists.
+   */
   readonly counts: boolean
 }
 
@@ -47,7 +57,10 @@ const PATTERNS: readonly (readonly [RowAccess['kind'], RegExp])[] = [
   ['read', new RegExp(String.raw`\bselect\b[\s\S]*?\bfrom\s+(?:only\s+)?${NAME}`, 'i')],
 ]
 
-/** What a statement does to a table, as far as its text tells; undefined for BEGIN, COMMIT and what is not understood. */
+/**
+ * Infers from the SQL text how a statement accesses a table. Returns undefined for BEGIN, COMMIT and
+ * statements that it does not recognize.
+ */
 export function accessOf(
   step: Pick<Step, 'number' | 'task' | 'text' | 'values' | 'wokenAfter'>,
 ): RowAccess | undefined {
@@ -74,20 +87,20 @@ export function accessOf(
   return undefined
 }
 
-/** The condition with its parameters in place: `$1` of PostgreSQL, `?` of SQLite. */
+/** Replaces the placeholders in the condition (`$1` in PostgreSQL, `?` in SQLite) with their values. */
 function withValues(text: string, condition: string, values: readonly unknown[]): string {
   if (/\$\d/.test(text)) return condition.replace(/\$(\d+)/g, (_, n) => valueText(values[Number(n) - 1]))
   let at = text.slice(0, text.indexOf(condition)).split('?').length - 1
   return condition.replace(/\?/g, (mark) => (at < values.length ? valueText(values[at++]) : mark))
 }
 
-/** The same rows as far as the texts tell; an insert meets every condition on its table. */
+/** True if both accesses appear to touch the same rows. An access without a condition matches every row. */
 function meet(write: RowAccess, other: RowAccess): boolean {
   if (write.table !== other.table) return false
   return write.where === other.where || write.where === '' || other.where === ''
 }
 
-/** Both writes of a task stand in one transaction, so that nobody sees the first without the second. */
+/** True if both writes are in one transaction, so that no other task sees the first without the second. */
 function together(steps: readonly Step[], first: RowAccess, second: RowAccess): boolean {
   let open = false
   for (const { task, number, text, with: companions } of steps) {
@@ -100,7 +113,7 @@ function together(steps: readonly Step[], first: RowAccess, second: RowAccess): 
   return open
 }
 
-/** What an UPDATE lacks: some compute the new value, but change the row whatever it has become. */
+/** Suggests a fix for an UPDATE. If the UPDATE already computes the new value, it needs a condition. */
 export function updateRemedy(update: string): string {
   const computes = /\bset\b[\s\S]*?("?\w+"?)\s*=\s*(?:\w+\.)?\1\s*[-+*/]/i.test(update)
   return computes
@@ -113,7 +126,10 @@ function numberedBy(steps: readonly Step[], read: RowAccess, insert: RowAccess):
   return from && to && numberedColumn(from, to)
 }
 
-/** The BEGIN of one task and a statement of another one inside that transaction. */
+/**
+ * Finds a statement that ran inside another task's transaction. Returns the step numbers of that
+ * transaction's BEGIN and of the statement.
+ */
 function sharedTransaction(steps: readonly Step[]): number[] | undefined {
   const open = new Map<number, Step>()
   for (const step of steps) {
@@ -127,7 +143,7 @@ function sharedTransaction(steps: readonly Step[]): number[] | undefined {
   return undefined
 }
 
-/** Names the anomaly from who read what before whose write. Pure. */
+/** Names the anomaly, based on the order of the tasks' reads and writes. Does no I/O. */
 export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] | undefined): Diagnosis {
   checkArguments('diagnose', isList('steps', steps), deadlock === undefined || isList('deadlock', deadlock))
   if (deadlock !== undefined) {
@@ -149,7 +165,7 @@ export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] |
   }
   const accesses = steps.filter((s) => s.error === undefined).flatMap((step) => accessOf(step) ?? [])
   const writes = accesses.filter((a) => a.kind !== 'read')
-  // A read that another task's later write made stale, by a task that wrote after it.
+  // Stale reads: after `read`, another task writes to the same table, and the reading task writes too.
   const stale = accesses
     .filter((read) => read.kind === 'read')
     .flatMap((read) =>

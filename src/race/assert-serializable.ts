@@ -6,10 +6,10 @@ import type { RaceReport } from './report.ts'
 
 /** The default time limit of a test in Vitest and Jest. */
 const TEST_MS = 5_000
-/** The part of it after which the report has to be there, since the machine may be busy. */
+/** The fraction of the time limit that the search may use. The rest is a reserve for a busy machine. */
 const SHARE = 0.75
 
-/** The time limit of the test that runs. Vitest tells it; other runners have the usual one, or none. */
+/** Returns the time limit of the current Vitest test, or the default limit under other test runners. */
 function testMs(): number {
   const { __vitest_worker__: vitest } = globalThis as {
     __vitest_worker__?: { current?: { timeout?: number }; config?: { testTimeout?: number } }
@@ -19,8 +19,8 @@ function testMs(): number {
 }
 
 /**
- * Explores within the time limit of a test: a runner that gives up would report neither the race nor its schedule. Remedies
- * are tried in the time that is left.
+ * Explores the race within the test's time limit, because a test that times out shows neither the race nor
+ * its schedule. Remedies are tried in the remaining time.
  */
 async function exploreInTest(race: Race, given: RaceOptions): Promise<RaceReport> {
   checkRace('explore', race, given)
@@ -33,9 +33,11 @@ async function exploreInTest(race: Race, given: RaceOptions): Promise<RaceReport
 }
 
 /**
- * Explores the race and rejects if one was found, for a test of any runner. The search ends within the time limit of the
- * test, unless `seconds` says otherwise. Returns the report, whose `coverage` says how much was tested.
- * @throws RACE_FOUND; RACE_UNTESTED if a task always fails or was not under control; what `explore` throws
+ * Explores the tasks and rejects if it finds a race. Works with any test runner. Unless `seconds` is set, the
+ * search ends within the test's time limit. Returns the report, whose `coverage` shows how much was tested.
+ * @throws RACE_FOUND
+ * @throws RACE_UNTESTED if a task always fails or was not under the scheduler's control
+ * @throws any error of `explore`
  */
 export async function assertSerializable(race: Race, options: RaceOptions = {}): Promise<RaceReport> {
   const report = await exploreInTest(race, options)
@@ -44,8 +46,8 @@ export async function assertSerializable(race: Race, options: RaceOptions = {}):
 }
 
 /**
- * For `expect.extend` of Vitest and Jest: `await expect(race(…)).toBeSerializable({ seed })`, and with `.not` that a race is
- * still found, which keeps a broken example broken.
+ * Matchers for `expect.extend` in Vitest and Jest: `await expect(race(…)).toBeSerializable({ seed })`. Use
+ * `.not` to assert that a deliberately broken example still has a race.
  */
 export const raceMatchers = {
   async toBeSerializable(received: unknown, options?: RaceOptions) {

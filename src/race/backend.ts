@@ -5,40 +5,45 @@ import type { RaceDatabase } from './race.ts'
 import type { Relations } from './relations.ts'
 import type { Waits } from './waits.ts'
 
-/** Rows and values in which generated ids are marked. */
+/** The rows after a run, with generated ids marked. `value()` marks the ids in a returned value. */
 export interface Marked {
   readonly rows: readonly SnapshotRow[]
-  /** Only for a database whose ids cannot be recognized by their values. */
+  /** Set only on SQLite, where generated ids look like other numbers. */
   readonly created?: CreatedIds | undefined
   value(value: unknown): unknown
 }
 
-/** Where the tasks of a race run: one database, its driver intercepted. `end` puts everything back. */
+/** The database on which a race runs. Its driver is intercepted until `end` is called. */
 export interface RaceBackend {
-  /** For `setup` and `invariant`: a connection of no task. */
+  /** The connection for `setup` and `invariant`. Tasks do not use it. */
   readonly db: RaceDatabase
-  /** What removes a race here, in place of what the name of the anomaly says. */
+  /** Returns a remedy that is specific to this database. It replaces the anomaly's standard remedy. */
   remedyFor?(anomaly: RaceAnomaly): string
   /** The clock of the database, in milliseconds since 1970. */
   nowMs(): number
-  /** Before each set-up. */
+  /** Called before each `setup`. */
   beforeSetup?(): Promise<void>
-  /** Before the tasks of each schedule run. */
+  /** Called after each `setup`, before the tasks start. */
   beforeTasks?(tables: Tables): Promise<void>
-  /** The serial orders have run, so it is known what the tasks use. */
+  /** Called after the serial orders have run. By then the backend knows which sequences the tasks use. */
   serialOrdersRan?(): void
-  /** For a race without `setup`: the first call saves all rows, later ones and `end` bring them back. */
+  /** Used if the race has no `setup`. The first call saves all rows. Later calls and `end` restore them. */
   restoreRows(): Promise<void>
-  /** The tables, once the set-up has run. */
+  /** Finds the tables to compare. Called after the first `setup`. */
   findTables(): Promise<Tables>
   read(tables: Tables): Promise<Marked>
-  /** What tells which steps are independent; undefined where nothing does. */
+  /**
+   * Reads the table metadata that is needed to find independent steps. Returns undefined if it is unusable.
+   */
   readRelations?(): Promise<Relations | undefined>
-  /** What the scheduler asks of the database in one schedule. */
+  /** Creates the lock wait detector for one schedule. */
   waits(blockedAfterMs: number[]): Waits
-  /** What runs as a task: its function as it is, or a call of it elsewhere, with random numbers of this seed. */
+  /**
+   * Returns the function that the scheduler runs for a task. On SQLite, it calls the task in a worker thread,
+   * whose random numbers come from `seed`.
+   */
   body(index: number, task: () => unknown, seed: number, shiftsIds: boolean): () => unknown
-  /** After the last step of a schedule, before the rows are read. */
+  /** Called after the last step of a schedule, before the rows are read. */
   settle(): Promise<void>
   end(): Promise<void>
 }

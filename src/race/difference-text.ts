@@ -1,16 +1,16 @@
-/** Describes a finding in plain sentences, with the values themselves. */
+/** Describes a finding in plain sentences that include the actual values. */
 import { oneLine } from '../core/printable.ts'
 import { cut } from '../history/report/svg-text.ts'
 import type { OutcomeChange } from './difference.ts'
 import type { RaceFinding } from './report.ts'
 
-/** Behind the name of a large table, for the rows that were there before. */
+/** The suffix of the table name on the summary row that counts a large table's unchanged rows. */
 const UNCHANGED = ' (unchanged)'
 
-/** Longer values are cut: the page and `--full` have them whole. */
+/** Longer values are truncated. The HTML report and `--full` show the complete rows. */
 const VALUE_MAX = 60
 
-/** One sentence that says what is wrong, with the values themselves. */
+/** Returns one sentence that describes the finding, including the actual values. */
 export function headline(finding: RaceFinding, tasks: readonly string[]): string {
   const { difference, deadlock, violated, explanation } = finding
   if (violated) return oneLine(explanation)
@@ -30,7 +30,7 @@ export function headline(finding: RaceFinding, tasks: readonly string[]): string
   return `${changeText(first)}${more}`
 }
 
-/** The error of the tasks that fail in every serial order, if all of them succeeded here. */
+/** If all tasks succeeded here but a task fails in every serial order, returns that task's error message. */
 export function neededRefusal({ outcome, serial }: RaceFinding): string | undefined {
   if (outcome.errors.some((error) => error !== undefined)) return undefined
   const errors = serial.map((one) => one.outcome.errors.find((error) => error !== undefined))
@@ -43,21 +43,21 @@ function victims({ outcome }: RaceFinding, tasks: readonly string[]): string {
   return failed.length === 0 ? '' : `, and ${listed(failed)} ${failed.length === 1 ? 'fails' : 'fail'}`
 }
 
-/** Rows that are there too often or not at all say the most, values that a task returned the least. */
+/** Returns a sort key. Extra and missing rows are the most informative changes, so they come first. */
 function weight(change: OutcomeChange): number {
   if (change.kind === 'result') return change.error === undefined && change.insteadError === undefined ? 3 : 2
   return change.kind === 'row' ? 1 : 0
 }
 
-/** `stock_level 1: stock is 25 instead of 20`. */
+/** Describes one change, for example `stock_level 1: stock is 25 instead of 20`. */
 export function changeText(change: OutcomeChange): string {
   switch (change.kind) {
     case 'row': {
       const [count] = change.columns
-      // Large tables are compared by what changed in them.
+      // The unchanged rows of a large table are only counted.
       if (change.table.endsWith(UNCHANGED) && count !== undefined)
         return `${change.table.slice(0, -UNCHANGED.length)}: ${count.is} rows are unchanged instead of ${count.instead}`
-      // An instant of the last change differs with almost every lost write, and says the least.
+      // Timestamps come last: they differ after almost every lost write and explain little.
       const isInstant = ({ is }: { readonly is: unknown }): number => Number(String(is).startsWith('<now'))
       const sorted = [...change.columns].sort((a, b) => isInstant(a) - isInstant(b))
       const [columns, rest] = [sorted.slice(0, 3), change.columns.length - 3]
@@ -88,7 +88,9 @@ function resultText(change: Extract<OutcomeChange, { kind: 'result' }>): string 
   return `${task} failed with "${messageOf(error)}" instead of "${messageOf(insteadError)}"`
 }
 
-/** `25 instead of 20`. Of two long texts that begin alike, the part around the difference. */
+/**
+ * Returns a text like `25 instead of 20`. Long strings with a common prefix are cut to the differing part.
+ */
 function contrast<Value>(show: (value: Value) => string, is: Value, instead: Value): string {
   const texts = [show(is), show(instead)]
   const [one, other] = [is, instead].map((value) => withoutNames(JSON.stringify(value) ?? ''))
@@ -103,7 +105,7 @@ function contrast<Value>(show: (value: Value) => string, is: Value, instead: Val
     .join(' instead of ')
 }
 
-/** `Error: not enough money` without the class that says nothing. */
+/** Removes the generic prefix from a text like `Error: not enough money`. */
 function messageOf(error: string): string {
   return cut(error.replace(/^Error: /, ''), 2 * VALUE_MAX)
 }
@@ -114,7 +116,7 @@ function rowText(values: Readonly<Record<string, unknown>>): string {
   return `${texts.join(', ')}${columns.length > 4 ? ', …' : ''}`
 }
 
-/** A name that stands for an id or an instant of this run. */
+/** True if the value contains a placeholder for a generated id or a timestamp. */
 function isMade(value: unknown): boolean {
   return typeof value === 'string' && withoutNames(value) !== value
 }
@@ -129,14 +131,14 @@ function shownJson(json: string | undefined): string {
   return cut(withoutNames(json), 2 * VALUE_MAX)
 }
 
-/** Names of generated ids and instants as words. */
+/** Replaces the placeholders of generated ids and timestamps with readable words. */
 function withoutNames(text: string): string {
   return text
     .replace(/"?#[0-9a-z]{12,}"?/g, '(a new id)')
     .replace(/"?<(now[^<>]*|clock|measured)>"?/g, (_, name) => `(${name === 'clock' ? 'now' : name})`)
 }
 
-/** `alice, bob and carol`. */
+/** Joins names as in `alice, bob and carol`. */
 export function listed(names: readonly string[]): string {
   return names.length < 2 ? (names[0] ?? '') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`
 }

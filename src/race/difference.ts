@@ -1,10 +1,10 @@
-/** Compares the outcome of a schedule with the serial order that comes nearest to it. */
+/** Compares the outcome of a schedule with the most similar outcome of a serial order. */
 import type { RunOutcome } from './outcome.ts'
 
-/** The name of an id or another value that differs in each run. */
+/** Matches the placeholder name of a generated value, such as an id. */
 export const GENERATED = /#[0-9a-z]{12,}/g
 
-/** One difference. `instead` is the value of the serial order, or undefined if it has none. */
+/** One difference between two outcomes. The `instead` fields hold the values of the serial order. */
 export type OutcomeChange =
   | {
       readonly kind: 'row'
@@ -34,13 +34,13 @@ export type OutcomeChange =
     }
 
 export interface Difference {
-  /** The serial order that comes nearest. */
+  /** The serial order with the most similar outcome. */
   readonly order: readonly string[]
-  /** Rows first, then results. */
+  /** The changed rows, followed by the changed results of tasks. */
   readonly changes: readonly OutcomeChange[]
   /** True if the rows or the failures differ, and not only the returned values. */
   readonly costly: boolean
-  /** Equal for two schedules that differ from the serial orders in the same tables, columns and results. */
+  /** A grouping key. Findings with differences in the same tables, columns and results have the same kind. */
   readonly kind: string
 }
 
@@ -49,7 +49,7 @@ interface Told {
   readonly serial: readonly { readonly order: readonly string[]; readonly outcome: RunOutcome }[]
 }
 
-/** Pure. Undefined if no serial order is known. */
+/** Returns the difference from the most similar serial order, or undefined if no serial order has run. */
 export function differenceOf(tasks: readonly string[], { outcome, serial }: Told): Difference | undefined {
   const all = serial.map(({ order, outcome: other }) => {
     const more = minus(outcome.rows, other.rows)
@@ -102,14 +102,14 @@ function kindOf(change: OutcomeChange): string {
     case 'row':
       return `${change.table}: ${change.columns.map(({ column }) => column).join()}`
     case 'result':
-      // Without the task: tasks that run the same code differ in the same way.
+      // The task's name is omitted, because tasks that run the same code differ in the same way.
       return change.error === undefined ? 'returned' : 'failed'
     default:
       return `${change.kind} of ${change.table}`
   }
 }
 
-/** The lines of `a` that `b` does not have as often. */
+/** Returns the lines of `a` that remain after removing one occurrence for each line of `b`. */
 function minus(a: string, b: string): string[] {
   const left = new Map<string, number>()
   for (const line of linesOf(b)) left.set(line, (left.get(line) ?? 0) + 1)
@@ -134,12 +134,14 @@ function parsed(line: string): Line {
   return { table: plainTable(line.slice(0, at)), values: JSON.parse(line.slice(at + 1)) }
 }
 
-/** `public.account` is `account`. */
+/** Shortens `public.account` to `account`. */
 export function plainTable(name: string): string {
   return name.replace(/^public\./, '').replaceAll('"', '')
 }
 
-/** Rows of one table that resemble each other are one row with other values. */
+/**
+ * Pairs each extra row with a similar missing row of the same table, and reports the pair as a changed row.
+ */
 function rowChanges(more: readonly Line[], less: readonly Line[]): OutcomeChange[] {
   const left = [...less]
   const surplus: Line[] = []
@@ -155,7 +157,7 @@ function rowChanges(more: readonly Line[], less: readonly Line[]): OutcomeChange
     const columns = Object.keys(line.values)
       .filter((column) => !same(line.values[column], twin.values[column]))
       .map((column) => ({ column, is: line.values[column], instead: twin.values[column] }))
-    // The names of generated values depend on the whole row, so they differ with it.
+    // The name of a generated value depends on the whole row, so it changes whenever another column does.
     const telling = columns.filter(isTelling)
     return [
       {
@@ -175,12 +177,14 @@ function isSameRow(a: Line['values'], b: Line['values']): boolean {
   return key === undefined || isAlike(a[key], b[key])
 }
 
-/** False for a generated value that has another name, as it has if a row next to it differs. */
+/**
+ * False if the values differ only in the names of generated values, which is a side effect of other changes.
+ */
 function isTelling({ is, instead }: { readonly is: unknown; readonly instead: unknown }): boolean {
   return !isAlike(is, instead)
 }
 
-/** Equal, except for the names of generated values. */
+/** True if the values are equal, ignoring the names of generated values. */
 function isAlike(a: unknown, b: unknown): boolean {
   const [one, other] = [a, b].map((value) => (JSON.stringify(value) ?? '').replace(GENERATED, '#'))
   return one === other

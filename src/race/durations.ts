@@ -1,20 +1,24 @@
 /**
- * Finds the places at which tasks store or return how long they took.
+ * Finds the places where tasks store or return an elapsed time.
  *
- * A few runs cannot tell a duration from a count: 3, 2, 1 looks like a stock that nothing restores, and 6, 2, 2 like a cache.
- * An experiment can: a duration grows if the run is slowed down, and shrinks again afterwards.
+ * A few runs are not enough to distinguish a duration from a count. The values 3, 2, 1 could be a stock level
+ * that is never restored, and 6, 2, 2 could be the effect of a cache. So we experiment: a duration grows if
+ * the run is slowed down, and shrinks again at normal speed.
  */
 import { learnNoise, Noise, type Snapshot, wordsIn } from './noise.ts'
 
-/** A small number, perhaps with a unit. Instants and generated ids have more digits. */
+/** Matches a small number with an optional unit. Timestamps and generated ids have more digits. */
 const AMOUNT = /^\d{1,4}(\.\d+)?\p{L}{0,2}$/u
-/** Much longer than a step takes on a busy machine. */
+/** The pause before each step of a slowed run. It is much longer than a step, even on a busy machine. */
 const PAUSE_MS = 100
 const PAUSES_MS_MAX = 1_000
 
 /**
- * Adds the durations to `noise`. Runs nothing unless a small number varies between `samples`, which are runs of one serial order
- * with so many `steps`. `run` runs that order again, with a pause before each step. Returns false if nothing was run.
+ * Adds the places that hold durations to `noise`. Returns false without running anything if no small number
+ * varies between the samples.
+ * @param samples runs of one serial order
+ * @param steps the number of steps in that order
+ * @param run runs that order again, with a pause before each step
  */
 export async function learnDurations(
   noise: Noise,
@@ -41,7 +45,7 @@ export async function learnDurations(
   return true
 }
 
-/** Returns the places at which a row of the first sample differs from its twin in a later one. */
+/** Returns the places where a row of the first sample differs from the matching row of a later sample. */
 function differingPlaces(noise: Noise, [first, ...later]: readonly Snapshot[]): Set<string> {
   const differences = later.flatMap(
     (other) => learnNoise(new Noise(noise), first as Snapshot, other, []).differences,
@@ -52,7 +56,7 @@ function differingPlaces(noise: Noise, [first, ...later]: readonly Snapshot[]): 
 /** Returns the sum of the small numbers at each place. */
 function amountsOf(snapshot: Snapshot): Map<string, number> {
   const sums = new Map<string, number>()
-  // Whole millionths, so that a sum does not depend on the order of the rows.
+  // Sum integers (millionths), because a floating-point sum depends on the order of the rows.
   for (const [key, word] of wordsIn(snapshot))
     if (AMOUNT.test(word)) sums.set(key, (sums.get(key) ?? 0) + Math.round(Number.parseFloat(word) * 1e6))
   return sums

@@ -1,7 +1,7 @@
 import { toInspectable } from '../core/thrown.ts'
 import { plain } from './returned.ts'
 
-/** What crosses of an error between threads and processes. */
+/** An error in a form that can be sent to another thread or process. */
 export interface ErrorReport {
   readonly name: string
   readonly message: string
@@ -10,10 +10,10 @@ export interface ErrorReport {
   readonly cause?: ErrorReport | undefined
 }
 
-/** By these an error is matched. */
+/** The fields that callers use to recognize an error. */
 const FIELDS = ['code', 'errcode', 'rawCode', 'outcome', 'details'] as const
 
-/** How deep errors may lie in errors. */
+/** The maximum length of a chain of causes. */
 const DEPTH_MAX = 8
 
 export function reportError(thrown: unknown, depth = 0): ErrorReport {
@@ -33,7 +33,7 @@ export function reportError(thrown: unknown, depth = 0): ErrorReport {
   }
 }
 
-/** Of what was thrown and is no error. */
+/** Returns a text for a thrown value that is not an Error. */
 export function thrownValueText(thrown: unknown): string {
   return typeof thrown === 'string' ? thrown : (JSON.stringify(plain(thrown)) ?? String(thrown))
 }

@@ -1,9 +1,9 @@
 import { usersFrames } from '../core/users-frames.ts'
 
-/** Frames of an error that says where something began: the driver's and Node's own come first, and fill the usual ten. */
+/** Node's default of 10 stack frames is too few: frames of the driver and of Node come before the user's. */
 const FRAMES = 50
 
-/** An error for the stack of who calls. */
+/** Returns an error whose stack trace records where an operation started. */
 export function beginning(message: string): Error {
   const { stackTraceLimit } = Error
   Error.stackTraceLimit = FRAMES
@@ -14,7 +14,7 @@ export function beginning(message: string): Error {
   }
 }
 
-/** `, at FILE:LINE` of the user's code; empty where the stack has none. */
+/** Returns `, at FILE:LINE` for the first stack frame in the user's code, or '' if there is no such frame. */
 export function placeOf({ stack = '' }: Error): string {
   const [first] = usersFrames(stack)
   return first === undefined ? '' : `, at ${first.file}:${first.line}`

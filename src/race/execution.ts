@@ -14,35 +14,37 @@ import { type Choose, RaceScheduler, type Run } from './scheduler.ts'
 import { beat, watchSpinning } from './spin-watch.ts'
 import { stayAwake, turn } from './virtual.ts'
 
-/** What came of one schedule. */
+/** The result of running one schedule. */
 export interface Executed {
   readonly run: Run
   readonly snapshot: Snapshot
-  /** Why the user's invariant does not hold. */
+  /** A description of the failure, if the user's invariant does not hold. */
   readonly violated: string | undefined
 }
 
 export type ExecutionOptions = Pick<ResolvedOptions, 'seed' | 'stallMs' | 'spinMs'>
 
 export interface ScheduleRunOptions {
+  /** The indexes of the tasks to run. The other tasks return immediately. */
   readonly only?: readonly number[]
+  /** Selects the tasks' random numbers. Runs with the same `draw` get the same numbers. */
   readonly draw?: number
-  /** Time that passes before each step, on all clocks. */
+  /** A pause before each step. It advances both the real and the virtual clocks. */
   readonly pauseMs?: number | undefined
-  /** The database generates ids that no other number resembles. */
+  /** Makes the database generate high ids that are easy to recognize. See `id-places.ts`. */
   readonly shiftsIds?: boolean | undefined
 }
 
-/** Far from the seeds that people choose. */
+/** The seed offset per draw. It is large to avoid the seeds that users typically choose. */
 const OTHER_DRAW = 7_919
 
-/** Runs schedules of one race: set-up, tasks, rows, invariant. */
+/** Runs one schedule at a time: calls `setup`, runs the tasks, reads the rows and checks the invariant. */
 export class Execution {
-  /** Milliseconds from sending a statement to knowing that it is blocked, one entry each. */
+  /** For each blocked statement, the time from sending it to detecting that it is blocked. */
   readonly blockedAfterMs: number[] = []
   /** False once it is known that no compared value depends on the clock. */
   readsClock = true
-  /** By how much the tasks' clock is ahead of the database's, and by how much this grows with each run. */
+  /** How far the tasks' clock is ahead of the database's clock. It grows by `stepMs` with each run. */
   aheadMs = 0
   stepMs = 0
   idPlaces: IdPlaces = new Map()
@@ -50,7 +52,7 @@ export class Execution {
   readonly #options: ExecutionOptions
   readonly #names: readonly string[]
   readonly #ground: RaceBackend
-  /** A task may decide by the date even if no compared value shows a date. */
+  /** A task's behavior may depend on the date even if no compared value contains a date. */
   #tasksReadDate = false
   #tables: Tables | undefined
   #relations: Relations | undefined
@@ -62,7 +64,6 @@ export class Execution {
     this.#ground = ground
   }
 
-  /** `only`: the tasks that run; the others return at once. `draw` chooses other random numbers. */
   async run(choose: Choose, options: ScheduleRunOptions = {}): Promise<Executed> {
     const rest = stayAwake(beat)
     const unwatch = watchSpinning({
@@ -132,7 +133,9 @@ export class Execution {
     }
   }
 
-  /** A row that the set-up dated with `now()` lies in the past of the tasks, also for a clock without microseconds. */
+  /**
+   * Waits until timestamps that `setup` wrote with `now()` are in the past, even at millisecond precision.
+   */
   async #nextMillisecond(): Promise<void> {
     const nextMs = Math.ceil(this.#ground.nowMs()) + 1
     while (this.#ground.nowMs() < nextMs) await turn()
@@ -153,7 +156,7 @@ export class Execution {
     }
   }
 
-  /** Which steps of a run are independent; undefined where that is not known. */
+  /** Returns the tables that each step touched, or undefined if the statements cannot be analyzed. */
   footprints({ transitions }: Run): readonly Footprint[] | undefined {
     return this.#relations === undefined ? undefined : footprintsOf(transitions, this.#relations)
   }

@@ -15,15 +15,19 @@ import { realNow } from './virtual.ts'
 import { exploreWithWorkers } from './workers/explore-with-workers.ts'
 
 /**
- * Explores one race, and tries what removes a finding. The search goes on for a moment after a finding, since a worse one may
- * lie next to it. Without `workers`, globals and the driver are patched during a search, so searches of one process take turns.
+ * Searches the interleavings of the tasks for a race, and tries remedies if it finds one. The search
+ * continues briefly after a finding, because a similar schedule may have a worse outcome.
+ *
+ * Without `workers`, a search patches globals and the driver, so a process runs one search at a time.
  */
 export async function explore(race: Race, overrides: RaceOptions = {}): Promise<RaceReport> {
   checkRace('explore', race, overrides)
   return exploreWithin(race, resolveRaceOptions({ ...race.definition.options, ...overrides }))
 }
 
-/** `remedySeconds`: how long remedies are tried, counted from now. By default the search's own seconds are the limit. */
+/**
+ * Like `explore`, but stops trying remedies `remedySeconds` from now, or after `options.seconds` if earlier.
+ */
 export async function exploreWithin(
   race: Race,
   options: ResolvedOptions,
@@ -40,7 +44,7 @@ export async function exploreWithin(
   return withRemedies(report, await remediesOf(race, report, serial, { ...options, seconds }))
 }
 
-/** What comes of remedies for a finding, in this process. */
+/** Tries the remedies for a finding in this process and returns their results. */
 export async function remediesOf(
   race: Race,
   report: RaceReport,

@@ -1,4 +1,18 @@
-/** The search: serial orders first, then by number of preemptions with random schedules in between. */
+/**
+ * Directs the search for one race. The explorer plans schedules, and a `UnitRunner` runs and judges them.
+ *
+ * The search has five phases:
+ * 1. Run every serial order (one task after another). These runs define the correct outcomes and show which
+ *    values vary by chance or with time (`noise.ts`).
+ * 2. Run the schedules that look most likely to fail (`suggest-preemptions.ts`).
+ * 3. Search systematically, fewest preemptions first, with random schedules in between
+ *    (`preemption-search.ts`). A preemption is a switch away from a task that could have continued.
+ * 4. Shrink the worst finding: look for the same difference with fewer preemptions.
+ * 5. Narrow the finding: look for the earliest step after which a preemption causes the race.
+ *
+ * Results are processed in the order in which the schedules were planned, not in the order in which they
+ * finish. Otherwise the report would depend on the number and speed of the workers.
+ */
 import { differenceOf } from './difference.ts'
 import { learnDurations } from './durations.ts'
 import { Findings, findingKindOf } from './findings.ts'
@@ -19,21 +33,17 @@ import { learnSerialRuns, type SerialRuns } from './serial-runs.ts'
 import type { Ran, Refused, SerialOutcome, TaskActivity, Unit, UnitRunner } from './unit.ts'
 import { realNow } from './virtual.ts'
 
-/** How many schedules a finding with many preemptions is worth. */
+/** The maximum number of schedules to run while shrinking a finding. */
 const SHRINK_TRIES = 300
-/** So many serial orders are slowed down to find durations. Each may take a second. */
+/** The maximum number of serial orders that are slowed down to find durations. Each may take a second. */
 const SLOWED_ORDERS = 2
 
 interface Planned {
   readonly unit: Unit
-  /** What is learned from, for one of the systematic search. */
+  /** Set if the unit belongs to the systematic search. */
   readonly prefix?: Prefix
 }
 
-/**
- * Decides which schedule comes next and what all of them show; a `Runner` runs them. The report is the same for every runner:
- * results are learned in the order in which units were planned.
- */
 export class Explorer {
   readonly #name: string
   readonly #names: readonly string[]
@@ -53,7 +63,7 @@ export class Explorer {
   readonly #refused = new Map<string, Refused>()
   /** The activity of the tasks in each serial order. */
   readonly #activity = new Map<string, readonly TaskActivity[]>()
-  /** Why "no race found" would say more than was tested. */
+  /** The reasons why the report cannot claim "no race found". */
   readonly #untested = new Set<string>()
   #interleaved = false
   #unrepeated = 0
@@ -88,9 +98,11 @@ export class Explorer {
   }
 
   /**
-   * Runs every serial order twice, with other random numbers, and learns from them what is noise. The very first run of this
-   * process counts too: if it differs, something in memory outlives the set-up. True if something is wrong
-   * without concurrency.
+   * Runs every serial order twice with different random numbers, to learn which values are noise. The first
+   * order has an extra run at the start. If that run differs from the later ones, some in-memory state
+   * survives `setup`.
+   *
+   * Returns true if it found a problem that occurs without concurrency.
    */
   async #runSerially(): Promise<boolean> {
     const orders = permutations(this.#names.map((_, index) => index))
@@ -105,7 +117,7 @@ export class Explorer {
       run: ({ one, draw }) => this.#run({ kind: 'serial', order: one.order, draw }),
       learn: ({ one }, ran) => {
         this.#note(ran)
-        // The first run only prepares connections and caches.
+        // The very first run warms up connections and caches, so it is not counted.
         if (one.runs.length > 0 || one !== all[0]) this.#schedules += 1
         this.#space = Math.max(this.#space, interleavings(ran.choices))
         this.#steps = Math.max(this.#steps, ran.choices.length)
@@ -158,7 +170,7 @@ export class Explorer {
     )
   }
 
-  /** Evidence that the tasks did something that can be explored. */
+  /** Records traffic over connections that the scheduler does not control. */
   #noteActivity(activity: readonly TaskActivity[]): void {
     for (const { task, outside } of activity) {
       for (const server of outside) {
@@ -203,7 +215,7 @@ export class Explorer {
     return this.#schedules + ahead < schedules && this.#seconds() < seconds
   }
 
-  /** One preemption each, where the statements of the serial orders say that it may matter. */
+  /** Returns promising schedules with one preemption each, based on the statements of the serial orders. */
   #suggested(): Planned[] {
     const runs = [...this.#statements].map(([order, steps]) => ({ first: order[0] as number, steps }))
     const own = interruptionsOf(this.#names, runs)
@@ -227,7 +239,7 @@ export class Explorer {
       : { unit: { kind: 'priorities', seed, depth: priorities.next(), steps: priorities.steps } }
   }
 
-  /** A finding of a random schedule has more preemptions than it needs: look with fewer, from what the search has not yet tried. */
+  /** Looks for the same finding with fewer preemptions. A random schedule often has more than it needs. */
   async #shrink(found: RaceFinding): Promise<void> {
     const kind = findingKindOf(found)
     let tries = 0
@@ -244,8 +256,8 @@ export class Explorer {
   }
 
   /**
-   * Looks for the step after which the other task has to come in. The schedule is that of a task which is interrupted once:
-   * before that step the outcome is serial, after it the race is there, so bisecting finds it.
+   * For a finding with one preemption, finds the earliest step after which the preemption causes the race. An
+   * earlier preemption has a serial outcome, so a binary search finds that step.
    */
   async #narrow(found: RaceFinding): Promise<RaceFinding> {
     const choices = decodeSchedule(found.schedule, this.#names.length)
@@ -255,7 +267,7 @@ export class Explorer {
     if (found.preemptions !== 1 || first === undefined || next === undefined) return found
     const kind = findingKindOf(found)
     let [nearest, serial, racing] = [found, 0, end]
-    // A suggested interruption comes right after the read, so the step before is tried first.
+    // A suggested preemption directly follows the critical read, so try one step earlier first.
     for (let at = end - 1; racing - serial > 1 && this.#isLeft(0); at = (serial + racing) >> 1) {
       const unit: Unit = { kind: 'guess', choices: [...Array.from({ length: at }, () => first), next] }
       const finding = this.#learn({ unit }, await this.#run(unit))
@@ -267,7 +279,7 @@ export class Explorer {
     return { ...nearest, run: found.run, decision: decision?.number }
   }
 
-  /** Runs what `next` plans until `isOver`, and learns from it. */
+  /** Runs the schedules that `next` returns and processes their results, until `isOver` returns true. */
   async #until(
     next: (ahead: number) => Planned | undefined,
     isOver: (finding: RaceFinding | undefined) => boolean,
@@ -285,7 +297,7 @@ export class Explorer {
     })
   }
 
-  /** The systematic search comes to the suggested schedules too, and learns from them without another run. */
+  /** Runs a unit. If the systematic search reaches a suggested schedule, the earlier result is reused. */
   #runOnce({ unit }: Planned): Promise<Ran> {
     if (unit.kind !== 'prefix' && unit.kind !== 'guess') return this.#run(unit)
     const key = unit.choices.join()

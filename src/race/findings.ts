@@ -1,11 +1,14 @@
 /** All findings of one search, one for each kind of difference. */
 import type { RaceFinding } from './report.ts'
 
-/** After a costly finding the search goes on for so many runs, since other differences may lie next to it. */
+/** The number of further runs after a finding with wrong rows or errors. They may reveal related findings. */
 const FURTHER_RUNS = 16
-/** In a large application a run takes seconds: then the search goes on for as long as it took so far, or this. */
+/**
+ * The time limit for those runs, which are slow in large applications. If the search needed longer than this
+ * to reach the finding, that longer time is the limit.
+ */
 const FURTHER_SECONDS = 10
-/** A difference in returned values alone may hide a costly one, so the search goes on for longer. */
+/** If only returned values differ, the search continues for longer, because it may still find wrong rows. */
 const HARMLESS_RUNS = 300
 const HARMLESS_SECONDS = 30
 
@@ -19,7 +22,7 @@ export class Findings {
   #first: Found | undefined
   #costly: Found | undefined
 
-  /** Keeps the one with the fewest preemptions of each kind. */
+  /** Adds a finding. For each kind, only the finding with the fewest preemptions is kept. */
   add(finding: RaceFinding, at: Found): void {
     this.#first ??= at
     if (finding.difference?.costly !== false) this.#costly ??= at
@@ -29,7 +32,7 @@ export class Findings {
       this.#kinds.set(kind, { ...finding, run: known?.run ?? finding.run })
   }
 
-  /** The worst first: a false invariant, then rows and failures, then returned values. */
+  /** Returns the findings, worst first: a violated invariant, wrong rows or errors, wrong returned values. */
   sorted(): RaceFinding[] {
     const weight = (finding: RaceFinding): number =>
       finding.violated ? 0 : finding.difference?.costly === false ? 2 : 1
@@ -43,7 +46,7 @@ export class Findings {
     return all.filter((finding, at) => at === 0 || !isSum(finding, all))
   }
 
-  /** True once further runs are not worth the wait. */
+  /** True if the search has continued long enough after a finding. */
   isEnough(now: Found): boolean {
     if (this.#first === undefined) return false
     const [from, runs, seconds] =
@@ -54,7 +57,7 @@ export class Findings {
   }
 }
 
-/** True if other findings have each of its differences alone. */
+/** True if each difference of this finding also appears in a simpler finding. */
 function isSum(finding: RaceFinding, all: readonly RaceFinding[]): boolean {
   const partsOf = (one: RaceFinding): string[] => findingKindOf(one).split('; ')
   const parts = partsOf(finding)
@@ -63,7 +66,7 @@ function isSum(finding: RaceFinding, all: readonly RaceFinding[]): boolean {
   )
 }
 
-/** Two findings of one kind differ only in their schedules and values. */
+/** Returns a grouping key. Findings of the same kind differ only in their schedules and values. */
 export function findingKindOf({ violated, deadlock, difference, anomaly }: RaceFinding): string {
   if (violated) return 'invariant'
   return deadlock === undefined ? (difference?.kind ?? anomaly) : 'deadlock'

@@ -1,25 +1,30 @@
-/** What each choice of a schedule touched in the database, and which neighbours may change places. */
+/**
+ * Computes the footprint of each step: the tables that it reads, locks or commits changes to. Two adjacent
+ * steps whose footprints do not conflict can be swapped without changing the outcome. The search uses this to
+ * postpone equivalent schedules. See docs/design/0016-sleep-sets.md.
+ */
 import { type Meaning, meaningOf } from './meaning.ts'
 import type { Relations } from './relations.ts'
 import type { Transition } from './scheduler.ts'
 import type { DriverClient, Op } from './task.ts'
 
-/** `everything`: it changes places with nothing. */
+/** A step with the footprint `everything` conflicts with all other steps. */
 export type Footprint = 'everything' | Touched
 
 interface Touched {
   readonly reads: ReadonlySet<string>
-  /** Tables whose rows it locks or changes. */
+  /** Tables in which the step locks or changes rows. */
   readonly locks: ReadonlySet<string>
-  /** Tables whose changes others see, and whose locks are free, from then on. */
+  /** Tables for which the step makes changes visible or releases locks. */
   readonly publishes: ReadonlySet<string>
   readonly waits: boolean
 }
 
 /**
- * Whether two choices that were both possible lead to the same state in either order. At READ COMMITTED a read sees what is
- * committed, so it meets only commits; a lock meets locks and commits. Two that both wait may close a cycle, and the later one
- * is the deadlock's victim.
+ * True if two steps lead to the same state in either order.
+ *
+ * At READ COMMITTED a read sees only committed rows, so it conflicts only with commits. A lock conflicts with
+ * locks and commits. Two steps that both wait may deadlock, and their order determines the victim.
  */
 export function independent(a: Footprint, b: Footprint): boolean {
   if (a === 'everything' || b === 'everything' || (a.waits && b.waits)) return false
@@ -35,12 +40,12 @@ function meet(a: ReadonlySet<string>, b: ReadonlySet<string>): boolean {
   return false
 }
 
-/** What is known of a connection between two of its statements. */
+/** The state of a connection between two statements. */
 interface Session {
   open: boolean
-  /** Not understood any more. */
+  /** True after a statement that could not be analyzed. The state of the connection is then unknown. */
   strange: boolean
-  /** Tables whose rows its open transaction has locked or changed. */
+  /** Tables in which the open transaction has locked or changed rows. */
   readonly held: Set<string>
 }
 
@@ -53,8 +58,8 @@ interface Mutable {
 }
 
 /**
- * One footprint per choice of a schedule that has ended, errors and waits included. Undefined where the texts do not tell what
- * the statements mean: the schema is changed, the clock of the database is read, a transaction is left open. Pure.
+ * Returns one footprint for each choice of a finished schedule. Returns undefined if the schedule cannot be
+ * analyzed, for example if it changes the schema, reads the database clock or leaves a transaction open.
  */
 export function footprintsOf(
   transitions: readonly Transition[],
@@ -73,7 +78,7 @@ export function footprintsOf(
     sessions.set(op.client, session)
     const touched = touch(op, session, relations)
     if (touched === undefined) return undefined
-    // Another task's statements on the same connection stand in the same transaction.
+    // Tasks that share a connection also share its transaction, so their steps are never independent.
     touched.known &&= op.own === true || !shared.has(op.client)
     const own = { ...touched }
     for (const other of waiting) if (waitsStill(other.op, op)) add(own, other.touched)
@@ -84,7 +89,7 @@ export function footprintsOf(
   return ended ? footprints : undefined
 }
 
-/** Connections that several tasks used. One that a pool hands from task to task is `own` to each in its time. */
+/** Returns the connections that several tasks used, including pooled connections that they used in turn. */
 function sharedClients(transitions: readonly Transition[]): ReadonlySet<DriverClient> {
   const users = new Map<DriverClient, string | undefined>()
   const shared = new Set<DriverClient>()
@@ -112,7 +117,7 @@ function touch(op: Op, session: Session, relations: Relations): Mutable | undefi
     if (meaning.kind === 'upsets') return undefined
     act(meaning, session, touched)
   }
-  // What fails ends its transaction there and then, and lets go of its locks.
+  // A failed statement aborts its transaction, which releases the locks immediately.
   if (op.answer === undefined || 'error' in op.answer) {
     publish(session.held, touched)
     if (op.step?.autocommit) {
@@ -152,13 +157,13 @@ function publish(held: ReadonlySet<string>, touched: Mutable): void {
   for (const name of held) touched.publishes.add(name)
 }
 
-/** `now` is the choice that is looked at. A wait that the explorer itself ended counts as going on. */
+/** True if `op` was still waiting when `now` ran. A wait that the scheduler canceled counts as endless. */
 function waitsStill(op: Op, now: Op): boolean {
   const { wokenAfter = Number.POSITIVE_INFINITY } = op.step ?? {}
   return wokenAfter >= (now.step?.number ?? 0)
 }
 
-/** A commit may go on to what waits for it. */
+/** Adds the footprint of a waiting statement to a step, because that step may unblock the statement. */
 function add(to: Mutable, other: Mutable): void {
   to.reads = new Set([...to.reads, ...other.reads])
   to.locks = new Set([...to.locks, ...other.locks])

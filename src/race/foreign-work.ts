@@ -1,31 +1,37 @@
-/** Work of Node's that a task has begun and nothing here decides about: a file, a hash, a program, a name, a connection. */
+/**
+ * Tracks asynchronous work that a task starts in Node and that the scheduler does not control: file I/O,
+ * hashing, child processes, DNS lookups and network connections.
+ */
 import { AsyncResource, createHook } from 'node:async_hooks'
 import { beginning } from './errors.ts'
 import { isGoverned, listensHere } from './intercept-http.ts'
 import { currentTask, type Task } from './task.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: what Node hands to a hook takes many shapes
+// biome-ignore lint/suspicious/noExplicitAny: async hooks receive resources of many types
 type Any = any
 
-/** Local work that ends by itself in a moment: the scheduler waits for it. */
+/** Short local work that finishes by itself. The scheduler waits for it before choosing the next step. */
 export interface ForeignWork {
-  /** Where it began. */
+  /** The call site that started the work. */
   readonly began: Error
-  /** False for a resource that idles. */
+  /** False while the resource is idle. */
   isUnderWay(): boolean
 }
 
-/** Work that leaves the process without passing a driver that is intercepted. */
+/** Network operations that bypass the intercepted driver. */
 const NETWORK = /^(TCPCONNECTWRAP|PIPECONNECTWRAP|UDPSENDWRAP|QUERYWRAP|HTTPCLIENTREQUEST)$/
-/** Ends with one callback. */
+/** Operations that finish with a single callback. */
 const ONCE =
   /^(FSREQCALLBACK|FSREQPROMISE|FILEHANDLECLOSEREQ|PROCESSWRAP|GETADDRINFOREQWRAP|GETNAMEINFOREQWRAP)$/
-/** The same class stands behind `randomBytes(8)` and `randomBytes(8, callback)`; only the former gives its answer at once. */
+/**
+ * Crypto jobs. `randomBytes(8)` and `randomBytes(8, callback)` use the same resource type, but only the
+ * second call is asynchronous.
+ */
 const CRYPTO =
   /^(ARGON2|CHECKPRIME|CIPHER|DERIVEBITS|HASH|KEYEXPORT|KEYGEN|KEYPAIRGEN|PBKDF2|RANDOMBYTES|RANDOMPRIME|SCRYPT|SIGN|VERIFY)REQUEST$/
-/** Where Node asks the thread of a loader (`module.register`, as tsx does on Node 20) for a module. */
+/** Matches the stack of a request to a module loader thread (`module.register`, used by tsx on Node 20). */
 const LOADER = /node:internal\/modules\/esm\//
-/** What may speak at any time, by the names that users know. */
+/** Long-lived resources that can emit events at any time, with their names for error messages. */
 const LASTING: ReadonlyMap<string, string> = new Map([
   ['WORKER', 'a Worker'],
   ['MESSAGEPORT', 'a MessagePort or a Worker'],
@@ -35,13 +41,13 @@ const LASTING: ReadonlyMap<string, string> = new Map([
   ['SIGNALWRAP', 'listening for a signal'],
   ['TTYWRAP', 'a terminal'],
 ])
-/** Node's own resources have names in capitals, or these. */
+/** Matches the types of Node's built-in resources. */
 const NODES_OWN = /^([A-Z][A-Z0-9]*|PROMISE|Timeout|Immediate|TickObject|Microtask)$/
 
 /** Saves a call for each promise. Older versions of Node ignore the option. */
 const WITHOUT_PROMISES = { trackPromises: false }
 
-/** Notes what each task has under way, until it is disabled. */
+/** Records the asynchronous work of each task until `disable` is called. */
 export function watchForeignWork(): { disable(): unknown } {
   const owners = new Map<number, Task>()
   const sockets = new Map<number, Error>()
@@ -57,9 +63,9 @@ export function watchForeignWork(): { disable(): unknown } {
     owners.set(id, task)
     calledBack.enable()
   }
-  // While it is on, Node calls it after every continuation of a promise.
+  // Enabled only when needed, because Node calls this hook after every promise continuation.
   const calledBack = createHook({ after: finish })
-  // While it is on, Node tracks the end of every promise, which costs more than all else here.
+  // Enabled only when needed, because it makes Node track the destruction of every promise, which is slow.
   const destroyed = createHook({ destroy: finish })
   const begun = createHook({
     ...WITHOUT_PROMISES,
@@ -72,7 +78,7 @@ export function watchForeignWork(): { disable(): unknown } {
       }
       if (type === 'Timeout')
         task.realTimer = beginning(`a timer taken before the search, begun by task ${task.name}`)
-      // A socket is made where the code asks for it, and connects a moment later, on a stack of its own.
+      // Record the call site now. The socket connects later, when the user's code is no longer on the stack.
       else if (type === 'TCPWRAP' || type === 'PIPEWRAP')
         sockets.set(id, beginning(`a connection begun by task ${task.name}`))
       else if (NETWORK.test(type)) noteNetwork(task, type, resource, sockets.get(trigger))
@@ -80,13 +86,13 @@ export function watchForeignWork(): { disable(): unknown } {
         const began = beginning(`${LASTING.get(type)} begun by task ${task.name}`)
         if (type !== 'MESSAGEPORT' || !LOADER.test(began.stack ?? '')) task.lasting = began
         else {
-          // One for each question to the thread of a loader, closed by the answer.
+          // Node opens one port for each request to the loader thread, and closes it after the reply.
           task.foreign.set(id, { began: beginning(`import() by task ${task.name}`), isUnderWay: () => true })
           own(id, task)
           destroyed.enable()
         }
       }
-      // A handle outlives its pieces of work, and holds one while it is at it.
+      // A zlib handle is reused for many chunks. It has a `buffer` only while it processes a chunk.
       else if (type === 'ZLIB') note(() => resource.buffer != null)
       else if (CRYPTO.test(type)) {
         const { run } = resource
@@ -113,12 +119,15 @@ export function watchForeignWork(): { disable(): unknown } {
   }
 }
 
-/** Work of an addon in Node's thread pool, such as bcrypt's, has a name that the addon chose. */
+/** True for thread pool work of a native addon such as bcrypt. Addons choose their own type names. */
 function isNative(type: string, resource: Any): boolean {
   return !NODES_OWN.test(type) && !(resource instanceof AsyncResource)
 }
 
-/** A request to a server of this process is governed; the connection that it opens has its address a moment later. */
+/**
+ * Records a network operation as uncontrolled, unless it goes to a server in this process. The port of a new
+ * TCP connection is not set yet, so it is checked later.
+ */
 function noteNetwork(task: Task, type: string, resource: Any, socket: Error | undefined): void {
   const began = socket ?? beginning(`${type} begun by task ${task.name}`)
   if (type === 'TCPCONNECTWRAP') task.connecting.push({ began, isHere: () => listensHere(resource.port) })

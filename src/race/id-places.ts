@@ -1,24 +1,25 @@
 /**
- * Learns to which places the tasks copy generated ids, for a database whose ids resemble other numbers.
+ * Learns where the tasks copy generated ids. This is needed on SQLite, whose ids look like other numbers.
  *
- * Each serial order runs once more with *shifted* ids, which are high and differ from table to table. A place at which such an id
- * appears holds ids of that table: a column, a field, an item of a list, or one number in a text. In all other runs, a number at
- * that place is marked if the tasks created a row with that id.
+ * Each serial order runs once more with *shifted* ids, which are high and differ from table to table. If such
+ * an id appears in a place (a column, a field, a list item or a number in a text), that place holds ids of
+ * that table. In all other runs, a number in that place is marked as an id if the tasks created a row with
+ * that id.
  *
- * One place may hold ids of several tables and other numbers too, as the values of a table of settings do. The most similar row
- * of the shifted runs then decides.
+ * One place may hold ids of several tables as well as other numbers, like the value column of a settings
+ * table. In that case, the number is treated like the one in the most similar row of the shifted runs.
  */
 import { jsonWithin } from './leaves.ts'
 import { isMarked, mark } from './marks.ts'
 import type { Snapshot } from './noise.ts'
 
-/** Below 2^31, so that code for 32-bit ids works. */
+/** The lowest shifted id. It is below 2^31, so that code that expects 32-bit ids still works. */
 export const SHIFTED_MIN = 1_100_000_000
 
 /** The ids of the rows that the tasks created, by table. */
 export type CreatedIds = ReadonlyMap<string, ReadonlySet<string>>
 
-/** The numbers that the shifted runs had at each place that holds ids. */
+/** For each place that holds ids, the numbers that appeared there in the shifted runs. */
 export type IdPlaces = ReadonlyMap<string, readonly Example[]>
 
 interface Example {
@@ -30,7 +31,7 @@ interface Example {
 
 type Words = ReadonlyMap<string, string>
 
-/** `usual` are runs of the same orders as `shifted`, with the usual ids. Pure. */
+/** Finds the places that hold ids. `usual` has runs of the same orders as `shifted`, but with normal ids. */
 export function learnIdPlaces(shifted: readonly Snapshot[], usual: readonly Snapshot[]): IdPlaces {
   const places = new Map<string, Example[]>()
   for (const snapshot of shifted) {
@@ -46,7 +47,7 @@ export function learnIdPlaces(shifted: readonly Snapshot[], usual: readonly Snap
   return new Map([...places].filter(([, examples]) => examples.some(({ table }) => table !== undefined)))
 }
 
-/** Marks the ids at the learned places. Pure. */
+/** Returns a copy of the snapshot in which the ids at the learned places are marked. */
 export function markIdPlaces(snapshot: Snapshot, places: IdPlaces): Snapshot {
   if (places.size === 0) return snapshot
   return mapNumbers(snapshot, (number, place, words) => {
@@ -67,7 +68,10 @@ function tablesWith({ created }: Snapshot, id: string): string[] {
   return [...(created ?? [])].filter(([, ids]) => ids.has(id)).map(([table]) => table)
 }
 
-/** Of equally similar examples, one without an id wins, because a number that is marked by mistake can hide a race. */
+/**
+ * Returns the table of the most similar example. In a tie, an example that is not an id wins, because marking
+ * a number by mistake can hide a race.
+ */
 function nearestTable(examples: readonly Example[], place: string, words: Words): string | undefined {
   if (examples.every(({ table }) => table === examples[0]?.table)) return examples[0]?.table
   let best = { table: undefined as string | undefined, shared: -1 }
@@ -78,7 +82,9 @@ function nearestTable(examples: readonly Example[], place: string, words: Words)
   return best.table
 }
 
-/** Replaces each whole number for which `change` returns a text. `change` gets the number without leading zeros. */
+/**
+ * Calls `change` for each integer, without leading zeros. If it returns a string, that replaces the integer.
+ */
 function mapNumbers(
   snapshot: Snapshot,
   change: (number: string, place: string, words: () => Words) => string | undefined,
@@ -107,12 +113,14 @@ function wordsOf(tree: unknown, path: string): Words {
   return words
 }
 
-/** Unlike in `mapLeaves`, each item of a list has its own place: `[id, count]` holds one id. */
+/**
+ * Maps each word of a value. Each list item has its own place, because in `[id, count]` only one is an id.
+ */
 function mapWords(value: unknown, path: string, change: (word: string, place: string) => string): unknown {
   const tree = typeof value === 'string' ? (jsonWithin(value) ?? value) : value
   if (Array.isArray(tree)) return tree.map((item, at) => mapWords(item, `${path}[${at}]`, change))
   if (typeof tree === 'object' && tree !== null) {
-    // A field is known by its position, because its name may contain an id.
+    // A field name with digits may contain an id, so such a field is identified by its position.
     return Object.fromEntries(
       Object.entries(tree).map(([name, item], at) => {
         const place = `${path}.${/\d/.test(name) ? at : name}`
@@ -121,7 +129,7 @@ function mapWords(value: unknown, path: string, change: (word: string, place: st
     )
   }
   if ((typeof tree !== 'string' && typeof tree !== 'number') || isMarked(String(tree))) return tree
-  // Parts are counted within each word, so that the digits of a random token do not move the places after it.
+  // Number the parts per word, so that the digits in a random token do not shift the places of later words.
   let wordAt = 0
   const changed = String(tree).replace(/[\p{L}\d]+/gu, (word) => {
     let partAt = 0

@@ -1,14 +1,19 @@
 export interface InOrder<Planned, Result> {
-  /** How many may be under way at once. */
+  /** The maximum number of items in flight. */
   readonly width: number
-  /** The next one; undefined when there is none until more is learned, and for good when all was. `ahead`: how many are under way. */
+  /**
+   * Returns the next item, or undefined if no item is available now. `ahead` is the number of items in
+   * flight. The loop ends when no item is available or in flight.
+   */
   next(ahead: number): Planned | undefined
   run(planned: Planned): Promise<Result>
-  /** Called in the order of `next`. True ends it: `rest`, which was planned after, is not learned. */
+  /**
+   * Processes a result. Return true to stop and to discard the results of `rest`, the items still in flight.
+   */
   learn(planned: Planned, result: Result, rest: readonly Planned[]): boolean
 }
 
-/** Runs several at once and learns what came of them in the order in which they were planned. */
+/** Runs items concurrently and processes their results in the order in which the items were planned. */
 export async function inOrder<Planned, Result>({
   width,
   next,
@@ -21,7 +26,7 @@ export async function inOrder<Planned, Result>({
       const planned = next(under.length)
       if (planned === undefined) break
       const result = run(planned)
-      // One that fails after the end was reached is nobody's concern any more.
+      // Avoid an unhandled rejection if the item fails after the loop has stopped.
       result.catch(() => {})
       under.push({ planned, result })
     }

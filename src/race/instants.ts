@@ -1,10 +1,10 @@
-/** Instants in texts and numbers, compared by their distance from the run in which they were written. */
+/** Parses timestamps and expresses them relative to the run that wrote them, so that runs can be compared. */
 
-/** When a run took place, by the clock of its database: milliseconds since 1970, from the start of its set-up. */
+/** The time span of a run including its `setup`, in milliseconds since 1970 on the database's clock. */
 export interface Period {
   readonly fromMs: number
   readonly toMs: number
-  /** By how much the tasks' clock was ahead of the database's. */
+  /** How far the tasks' clock was ahead of the database's clock. */
   readonly aheadMs: number
 }
 
@@ -13,12 +13,12 @@ const MINUTE = 60 * SECOND
 const HOUR = 60 * MINUTE
 const DAY = 24 * HOUR
 
-/** A moment, or a time of day, as it is written. */
+/** A parsed timestamp or time of day. */
 interface Written {
   readonly atMs: number
-  /** The text names this moment or a later one, less than `unitMs` later. */
+  /** The precision of the text. The real time may be up to `unitMs` after `atMs`. */
   readonly unitMs: number
-  /** The text says nothing about the day. */
+  /** True for a time of day without a date. */
   readonly ofDay: boolean
 }
 
@@ -54,33 +54,36 @@ function unitOf(seconds: string): number {
   return seconds.includes('.') ? 1 : SECOND
 }
 
-/** Two clocks, or one that is corrected meanwhile, differ by less. */
+/** The tolerance for clock skew and for clock adjustments during a run. */
 const SLACK_MS = 50
 
-/** Distances that code adds to the present: the interval that contains the true one, since the moment of writing is not known. */
+/**
+ * Returns the possible range of the offset that the code added to the current time. The result is a range
+ * because the code may have read the clock at any moment of the run.
+ */
 function distances(
   { atMs, unitMs, ofDay }: Written,
   { fromMs, toMs }: Period,
 ): [least: number, most: number] {
-  // Some code cuts off the rest of a second, and some rounds.
+  // Code may either truncate or round to whole seconds.
   const rounded = unitMs === SECOND ? unitMs / 2 : 0
   const [least, most] = [atMs - rounded - toMs - SLACK_MS, atMs + unitMs - fromMs + SLACK_MS]
   if (!ofDay) return [least, most]
-  // Half a day either way; the time zone of the text is part of the distance.
-  // The border lies at an odd minute, because a 12-hour clock is exactly half a day away.
+  // Normalize a time of day to within about 12 hours of now. The time zone counts as part of the offset. The
+  // boundary is moved by 7 minutes, because a 12-hour clock can be off by exactly 12 hours.
   const turns = Math.round(((least + most) / 2 - 7 * MINUTE) / DAY) * DAY
   return [least - turns, most - turns]
 }
 
-/** Whether two texts of two runs can be the same distance from the present. */
+/** True if two timestamps from two runs may have the same offset from the time of their run. */
 export function isSameDistance(one: string, at: Period, other: string, then: Period): boolean {
   const [a, b] = [read(one), read(other)]
   if (a === undefined || b === undefined || a.ofDay !== b.ofDay) return false
-  // Both written by the database's clock, or both by the tasks'.
+  // Either both timestamps come from the database's clock, or both come from the tasks' clock.
   return [at, byTasks(at)].some((period, index) => {
     const [leastA, mostA] = distances(a, period)
     const [leastB, mostB] = distances(b, index === 0 ? then : byTasks(then))
-    // A number is an instant only if it lies within the life of today's software.
+    // A plain number counts as a timestamp only if it is within 20 years of now.
     const isNear = !/^\d{10}/.test(one) || Math.abs(leastA) < 20 * 365 * DAY
     return isNear && leastA <= mostB && leastB <= mostA
   })
@@ -94,28 +97,26 @@ const STEPS = [DAY, 12 * HOUR, HOUR, 30 * MINUTE, 15 * MINUTE, 10 * MINUTE, 5 * 
   [30, 15, 10, 5, 1, 0.1].map((seconds) => seconds * SECOND),
 )
 
-/** An instant as `now`, or as `now + 30 s`: the roundest distance that is possible. Undefined if the text is not an instant. */
+/**
+ * Formats a timestamp as `now` or `now + 30 s`, using the roundest possible offset. Returns undefined if the
+ * text is not a timestamp.
+ */
 export function distanceText(text: string, period: Period): string | undefined {
   const written = read(text)
   if (written === undefined) return undefined
   if (period.aheadMs === 0) return roundest(written, period)
-  // Written by the database's clock or by the tasks', whichever gives the simpler distance.
+  // The timestamp may come from the database's clock or from the tasks' clock. Use the simpler offset.
   const [a, b] = [roundest(written, period), roundest(written, byTasks(period))]
   return b.length < a.length ? b : a
 }
+
+const UNITS = [[DAY, 'd'], [HOUR, 'h'], [MINUTE, 'min']] as const
 
 function roundest(written: Written, period: Period): string {
   const [least, most] = distances(written, period)
   if (least <= 0 && most >= 0) return 'now'
   const step = STEPS.find((each) => Math.floor(most / each) * each >= least) ?? 1
   const ms = Math.floor(most / step) * step
-  const [size, unit] =
-    ms % DAY === 0
-      ? [DAY, 'd']
-      : ms % HOUR === 0
-        ? [HOUR, 'h']
-        : ms % MINUTE === 0
-          ? [MINUTE, 'min']
-          : [SECOND, 's']
+  const [size, unit] = UNITS.find(([unitMs]) => ms % unitMs === 0) ?? [SECOND, 's']
   return `now ${ms < 0 ? '-' : '+'} ${Number((Math.abs(ms) / size).toFixed(3))} ${unit}`
 }

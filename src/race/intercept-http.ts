@@ -1,6 +1,6 @@
 /**
- * HTTP from a task to a server in this process: the handler runs as the task that called it, so that its statements are that
- * task's steps. A call to anywhere else is not governed.
+ * Intercepts HTTP requests from a task to a server in this process. The handler runs in the context of the
+ * calling task, so its statements become steps of that task. Requests to other servers are uncontrolled.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
@@ -10,19 +10,19 @@ import { Server as NetServer } from 'node:net'
 import { beginning } from './errors.ts'
 import { currentTask, type Task } from './task.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: the builtins are replaced by look-alikes
+// biome-ignore lint/suspicious/noExplicitAny: the patches wrap built-in functions with many overloads
 type Any = any
 const require = createRequire(import.meta.url)
 
-/** Names the exchange between the two ends of one process; the handler does not see it. */
+/** The header that links a request to its task. It is removed before the handler runs. */
 const MARK = 'x-holdfast-race'
-/** Looks at an answer that has begun and does not end: the task leaves its body unread. */
+/** If a response has not ended after this many polls, we assume that the task will not read its body. */
 const UNREAD_LOOKS = 64
 
-/** One request of a task, from its making until its answer has been read. */
+/** One HTTP request of a task, from its creation until the response has been read. */
 class Exchange {
   readonly task: Task
-  /** Where it began, for the error of one that never ends. */
+  /** The call site, which is reported if the request never ends. */
   readonly began: Error
   #handled: { readonly request: IncomingMessage; readonly response: ServerResponse } | undefined
   #looks = 0
@@ -42,7 +42,7 @@ class Exchange {
     this.task.exchanges.delete(this)
   }
 
-  /** Whether bytes are on their way: in the handler's hands it is the handler's steps that count. */
+  /** True while the request or response is being transferred. False while the handler is working on it. */
   isMoving(): boolean {
     if (this.answered) {
       this.#looks += 1
@@ -54,17 +54,17 @@ class Exchange {
   }
 }
 
-/** `fetch` makes its request later, on a stack without its caller. */
+/** Holds the call site of `fetch`, which creates its request after the caller has left the stack. */
 const fetchCall = new AsyncLocalStorage<Error>()
 
-/** Requests of `http` that are governed. */
+/** The `node:http` requests that go to a server in this process. */
 const governed = new WeakSet<object>()
 
 export function isGoverned(request: object): boolean {
   return governed.has(request)
 }
 
-/** Whether a server of this process listens there. */
+/** True if a server in this process listens on the port. */
 export function listensHere(port: number): boolean {
   const handles: unknown[] = (process as Any)._getActiveHandles?.() ?? []
   return handles.some(
@@ -72,7 +72,7 @@ export function listensHere(port: number): boolean {
   )
 }
 
-/** Patches both ends until the returned function is called. */
+/** Patches HTTP clients and servers until the returned function is called. */
 export function interceptHttp(): () => void {
   const http = require('node:http')
   const exchanges = new Map<string, Exchange>()
@@ -104,7 +104,7 @@ export function interceptHttp(): () => void {
 type Begin = (task: Task, url: { readonly hostname: string; readonly port: number }) => string | undefined
 type Find = (mark: string) => Exchange | undefined
 
-/** `fetch` and undici say what they do. */
+/** Tracks `fetch` and undici requests through undici's diagnostics channels. */
 function interceptFetch(begin: Begin, find: Find): () => void {
   const marks = new WeakMap<object, string>()
   const exchangeOf = ({ request }: Any): Exchange | undefined => find(marks.get(request) ?? '')
@@ -165,7 +165,10 @@ function interceptRequests(http: Any, begin: Begin, find: Find): () => void {
   }
 }
 
-/** By its events and without a listener: one for `response` would take the answer away from nobody. */
+/**
+ * Tracks a request by wrapping `emit`. Adding a `response` listener would change behavior, because Node
+ * discards a response only if there is no listener.
+ */
 function observe(made: ClientRequest, exchange: Exchange): void {
   const { emit } = made
   made.emit = function observedEmit(this: ClientRequest, event: string | symbol, ...args: Any[]) {
@@ -178,7 +181,7 @@ function observe(made: ClientRequest, exchange: Exchange): void {
   }
 }
 
-/** The handler, and what listens to its request, runs as the task. */
+/** Runs the handler, and the listeners on its request and response, in the context of the calling task. */
 function interceptServers(http: Any, find: Find): () => void {
   const { prototype } = http.Server
   const { emit } = prototype
@@ -200,7 +203,7 @@ function interceptServers(http: Any, find: Find): () => void {
   }
 }
 
-/** Of the three forms of `http.request`. */
+/** Returns the host and port from the arguments of any overload of `http.request`. */
 function targetOf([first, second]: Any[]): { hostname: string; port: number } {
   const url = typeof first === 'string' ? new URL(first) : first instanceof URL ? first : undefined
   const options = url === undefined ? first : typeof second === 'object' ? second : undefined

@@ -1,4 +1,4 @@
-/** Interception at `pg`: the queries and checkouts of a task become steps; everybody else's pass untouched. */
+/** Patches `pg` so that a task's queries and pool checkouts become steps. Other callers are not scheduled. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { PIPELINED_CONTROL, type PipelinedControl } from '../core/index.ts'
 import { hasSqlState } from './refusal.ts'
@@ -9,7 +9,7 @@ import { asNobody, currentTask, type DriverClient, type Step, type Task } from '
 import { transactionStatus, watchTransactionStatus } from './transaction-status.ts'
 import { type Ordering, sortUnordered } from './unordered-rows.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: a driver's methods take many shapes, passed on as they came
+// biome-ignore lint/suspicious/noExplicitAny: the driver's overloaded arguments are passed through
 type Any = any
 
 export interface PoolLike {
@@ -17,7 +17,7 @@ export interface PoolLike {
   readonly Client: new (options: object) => RawClient
 }
 
-/** The control connection: a client of the same driver that belongs to no task. */
+/** The control connection: a `pg` client that the search uses for its own queries. */
 export interface RawClient extends DriverClient {
   connect(): Promise<unknown>
   query(
@@ -31,15 +31,16 @@ export interface Interception extends Ordering {
   readonly taskCount: number
   /** Called for each statement of a task. */
   used(client: DriverClient): void
-  /** The user's own functions that may write, in lower case. */
+  /** The lowercase names of user-defined SQL functions that may write. */
   readonly volatileFunctions: ReadonlySet<string>
   readonly treatment: Treatment | undefined
 }
 
 /**
- * Patches the driver that made `pool`, until the returned function is called. Each connection that a task gets commits
- * without waiting for the disk meanwhile: what is explored are orders of statements, not losses of power, and the waits
- * would be most of the time.
+ * Patches the driver that created `pool`, until the returned function is called.
+ *
+ * Pooled connections use `synchronous_commit = off` during that time. The search does not test power
+ * failures, and waiting for the disk would take most of its time.
  */
 export function interceptPg(pool: PoolLike, interception: Interception): () => Promise<void> {
   const { taskCount } = interception
@@ -87,7 +88,7 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
       ? askCheckout(task, this, checkout, callback, taskCount)
       : deliver(task, whole, callback, withRelease)
   }
-  // Saying good-bye to the server decides nothing, and takes a moment.
+  // Closing a connection is not a step, but the scheduler must wait for it.
   const ending = (end: Any) =>
     function patchedEnd(this: Any, callback?: Any) {
       const task = currentTask.getStore()
@@ -100,20 +101,20 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
     Object.assign(pools, { connect: take, end: endPool })
     const open = [...hurried].filter((one) => one._ended !== true && one._ending !== true)
     const reset = Promise.allSettled(open.map((one) => query.call(one, 'reset synchronous_commit')))
-    // One that a failed schedule left behind may never answer.
+    // A connection that a failed schedule left busy may never reply.
     await Promise.race([reset, delay(RESET_MS, undefined, { ref: false })])
   }
 }
 
 const RESET_MS = 1_000
 
-/** A procedure that commits by itself fails with this inside a transaction, so it runs as a single step. */
+/** The SQLSTATE of a procedure that commits inside our transaction. It is then rerun as a single step. */
 const ENDS_TRANSACTION = '2D000'
 
-/** Which task got a connection last, from a pool or by opening it. */
+/** For each connection, the last task that opened it or took it from a pool. */
 const takenBy = new WeakMap<object, Task>()
 
-/** A connection that returns to its pool inside a transaction makes the next user's statements part of it. */
+/** Detects a connection that is released with an open transaction, which its next user would inherit. */
 function watchRelease(client: Any): void {
   const { release } = client
   client.release = (error?: unknown) => {
@@ -126,7 +127,7 @@ function watchRelease(client: Any): void {
 
 const HURRY = 'set synchronous_commit = off'
 
-/** The prototype that holds `connect`: pg makes a subclass of pg-pool's Pool for each of its faces. */
+/** Returns the prototype that defines `connect`. The Pool classes of `pg` inherit it from `pg-pool`. */
 function poolPrototype(pool: object): Any {
   let at = Object.getPrototypeOf(pool)
   while (at !== null && !Object.hasOwn(at, 'connect')) at = Object.getPrototypeOf(at)
@@ -142,8 +143,11 @@ interface Call {
 }
 
 /**
- * A statement outside of a transaction is not atomic: its COMMIT comes after it, and until then other tasks neither see its
- * changes nor pass its locks. So it is sent with a BEGIN, and its COMMIT becomes a step of its own.
+ * Splits a write outside a transaction into two steps: the statement and its COMMIT.
+ *
+ * The server commits shortly after it runs such a statement. In between, other tasks do not see the changes
+ * and must wait for the locks. To explore that gap, we send an explicit BEGIN and schedule the COMMIT
+ * separately.
  */
 class Autocommit {
   readonly #call: Call
@@ -155,7 +159,9 @@ class Autocommit {
     this.#text = text
   }
 
-  /** Not `async`, because each promise runs the async hooks, and every statement passes here. */
+  /**
+   * Every statement passes through here. The method is not `async`, because extra promises run async hooks.
+   */
   send(step: Step, perform: () => Promise<unknown>): Promise<unknown> {
     const { client, interception } = this.#call
     const isAlone =
@@ -176,14 +182,14 @@ class Autocommit {
       this.#open = true
       return result
     } catch (error) {
-      await query.call(client, 'rollback').catch(() => {}) // the first error counts
+      await query.call(client, 'rollback').catch(() => {}) // keep the original error
       if (!hasSqlState(error, [ENDS_TRANSACTION])) throw error
       step.autocommit = false
       return perform()
     }
   }
 
-  /** The answer, once the COMMIT had its turn. */
+  /** Resolves to the statement's result after the scheduler has run the COMMIT. */
   answer(answered: Promise<unknown>): Promise<unknown> {
     return answered.then((result) => (this.#open ? this.#commit(result) : result))
   }
@@ -205,7 +211,7 @@ class Autocommit {
     try {
       await committed
     } catch (error) {
-      // The schedule may have been given up before the COMMIT.
+      // The schedule may have been aborted before the COMMIT was sent.
       await asNobody(() => query.call(client, 'rollback')).catch(() => {})
       throw error
     }
@@ -213,7 +219,7 @@ class Autocommit {
   }
 }
 
-/** The driver throws immediately for some wrong arguments. */
+/** Turns a synchronous exception into a rejection. The driver throws for some invalid arguments. */
 function promiseOf(perform: () => Promise<unknown>): Promise<unknown> {
   try {
     return Promise.resolve(perform())
@@ -251,7 +257,9 @@ function askQuery(call: Call, args: Any[]): unknown {
   return deliver(task, answered(call, { ...given, text }, autocommit.answer(answer)), callback)
 }
 
-/** A prepared statement has a name for one text, so another text goes without. */
+/**
+ * Replaces the SQL of a query. Drops its `name`, because a prepared statement is bound to the original SQL.
+ */
 function rewritten(config: Any, text: string): unknown {
   return typeof config === 'string' ? text : { ...config, text, name: undefined }
 }
@@ -268,8 +276,8 @@ function answered(
 }
 
 /**
- * A cursor or a Query object: it is handed to the server when its turn comes, and done when the server is ready again.
- * What a Query object tells its callback is held until the task goes on; a cursor tells what it reads by itself.
+ * Schedules a cursor or a Query object. The step is complete when the server is ready for the next query. The
+ * callback of a Query is delayed until the scheduler resumes the task. A cursor delivers its rows directly.
  */
 function askSubmittable(call: Call, args: Any[]): unknown {
   const { task, client, query } = call
@@ -282,7 +290,7 @@ function askSubmittable(call: Call, args: Any[]): unknown {
     text: withoutComments(submittable.text ?? submittable.cursor?.text ?? 'cursor'),
     values: submittable.values ?? [],
   }
-  // Holdfast's own transactions send their BEGIN and COMMIT along, and a cursor reads on.
+  // Do not add a transaction to a cursor, or to a Holdfast query that carries its own BEGIN or COMMIT.
   const autocommit = new Autocommit(call, holds && companions === undefined ? sent.text : '')
   const perform = (): Promise<unknown> =>
     new Promise((resolve, reject) => {
@@ -324,7 +332,7 @@ function treatSubmittable({ task, interception: { treatment } }: Call, query: An
   }
 }
 
-/** Lets `then` know when the method has run, with what it was given. */
+/** Patches a method so that `then` is called afterwards with the method's first argument. */
 function after(of: Any, method: string, then: (given: unknown) => void): void {
   const run = of[method]
   of[method] = function done(this: Any, ...given: Any[]) {
@@ -334,7 +342,10 @@ function after(of: Any, method: string, then: (given: unknown) => void): void {
   }
 }
 
-/** A pool is a lock too. Where it is large enough for everybody, taking a connection decides nothing and is no step. */
+/**
+ * Schedules a pool checkout, because tasks can wait for a pool as they wait for a lock. If the pool is large
+ * enough for all tasks, the order of checkouts does not matter, and the checkout is not a step.
+ */
 function askCheckout(task: Task, pool: Any, checkout: Any, callback: Any, taskCount: number): unknown {
   const free = (): boolean => pool.idleCount > 0 || pool.totalCount < pool.options.max
   const take = async (): Promise<Any> => {
@@ -353,12 +364,14 @@ function askCheckout(task: Task, pool: Any, checkout: Any, callback: Any, taskCo
   return deliver(task, answer, callback, withRelease)
 }
 
-/** What a callback of `pool.connect` gets. */
+/** Returns the arguments for a `pool.connect` callback. */
 function withRelease(client: Any): Any[] {
   return [client, client.release.bind(client)]
 }
 
-/** Work of the driver that is no step: the scheduler waits for it, the task's code goes on as the task. */
+/**
+ * Runs a driver call that is not a step. The scheduler waits for it. The callback runs in the task's context.
+ */
 function driverWork(task: Task, self: Any, method: Any, callback: Any): unknown {
   task.driverWork += 1
   const done = (): void => {

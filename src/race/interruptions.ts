@@ -1,46 +1,49 @@
-/** Where to interrupt a task first: after a read that another task's write makes stale, before the task acts on it. */
+/**
+ * Suggests the preemptions to try first. Most races need just one: a task reads a row, and another task
+ * changes the row before the first task acts on the value.
+ */
 import type { Step } from './task.ts'
 
-/** The part of a step that says what it touches. */
+/** The fields of a step that show which rows it accesses. */
 export type StepStatement = Pick<Step, 'task' | 'text' | 'values' | 'with'>
 
 /** The use of one table by one statement. */
 export interface TableAccess {
-  /** Its place among the steps of its task. */
+  /** The index of the statement among the steps of its task. */
   readonly at: number
   readonly table: string
-  /** Columns that are compared with or set to one value, which tell rows apart. */
+  /** The columns and values that identify the row, taken from equality conditions and inserted values. */
   readonly keys: ReadonlyMap<string, string>
   /** The columns that an UPDATE sets. */
   readonly sets: readonly string[] | undefined
   readonly text: string
   readonly writes: boolean
   readonly locks: boolean
-  /** Its transaction, or the statement alone. */
+  /** Identifies the transaction. A statement outside a transaction has its own identifier. */
   readonly unit: string
 }
 
-/** Take `after` steps of the task, then the other task. */
+/** A schedule prefix: several steps of one task, followed by one step of another task. */
 export interface Interruption {
   readonly choices: readonly number[]
   readonly score: number
 }
 
-/** More would delay the systematic search. */
+/** More suggestions than this would delay the systematic search. */
 const INTERRUPTIONS_MAX = 12
 
 const RELATION = String.raw`(?:only\s+)?((?:"[^"]+"|\w+)(?:\.(?:"[^"]+"|\w+))?)`
 const ALIAS = String.raw`(?:\s+(?:as\s+)?("[^"]+"|(?!on\b|where\b|set\b|left\b|inner\b|join\b|order\b|limit\b|for\b|group\b|using\b|values\b|returning\b)\w+))?`
 const NAMED = new RegExp(String.raw`\b(?:from|join|into|^\s*update)\s+${RELATION}${ALIAS}`, 'gi')
 const EQUAL = /(?:("?\w+"?)\.)?"?(\w+)"?\s*(?:=\s*\$(\d+)|in\s*\(\s*\$(\d+)\s*\))/gi
-/** Columns of housekeeping: a difference in them decides nothing. */
+/** Matches bookkeeping columns such as `updated_at`, which rarely influence a task's decisions. */
 const STAMP = /^(updated_?at|expires(_?at)?|last_?\w*(at|login|seen))$/
 
 /**
- * Pure. The preemptions that the statements of the serial orders suggest, the most promising first. A guess decides only the
- * order of the search: all other schedules are run later.
+ * Returns suggested preemptions, most promising first. They affect only the order of the search and do not
+ * exclude any schedule.
  *
- * @param runs the statements of each serial order, and which task came first there
+ * @param runs for each serial order, its statements and its first task
  * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
  */
 export function interruptionsOf(
@@ -64,7 +67,7 @@ export function interruptionsOf(
   return found.sort((a, b) => b.score - a.score).slice(0, INTERRUPTIONS_MAX)
 }
 
-/** One entry per table that a statement names. */
+/** Returns one entry for each table in each statement. */
 export function accessesOf(steps: readonly StepStatement[]): TableAccess[] {
   let [open, units] = [false, 0]
   return steps.flatMap((step, at) => {
@@ -103,7 +106,7 @@ function bare(name: string): string {
   return (name.split('.').at(-1) ?? name).replaceAll('"', '').toLowerCase()
 }
 
-/** Per table: the columns that have one value in this statement. */
+/** Returns, for each table, the columns that the statement compares with or fills from a parameter. */
 function keysOf(
   kind: string,
   text: string,
@@ -133,7 +136,7 @@ function setColumns(text: string): string[] {
   return [...list.matchAll(/"?(\w+)"?\s*=/g)].map((match) => (match[1] as string).toLowerCase())
 }
 
-/** Where `others` may come in between a read of the task and what the task then does. */
+/** Finds the points where the other task could invalidate a read before this task acts on it. */
 function windowsOf(
   own: readonly TableAccess[],
   others: readonly TableAccess[],
@@ -146,7 +149,8 @@ function windowsOf(
       for (const later of own) {
         if (later.at <= read.at || !others.some((other) => conflict(later, other))) continue
         if (isKeptOut(own, others, read, write, later)) continue
-        // Both name their rows; the task writes, and writes what it has read.
+        // Score higher if both statements identify their rows, if the task writes later, and if the later
+        // statement uses the table that was read.
         const score =
           (read.keys.size > 0 && write.keys.size > 0 ? 2 : 0) +
           (later.writes ? 2 : 0) +
@@ -159,10 +163,12 @@ function windowsOf(
   return [...found].map(([after, score]) => ({ after, score }))
 }
 
-/** Above reads whose rows are not known, below those that the task changes. */
+/** Ranks a possible deadlock below a read of a known row that is followed by a write. */
 const DEADLOCK_SCORE = 3
 
-/** Locks after which the other task can take what this one needs next, and then waits for this one. */
+/**
+ * Finds pairs of locks that the two tasks acquire in opposite order. Returns the index of each first lock.
+ */
 function deadlocks(own: readonly TableAccess[], others: readonly TableAccess[]): number[] {
   const inOneUnit = (a: TableAccess, b: TableAccess): boolean =>
     a.locks && b.locks && a.unit === b.unit && a.at < b.at
@@ -182,7 +188,7 @@ function deadlocks(own: readonly TableAccess[], others: readonly TableAccess[]):
   )
 }
 
-/** A lock that the task holds from the read to the later statement makes the other one wait. */
+/** True if the task holds a lock from `read` until `later` that blocks the other task's write. */
 function isKeptOut(
   own: readonly TableAccess[],
   others: readonly TableAccess[],
@@ -205,7 +211,7 @@ export function meet(a: TableAccess, b: TableAccess): boolean {
   return true
 }
 
-/** They may touch the same row, and what one changes matters to the other. */
+/** True if the accesses may touch the same row, and one changes columns that the other uses. */
 function conflict(a: TableAccess, b: TableAccess): boolean {
   if (!(a.writes || b.writes) || !meet(a, b)) return false
   return (!a.writes || matters(a, b)) && (!b.writes || matters(b, a))

@@ -1,9 +1,9 @@
-/** Values as trees: rows, returned values and JSON in texts are compared leaf by leaf. */
+/** Treats rows, returned values and JSON strings as trees, so that they can be compared leaf by leaf. */
 
-/** A value without parts. */
+/** A primitive value. */
 export type Leaf = string | number | boolean | null | undefined
 
-/** Rebuilds a value leaf by leaf. `path` names the place of a leaf and is the same for all items of a list. */
+/** Copies a value, applying `change` to each leaf. All items of a list have the same `path`. */
 export function mapLeaves(
   value: unknown,
   path: string,
@@ -23,12 +23,12 @@ export function mapLeaves(
   )
 }
 
-/** Fields whose names are ids share one path, as the items of a list do. */
+/** Returns the path of a field. Fields whose names look like ids share one path, like the items of a list. */
 export function fieldPath(path: string, name: string): string {
   return `${path}.${/\d{10}|[\da-f]{12}/i.test(name) ? '*' : name}`
 }
 
-/** The object or list that a text contains as JSON, as some libraries store it in a column of type text. */
+/** Parses a string that holds a JSON object or array, or returns undefined. Text columns often hold JSON. */
 export function jsonWithin(text: string): object | undefined {
   if (!/^\s*[[{][\s\S]*[\]}]\s*$/.test(text)) return undefined
   try {
@@ -39,7 +39,7 @@ export function jsonWithin(text: string): object | undefined {
   }
 }
 
-/** JSON.parse that returns a number with more than 15 digits as a text, so that its last digits count. */
+/** Like `JSON.parse`, but returns numbers with more than 15 digits as strings, so that no digit is lost. */
 export function parseExactly(json: string): unknown {
   if (!/[\d.]{16}/.test(json)) return JSON.parse(json)
   return JSON.parse(

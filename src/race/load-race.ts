@@ -6,9 +6,9 @@ import type { Race } from './race.ts'
 import { exportedRaces } from './races-of.ts'
 
 /**
- * Loads a race from the file that exports it, in a thread or a process of its own.
+ * Imports a race from the file that exports it. Worker threads and worker processes call this.
  *
- * @throws RaceModuleError where the file cannot be loaded there, or exports no race of this name
+ * @throws RACE_MODULE_UNLOADABLE if the import fails or the file does not export a race with this name
  */
 export async function loadRace(module: string, name: string): Promise<Race> {
   const path = fileURLToPath(module)

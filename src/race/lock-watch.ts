@@ -2,11 +2,13 @@ import type { RawClient } from './intercept-pg.ts'
 import { asNobody, type DriverClient, type Op } from './task.ts'
 import { transactionStatus } from './transaction-status.ts'
 
-/** How long answers take here, so that the server is asked who waits only when an answer is late. */
+/** Tracks the typical reply time, so that the server is asked about locks only when a reply is late. */
 export class Pace {
   #usualMs = 0.15
   readonly #blocked = new Set<string>()
-  /** True once a statement waited for a lock that no text told of: from then on the server is asked about every one. */
+  /**
+   * True once a statement has waited for a lock that `mayWait` did not predict. `mayWait` is then ignored.
+   */
   hidden = false
 
   answered(text: string, ms: number): void {
@@ -20,7 +22,7 @@ export class Pace {
     this.hidden ||= hidden
   }
 
-  /** A statement that waited the last time is likely to wait again, so it is asked about early. */
+  /** Returns the delay before the first lock check. It is shorter if the statement was blocked last time. */
   lookAfterMs(text: string): number {
     return this.#blocked.has(text)
       ? Math.min(1, this.#usualMs / 2)
@@ -28,12 +30,12 @@ export class Pace {
   }
 }
 
-/** Texts remembered as having waited; more are forgotten together. */
+/** The set of previously blocked statements is cleared when it exceeds this size. */
 const TEXTS_MAX = 1_000
 
-/** Statements that keep whatever lock their transaction holds, when they leave it open and in order. */
+/** Statements that do not release any lock if they succeed inside a transaction. */
 const KEEPS_LOCKS = /^\s*(select|insert|update|delete|merge|with|values|begin|start|savepoint|lock|set)\b/i
-/** What a session waits for when only the end of a transaction can let it go. A tuple's lock may be given up earlier. */
+/** Wait events that last until a transaction ends. A tuple lock is not listed: it may be released earlier. */
 const UNTIL_END = new Set(['transactionid', 'relation'])
 
 const BLOCKED = {
@@ -44,7 +46,7 @@ const BLOCKED = {
           offset 0) b`,
 }
 
-/** Who may hold a lock, as far as the driver tells; and who waits for whom, as the server says. */
+/** Tracks which connections may hold locks, and asks the server which of them block a statement. */
 export class LockWatch {
   readonly #control: RawClient
   /** The task of each connection that was used in this schedule. */
@@ -53,9 +55,9 @@ export class LockWatch {
   /** Connections with locks that outlive their transactions. */
   readonly #keeps = new Set<DriverClient>()
 
-  /** How often something happened that may have released a lock. */
+  /** Counts the events that may have released a lock. */
   #releases = 0
-  /** Statements that wait for the end of a transaction, and `#releases` when the server said so. */
+  /** Statements that wait for a transaction to end, with the value of `#releases` at their last check. */
   readonly #untilEnd = new WeakMap<Op, number>()
 
   constructor(control: RawClient) {
@@ -69,7 +71,7 @@ export class LockWatch {
     if (/advisory|prepare\s+transaction/i.test(text)) this.#keeps.add(client)
   }
 
-  /** Where the driver does not say whether a transaction is open, it is taken to be. */
+  /** Records a reply. If the transaction status is unknown, the connection is assumed to hold locks. */
   answered({ client, text }: Op): void {
     if (client === undefined) return
     const status = transactionStatus(client)
@@ -77,15 +79,17 @@ export class LockWatch {
     if (status !== 'T' || !KEEPS_LOCKS.test(text)) this.#releases += 1
   }
 
-  /** True where a statement that was seen to wait cannot have been let go since: no transaction has ended. */
+  /**
+   * True if a blocked statement must still be blocked, because no transaction has ended since the last check.
+   */
   stillWaits(op: Op): boolean {
     for (const { _ending, _ended } of this.#taskOf.keys()) if (_ending || _ended) return false
     return this.#untilEnd.get(op) === this.#releases
   }
 
   /**
-   * Whether another connection can hold a lock: it is in a transaction, or has a statement under way, or has asked for a
-   * lock that outlives transactions. BEGIN and ROLLBACK wait for nobody.
+   * True if another connection may hold a lock: it is in a transaction, has a statement in flight, or has
+   * requested a lock that outlives transactions. Always false for statements like BEGIN, which never wait.
    */
   mayWait({ client, text }: Op): boolean {
     if (/^\s*(begin|start\s+transaction|rollback|savepoint|release|set)\b/i.test(text)) return false
@@ -93,10 +97,7 @@ export class LockWatch {
     return false
   }
 
-  /**
-   * Rolls back what ended tasks left open: code that forgets ROLLBACK on its way out gives its connection back inside a
-   * transaction, whose locks would hold up the `setup` of the next schedule for ever.
-   */
+  /** Rolls back the transactions that finished tasks left open. Their locks would block the next `setup`. */
   async rollBackLeft(): Promise<void> {
     const left = [...this.#taskOf.keys()].filter(
       (client) =>
@@ -105,7 +106,7 @@ export class LockWatch {
     await Promise.all(left.map((client) => asNobody(() => (client as RawClient).query('rollback'))))
   }
 
-  /** The tasks that hold up this session; undefined when the server does not say that it waits for one of ours. */
+  /** Returns the tasks that block this session, or undefined if the server reports that no task blocks it. */
   async blockers(op: Op, pid: number): Promise<string[] | undefined> {
     const releases = this.#releases
     const ours = [...this.#taskOf.keys()].flatMap(({ processID }) => processID ?? [])

@@ -1,9 +1,12 @@
 /**
- * Generated values have other texts in every run, but they play the same part. A mark stands for such a value until all of an
- * outcome is known; then it gets a name that depends only on where the value occurs.
+ * Makes generated values, such as ids and random tokens, comparable between runs.
+ *
+ * Each generated value is first *marked*: wrapped in two special characters. When the whole outcome is known,
+ * each mark is replaced by a name that depends only on where the value occurs. A value that has the same role
+ * in two runs therefore gets the same name.
  */
 
-/** Characters for private use, which JSON does not escape. */
+/** Unicode private-use characters, which JSON does not escape. */
 const [BEGIN, END] = ['\uE000', '\uE001']
 export const MARK = /\uE000([^\uE001]*)\uE001/g
 
@@ -15,14 +18,16 @@ export function isMarked(text: string): boolean {
   return text.includes(BEGIN)
 }
 
-/** Rounds in which a name learns from the lines around the value, and from the lines around these. */
+/**
+ * The number of refinement rounds. Each round makes a name depend on rows that are one more reference away.
+ */
 const ROUNDS = 3
 
 /**
- * Replaces each mark by a name. Equal values get equal names, and two outcomes get the same lines if one renaming of the
- * values turns one outcome into the other. Values that occur in the same way get the same name, so they can be swapped. Pure.
+ * Replaces each mark with a name. Equal values get equal names. Two outcomes that differ only by a consistent
+ * renaming of their generated values produce the same lines. Values with the same role also share a name.
  *
- * @see Weisfeiler, Leman 1968, colour refinement
+ * @see Weisfeiler, Leman 1968, color refinement
  */
 export function nameMarks(lines: readonly string[]): readonly string[] {
   const places = new Map<string, Set<number>>()
@@ -45,7 +50,9 @@ export function nameMarks(lines: readonly string[]): readonly string[] {
   return lines.map((line) => (isMarked(line) ? line.replace(MARK, (_, id) => names.get(id) ?? '') : line))
 }
 
-/** FNV-1a over UTF-16, twice with different starts: names only have to differ. */
+/**
+ * Combines two FNV-style hashes of the text. The result only needs to make accidental collisions unlikely.
+ */
 function hash(text: string): string {
   let [a, b] = [0x811c9dc5, 0x01000193]
   for (let i = 0; i < text.length; i++) {

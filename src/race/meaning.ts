@@ -3,28 +3,29 @@ import { covered } from './remedy/plain-select.ts'
 import { BEFORE_PARENTHESIS, CLOCK_TEXTS, ORDER_WORDS, PURE_FUNCTIONS, WRITING_WORDS } from './sql-words.ts'
 
 /**
- * What a statement means for others, as far as its text and the catalogue tell. `opaque`: not understood, and neither is what
- * its connection does from then on. `upsets`: it may make the other statements mean something else, so that none is understood.
+ * The effect of a statement on other tasks, inferred from its SQL text and the catalog.
+ * - `opaque`: this statement and all later statements on its connection cannot be analyzed.
+ * - `global`: it may affect any other statement, so the whole schedule cannot be analyzed.
  */
 export type Meaning =
   | { readonly kind: 'begin' | 'end' | 'nothing' | 'opaque' | 'upsets' }
   | { readonly kind: 'access'; readonly reads: readonly string[]; readonly locks: readonly string[] }
 
-/** READ COMMITTED only: with a snapshot, or SERIALIZABLE, a statement depends on commits elsewhere. */
+/** Matches only READ COMMITTED. At higher isolation levels, a statement depends on unrelated commits. */
 const BEGIN =
   /^(begin|start\s+transaction)(\s+(work|transaction))?(\s+isolation\s+level\s+read\s+committed)?(\s+read\s+write)?$/i
 const END = /^(commit|end|rollback|abort)(\s+(work|transaction))?$/i
 const ACCESS = /^(select|insert|update|delete|values)\b/i
-/** Of a connection, not of the schema. */
+/** Statements that may change the state of their connection, but not the schema. */
 const SESSION = /^(begin|start|commit|end|rollback|abort|set|show|reset|with|merge)\b/i
-/** Forms of text that `covered` does not cover, and names that are looked up by their texts. */
+/** Syntax that `maskLiterals` cannot handle, and casts such as `regclass` that look up a name in a string. */
 const TRICKY = /\\|\be'|\bu&|\$[a-z_]*\$|\/\*[\s\S]*\/\*|"[^"]*(--|\/\*|')[^"]*"|\breg[a-z]+\b|;\s*\S/i
 const CLOCK_VALUE = new RegExp(String.raw`^\s*(${CLOCK_TEXTS})\s*$`, 'i')
 const CLOCK_LITERAL = new RegExp(String.raw`'\s*(${CLOCK_TEXTS})\s*'`, 'i')
 
 const PURE = new Set(PURE_FUNCTIONS)
 
-/** Pure. Whatever is not understood is `opaque` or `upsets`. */
+/** Classifies a statement. Unrecognized statements are `opaque` or `global`. */
 export function meaningOf(text: string, values: readonly unknown[], relations: Relations): Meaning {
   const whole = text.replace(/[\s;]+$/, '').trim()
   if (BEGIN.test(whole)) return { kind: 'begin' }
@@ -58,7 +59,7 @@ function readsClock(text: string, values: readonly unknown[]): boolean {
   )
 }
 
-/** Names without their quotes, words and single signs, in lower case. */
+/** Splits SQL into lowercase tokens and removes the quotes from identifiers. */
 function wordsOf(text: string): string[] {
   const words = text.match(/"(?:[^"]|"")*"|[\p{L}_][\p{L}\p{N}_$]*|\S/gu) ?? []
   return words.map((word) =>
@@ -66,7 +67,7 @@ function wordsOf(text: string): string[] {
   )
 }
 
-/** Every function is one that is known, and what stands where a table stands is a table of the catalogue. */
+/** True if the statement calls only known functions and uses only tables that are in the catalog. */
 function isKnown(words: readonly string[], relations: Relations): boolean {
   return words.every((word, at) => {
     if (word.startsWith('pg_') || word === 'information_schema' || word === 'nowait') return false

@@ -1,17 +1,18 @@
 /**
- * Tells what the tasks did from what chance and time did.
+ * Separates the effects of the tasks from the effects of randomness and time.
  *
- * Two runs of one order of the tasks, one after the other, differ only by random numbers, clocks and generated ids. So
- * wherever two such runs differ, the place is *noisy*: a column, a field of a returned value, or one word of a text. The
- * search learns these places from the serial orders and never guesses them from names.
+ * Two runs of the same serial order differ only in random numbers, clocks and generated ids. Every place
+ * where they differ is therefore *noisy*. A place is a column, a field of a returned value, or one word of a
+ * text. The search learns these places from the serial orders and never guesses them from names.
  *
- * A noisy value is not ignored, because two equal ids must stay equal:
- * - an instant is compared by its distance from the run (`now + 1 d`), so that a subscription that was extended twice differs
- *   from one that was extended once;
- * - a random value or an id gets a name that depends on where the value occurs;
- * - only a measured value, such as a duration, is left out.
+ * Ignoring noisy values would hide races, so they are normalized instead:
+ * - A timestamp becomes an offset from the run (`now + 1 d`). A subscription that was extended twice still
+ *   differs from one that was extended once.
+ * - A random value or an id gets a name that depends on where it occurs. Two equal ids stay equal.
+ * - Only measurements, such as durations, are ignored.
  *
- * A value that changes by the same amount from run to run is not noise but a trace of the runs before: nothing has restored it.
+ * A value that changes by the same amount in every run is not noise. It is leftover state that `setup` does
+ * not reset.
  */
 
 import type { CreatedIds } from './id-places.ts'
@@ -20,30 +21,32 @@ import { fieldPath, jsonWithin, type Leaf, mapLeaves } from './leaves.ts'
 import { isMarked, mark, nameMarks } from './marks.ts'
 import type { RunOutcome, SnapshotRow } from './outcome.ts'
 
-/** What one run left behind, as it was read. Generated ids are marked. */
+/** The rows and task results after one run. Generated ids are marked, but noise is not yet normalized. */
 export interface Snapshot {
   readonly rows: readonly SnapshotRow[]
-  /** Per task: undefined if it failed. */
+  /** The value that each task returned, or undefined if the task failed. */
   readonly returned: readonly ({ readonly value: unknown } | undefined)[]
   readonly errors: readonly (string | undefined)[]
   readonly period: Period
-  /** Only for a database whose ids cannot be recognized by their values. */
+  /** Set only on SQLite, where generated ids look like other numbers. */
   readonly created?: CreatedIds | undefined
 }
 
-/** `time`: an instant. `chance`: random, so equal values mean something. `measured`: of no meaning. */
+/** `time` is a timestamp, `chance` is a random value, and `measured` is a measurement that is ignored. */
 type Kind = 'time' | 'chance' | 'measured'
 
-/** What crosses of `Noise` to another process. */
+/** The fields of `Noise` that are sent to worker processes. */
 export interface NoiseData {
   readonly kinds: ReadonlyMap<string, Kind>
   readonly constants: ReadonlySet<string>
 }
 
-/** Noisy places. A key names the path and, for a text of several words, their number and the word. */
+/** The set of noisy places. A key consists of the path, the number of words and the index of the word. */
 export class Noise implements NoiseData {
   readonly kinds: Map<string, Kind>
-  /** Words at noisy paths that were the same in all runs, such as a date that the set-up names. They are compared as they are. */
+  /**
+   * Words in noisy places that were equal between runs, such as a fixed date. They are compared literally.
+   */
   readonly constants: Set<string>
   readonly #paths: Set<string>
 
@@ -57,7 +60,7 @@ export class Noise implements NoiseData {
     return this.#paths.has(path)
   }
 
-  /** False if this was known. */
+  /** Records a noisy place. Returns false if it was already recorded with this kind. */
   learn(path: string, word: string, kind: Kind): boolean {
     const key = `${path}\n${word}`
     if (this.kinds.get(key) === kind) return false
@@ -66,28 +69,33 @@ export class Noise implements NoiseData {
     return true
   }
 
-  /** True if some instants depend on the clock. */
+  /** True if any compared value depends on the clock. */
   get hasTime(): boolean {
     return [...this.kinds.values()].includes('time')
   }
 }
 
-/** Instants, times of day, the prefix in `INV-1767225600000`, and words with their digits, hyphens and fractions. */
+/**
+ * Matches one word: a mark, a timestamp, a time of day, the prefix of `INV-1767225600000`, or a sequence of
+ * letters, digits and hyphens with an optional fraction.
+ */
 const WORD =
   /\uE000[^\uE001]*\uE001|\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:\s?(?:Z|[+-]\d\d(?::?\d\d)?)(?!\d))?)?(?![\w-])|\d\d:\d\d:\d\d(?:\.\d+)?|\p{L}+[_-](?=\d{13}\b)|[\p{L}\p{N}_-]+(?:\.\d+)?/gu
 /** The key of a text that is noisy as a whole. */
 const WHOLE = 'all'
-/** A shorter random value may occur elsewhere by accident. */
+/**
+ * The minimum length of a random value that is also replaced in other places. Short values match by accident.
+ */
 const TELLING = 6
 
-/** The outcome of a run without its noise. Pure. */
+/** Returns the outcome of a run with its noise normalized. */
 export function outcomeOf(snapshot: Snapshot, noise: Noise): RunOutcome {
   const { rows, values, errors } = comparable(snapshot, noise)
   return { rows: [...rows].sort().join('\n'), values, errors }
 }
 
 interface Comparable {
-  /** In the order of the snapshot. */
+  /** One line per row, in the order of the snapshot. */
   readonly rows: readonly string[]
   readonly values: readonly (string | undefined)[]
   readonly errors: readonly (string | undefined)[]
@@ -101,7 +109,7 @@ function comparable({ rows, returned, errors, period }: Snapshot, noise: Noise):
     ...returned.map((one, task) => one && mapLeaves(one.value, returnedBy(task), quiet)),
     ...errors.map((error, task) => error && quiet(error, errorOf(task))),
   ]
-  // A random value that went into a text elsewhere is the same value there.
+  // Also mark the copies of random values that appear in other places.
   if (drawn.size > 0) trees = trees.map((tree) => mapLeaves(tree, '', (leaf) => marked(leaf, drawn)))
   const lines = nameMarks(
     trees.map((tree, at) =>
@@ -157,14 +165,14 @@ export interface WordDifference {
 
 export interface LearnedNoise {
   readonly differences: readonly WordDifference[]
-  /** A difference that no noise explains, for a person: `account.balance is 97, then 94`. */
+  /** Describes a difference that is not noise, for example `account.balance is 97, then 94`. */
   readonly unexplained: string | undefined
 }
 
-/** More rounds would only repeat the last one. */
+/** The maximum number of times that `learnNoise` compares two runs. */
 const ROUNDS = 6
 
-/** Learns from two runs of the same order whatever differs between them. */
+/** Compares two runs of the same serial order and adds the places where they differ to `noise`. */
 export function learnNoise(
   noise: Noise,
   one: Snapshot,
@@ -179,19 +187,19 @@ export function learnNoise(
     if (typeof compared === 'string') return { differences: [...found.values()], unexplained: compared }
     let learned = false
     const known = new Map(noise.kinds)
-    // A known instant is listed whenever its row differs, so it is to blame only if no other word is new.
+    // Known timestamps are listed whenever their row differs. Reconsider them only if no new place differs.
     const fresh = compared.filter(({ path, word }) => !known.has(`${path}\n${word}`))
     for (const difference of fresh.length > 0 ? fresh : compared) {
       const { path, word } = difference
       if (known.get(`${path}\n${word}`) === 'measured') continue
-      // Two runs within one second have the same seconds since 1970.
+      // The word only seemed constant. For example, two runs within one second have the same Unix time.
       if (
         [difference.one, difference.other].some((text) => noise.constants.delete(`${path}\n${word}\n${text}`))
       ) {
         learned = true
         continue
       }
-      // An instant at another distance is a random one.
+      // If a known timestamp still differs after normalization, treat it as a random value.
       const kind = known.has(`${path}\n${word}`) ? 'chance' : difference.kind
       learned = noise.learn(path, word, kind) || learned
       found.set(`${path}\n${word}`, { ...difference, kind })
@@ -202,7 +210,7 @@ export function learnNoise(
   return { differences: [...found.values()], unexplained: 'values that change together' }
 }
 
-/** Runs with other random numbers at another time agree only by what is constant. */
+/** Records the words in noisy places that both runs have in common. */
 function noteConstants(noise: Noise, one: Snapshot, other: Snapshot): void {
   const [before, after] = [one, other].map((run) => {
     const words = new Set<string>()
@@ -235,7 +243,7 @@ export function wordsIn({ rows, returned, errors }: Snapshot): [key: string, wor
   return words
 }
 
-/** The first of these that time does not explain, for a person. */
+/** Describes the first difference for a message, preferring one that is not a timestamp. */
 export function describeDifference(differences: readonly WordDifference[], names: readonly string[]): string {
   const first = differences.find(({ kind }) => kind !== 'time') ?? differences[0]
   return first === undefined
@@ -243,7 +251,7 @@ export function describeDifference(differences: readonly WordDifference[], names
     : `${placeText(first.path, names)} is ${first.one}, then ${first.other}`
 }
 
-/** A path as a person names the place. */
+/** Returns a readable name for a path. */
 export function placeText(path: string, names: readonly string[]): string {
   const [, what, task, rest = ''] = /^(returned by|error of) task (\d+)(.*)$/.exec(path) ?? []
   if (what === undefined) return path.replace(/^public\./, '')
@@ -253,7 +261,10 @@ export function placeText(path: string, names: readonly string[]): string {
     : `what ${name} returned${rest === '' ? '' : ` (${rest.replace(/^\./, '')})`}`
 }
 
-/** Undefined if equal, a sentence if rows or shapes differ, else the words that differ. */
+/**
+ * Returns the words that differ between two runs, or undefined if the runs are equal. Returns a description
+ * instead if they differ in structure, such as the number of rows.
+ */
 function compare(
   noise: Noise,
   one: Snapshot,
@@ -305,7 +316,7 @@ function compare(
 
 const rowsText = (count = 0): string => `${count} row${count === 1 ? '' : 's'}`
 
-/** The rows whose lines are not among the others', each as often as it is missing there. */
+/** Returns the rows that remain after removing one matching row for each line in `others`. */
 function without(
   rows: readonly SnapshotRow[],
   lines: readonly string[],
@@ -325,7 +336,9 @@ function likeness(a: SnapshotRow, b: SnapshotRow): number {
     .length
 }
 
-/** Calls `tell` for each leaf that differs. Returns the path at which the values have different forms. */
+/**
+ * Calls `onDifference` for each leaf that differs. If the structures differ, returns the path where they do.
+ */
 function differ(
   one: unknown,
   other: unknown,
@@ -369,10 +382,12 @@ function wordsOf(path: string, one: string, other: string, at: Snapshot, then: S
 }
 
 /**
- * Judges differences between the first three runs of one order. The first two have the same random numbers, so what differs
- * there comes from the database, the clock, or what a run left behind.
+ * Looks for leftover state in the first three runs of one serial order. `first` compares runs 1 and 2, and
+ * `second` compares runs 2 and 3. Runs 1 and 2 use the same random numbers, so their differences come from
+ * the database, the clock or leftover state.
  *
- * Returns a sentence for a value that nothing restores. Numbers that merely vary are measured, so they are left out.
+ * Returns a description of a value that `setup` does not reset, if there is one. Adds small numbers that vary
+ * irregularly to `noise` as measurements.
  */
 export function traceOf(
   noise: Noise,
@@ -386,11 +401,12 @@ export function traceOf(
     const samples = [one, other, next.other]
     const [a, b, c] = samples.map(Number) as [number, number, number]
     const isNumber = samples.every((text) => /^-?\d+(\.\d+)?$/.test(text))
-    // Within a text, a number that counts on is part of a name, such as `request 17`.
+    // A counter inside a text is part of a name, such as `request 17`.
     if (isNumber && word !== '1.0') continue
     const isTrace = isNumber ? b - a === c - b : new Set(samples).size < samples.length
     if (isTrace) return `${placeText(path, names)} is ${samples.join(', then ')}`
-    // Longer whole numbers are rarely equal by accident, so they get names: a code that was sent has to be the stored one.
+    // An integer with four or more digits may be a confirmation code. Keep comparing it, because the code
+    // that was sent must equal the stored code.
     const isCode = samples.some((text) => /^\d{4,}$/.test(text))
     if (isNumber && !isCode && Math.abs(a) < 1e6) noise.learn(path, word, 'measured')
   }

@@ -5,7 +5,7 @@ import type { Trial } from './remedy/propose.ts'
 import { sqliteOf } from './sqlite/handle.ts'
 import { openSqliteBackend } from './sqlite/sqlite-backend.ts'
 
-/** Where this race runs: its database, whose driver is intercepted until the ground ends. */
+/** Opens the race's database and intercepts its driver until the backend's `end` is called. */
 export async function openGround(race: Race, options: ResolvedOptions, trial?: Trial): Promise<RaceBackend> {
   const sqlite = sqliteOf(race)
   return sqlite === undefined

@@ -4,9 +4,11 @@ import type { Run } from './scheduler.ts'
 
 export interface OracleParts {
   readonly names: readonly string[]
-  /** Runs these tasks one after the other, and only these. */
+  /** Runs only the given tasks, one after another. */
   readonly runSerially: (order: readonly number[]) => Promise<RunOutcome>
-  /** The user's own refusals, beside those of the database: of an error, or of a returned value. */
+  /**
+   * The user's `refused` callback, which recognizes application-level refusals in errors and returned values.
+   */
   readonly refused: ((given: unknown) => boolean) | undefined
 }
 
@@ -14,18 +16,20 @@ export interface OracleParts {
 export type SerialVerdict =
   | {
       readonly serial: true
-      /** Tasks that were refused here, although no serial order refuses them. Nothing is corrupt, but their callers got an error. */
+      /** Tasks that were refused in this run but in no serial order. Their callers got an error. */
       readonly refused: readonly number[]
     }
-  /** One sentence: how it differs from every serial order. */
+  /** `explanation` is one sentence on how the run differs from every serial order. */
   | { readonly serial: false; readonly explanation: string }
 
 const SERIAL: SerialVerdict = { serial: true, refused: [] }
 
 /**
- * Knows what the serial orders of the tasks do, and whether one of them explains an outcome.
+ * Decides whether an outcome is correct, which means that some serial order of the tasks produces it too.
  *
- * A refused task must have left nothing: the rest is compared with the serial orders of the other tasks.
+ * A task may be *refused*, for example by a serialization failure or a unique constraint. That is correct as
+ * long as the task leaves no changes behind. The outcome is then compared with the serial orders of the
+ * remaining tasks, which are run on demand and cached.
  */
 export class SerialOracle {
   readonly #parts: OracleParts
@@ -35,17 +39,17 @@ export class SerialOracle {
     this.#parts = parts
   }
 
-  /** Every order of all tasks. */
+  /** Returns all permutations of the tasks. */
   orders(): number[][] {
     return permutations(this.#parts.names.map((_, index) => index))
   }
 
-  /** The outcome of this order in another process. */
+  /** Caches the outcome of an order that has already run, possibly in another process. */
   know(order: readonly number[], outcome: RunOutcome): void {
     this.#known.set(order.join(), outcome)
   }
 
-  /** Outcomes are compared in another way from now on. */
+  /** Clears the cached outcomes. Call this when the set of noisy places changes. */
   forget(): void {
     this.#known.clear()
   }
@@ -59,7 +63,7 @@ export class SerialOracle {
     return outcome
   }
 
-  /** The outcomes of the orders of all tasks, as far as they were run. */
+  /** Returns the cached outcomes of the orders that include all tasks. */
   seen(): { readonly order: readonly string[]; readonly outcome: RunOutcome }[] {
     return this.orders().flatMap((order) => {
       const outcome = this.#known.get(order.join())
@@ -92,7 +96,7 @@ export class SerialOracle {
     return { serial: false, explanation }
   }
 
-  /** The database refused it, whatever became of the error on its way; or it returned a refusal. */
+  /** True if the task threw or returned a refusal, or if it caught a refusal from the database. */
   async #isRefused(
     { results, refusals }: Pick<Run, 'results' | 'refusals'>,
     outcome: RunOutcome,
@@ -102,23 +106,24 @@ export class SerialOracle {
     const given = 'error' in result ? result.error : result.value
     const alone = async (): Promise<string> => (await this.serial([index])).values[index] ?? ''
     if ('error' in result ? isRefusal(given) : isRefusingResponse(given)) {
-      // A bare 409 may be an amount, unless the task otherwise returns a status too.
+      // A number like 409 may be an amount instead of a status. Check what the task returns when it runs
+      // alone.
       if (typeof given !== 'number' || !isAmount(await alone())) return true
     }
     if (this.#parts.refused?.(given) === true) return true
     if (refusals[index] === undefined) return false
     if ('error' in result || given === undefined) return true
-    // If the task returns the same as after a success, its caller relies on a write that is lost.
+    // A task that returns its normal success value does not count as refused: its caller relies on the write.
     return outcome.values[index] !== (await alone())
   }
 
-  /** An error of the code itself, such as "not enough money", also occurs in some serial order. */
+  /** True if the task fails with the same error in some serial order, as with "not enough money". */
   async #failsSerially(index: number, error: string): Promise<boolean> {
     for (const order of this.orders()) if ((await this.serial(order)).errors[index] === error) return true
     return false
   }
 
-  /** True if all of these tasks fail in one serial order. Otherwise they gave up because of each other. */
+  /** True if there is a serial order in which all of these tasks fail. */
   #failTogether(tasks: readonly number[]): boolean {
     return this.seen().some(({ outcome }) => tasks.every((index) => outcome.errors[index] !== undefined))
   }

@@ -1,8 +1,8 @@
-/** What a schedule left behind, in a form that can be compared. */
+/** The outcome of a schedule (rows, returned values and errors) in a comparable form. */
 import type { TableIds } from './sqlite/generated-ids.ts'
 
 export interface SnapshotRow {
-  /** The table. */
+  /** The name of the table. `r` holds the row's values. */
   readonly t: string
   readonly r: Readonly<Record<string, unknown>>
 }
@@ -10,14 +10,16 @@ export interface SnapshotRow {
 /** The tables whose rows are compared. */
 export interface Tables {
   readonly statement: string
-  /** Columns of generated ids, for a database whose ids cannot be recognized by their values. */
+  /** The columns that hold generated ids. Used only on SQLite, where ids look like other numbers. */
   readonly ids: readonly TableIds[]
-  /** True if the statement needs to know which rows the set-up left. */
+  /**
+   * True if a table is large. `statement` then takes a transaction id to find the rows written after `setup`.
+   */
   readonly large?: boolean
 }
 
 export interface RunOutcome {
-  /** One line per row, sorted. Instants are distances from the run, generated values are names. */
+  /** One line per row, sorted. Timestamps are replaced by offsets, and generated values by names. */
   readonly rows: string
   /** Per task: the returned value, or undefined if it failed. */
   readonly values: readonly (string | undefined)[]
@@ -25,7 +27,6 @@ export interface RunOutcome {
   readonly errors: readonly (string | undefined)[]
 }
 
-/** The same rows, values and errors. */
 export function sameOutcome(a: RunOutcome, b: RunOutcome): boolean {
   return a.rows === b.rows && same(a.values, b.values) && same(a.errors, b.errors)
 }

@@ -1,6 +1,7 @@
 /**
- * Data that a task sends over a connection that was open before the search, to a cache or to a database with an unknown
- * driver. Nothing here decides when the other side acts, so the task waits for an answer, and the report names the server.
+ * Detects data that a task sends over an already open connection, for example to a cache or through an
+ * unsupported database driver. The scheduler cannot control when that server acts. It waits briefly for a
+ * reply, and the report names the server as untested.
  */
 import { Socket } from 'node:net'
 import { beginning } from './errors.ts'
@@ -8,7 +9,7 @@ import { listensHere } from './intercept-http.ts'
 import { currentTask, type Task } from './task.ts'
 import { realNow } from './virtual.ts'
 
-/** Data without an answer after this is a message that expects none, such as a metric. */
+/** If no reply arrives within this time, we assume that none is expected, as for a metric. */
 const ANSWER_MS = 100
 
 /** Watches until the returned function is called. */
@@ -19,13 +20,13 @@ export function watchOutsideTraffic(): () => void {
     if (task !== undefined && !isGoverned(this)) note(task, this)
     return Reflect.apply(write, this, args)
   } as typeof write
-  // Socket only inherits it, but `delete` would make V8 discard the optimized code of the driver after each search.
+  // Socket inherits `write`, so `delete` would also restore it. But `delete` makes V8 deoptimize the driver.
   return () => {
     Socket.prototype.write = write
   }
 }
 
-/** Standard output, and both ends of a connection to a server of this process, whose handlers run as tasks. */
+/** True for standard streams, sockets that are still connecting, and connections within this process. */
 function isGoverned(socket: Socket): boolean {
   const { _type: type, localPort, remotePort, connecting } = socket as Socket & { readonly _type?: string }
   if (type !== undefined || connecting) return true

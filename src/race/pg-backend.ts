@@ -17,7 +17,7 @@ import type { DriverClient } from './task.ts'
 import { claimDatabase } from './turns.ts'
 import { virtualise, wallClock } from './virtual.ts'
 
-/** PostgreSQL by `pg`: the tasks run here, and wait for each other where the server says so. */
+/** Opens the backend for PostgreSQL. The tasks run in this thread and use the patched `pg` driver. */
 export async function openPgGround(
   race: Race,
   { stallMs, seconds }: Pick<ResolvedOptions, 'stallMs' | 'seconds'>,
@@ -104,12 +104,14 @@ export async function openPgGround(
   }
 }
 
-/** The host is left out, because one machine has many names. */
+/** Describes a client's database. The host is omitted, because one machine can have many names. */
 function databaseOf({ database, port }: DriverClient): string {
   return `"${database}" on port ${port}`
 }
 
-/** @throws CONFIG_INVALID if the tasks work only in other databases than the compared one, where no race would ever show */
+/**
+ * @throws CONFIG_INVALID if the tasks use only other databases, because the search would then miss every race
+ */
 function checkDatabase({ name }: Race, compared: string, used: ReadonlySet<string>): void {
   if (used.size === 0 || used.has(compared)) return
   throw new HoldfastError('CONFIG_INVALID', {
@@ -123,9 +125,11 @@ function checkDatabase({ name }: Race, compared: string, used: ReadonlySet<strin
 const CLOCK_SAMPLES = 3
 
 /**
- * Returns by how much the clock of the database is ahead of this machine's. The database reads its clock at an unknown moment
- * between request and reply, so each sample gives only two bounds. If the clocks provably differ, the upper bound counts: tasks
- * whose clock is behind would not see that a row of the set-up is due.
+ * Returns how far the database's clock is ahead of the local clock.
+ *
+ * The database reads its clock at an unknown moment between request and reply, so the samples yield only a
+ * range. If the range includes zero, the result is zero. Otherwise it is the upper bound: if the tasks' clock
+ * were behind, they would not see that a row from `setup` is due.
  */
 async function databaseClock(control: RawClient): Promise<number> {
   let [leastMs, mostMs] = [Number.NEGATIVE_INFINITY, Number.POSITIVE_INFINITY]
@@ -134,7 +138,7 @@ async function databaseClock(control: RawClient): Promise<number> {
     const { rows } = await control.query(
       'select extract(epoch from pg_catalog.clock_timestamp()) * 1000 as ms',
     )
-    // This machine's clock cuts off the rest of a millisecond.
+    // Add 1 because the local clock truncates to whole milliseconds.
     leastMs = Math.max(leastMs, Number(rows[0].ms) - (wallClock() + 1))
     mostMs = Math.min(mostMs, Number(rows[0].ms) - askedMs)
   }
@@ -142,8 +146,8 @@ async function databaseClock(control: RawClient): Promise<number> {
 }
 
 /**
- * The user's own functions that may write, and views that sort their rows. CASE keeps the server from printing the definitions
- * of all its own views, which takes as long as 30 schedules.
+ * Finds the user-defined functions that may write and the views that sort their rows. The CASE stops the
+ * server from printing the definitions of all system views, which takes as long as 30 schedules.
  */
 async function findOwn(control: RawClient): Promise<{ name: string; kind: 'function' | 'view' }[]> {
   const { rows } = await control.query(`

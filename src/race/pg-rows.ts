@@ -1,23 +1,23 @@
-/** Reads the rows that are compared on PostgreSQL. */
+/** Reads the rows of all PostgreSQL tables after a run, for comparison with other runs. */
 
 import type { RawClient } from './intercept-pg.ts'
 import { parseExactly } from './leaves.ts'
 import type { SnapshotRow, Tables } from './outcome.ts'
 
 /**
- * A table with more rows is not read as a whole after each run: only its new rows, and which of the others are still there.
- * Reference data would otherwise take most of the time.
+ * A table with more rows than this is large. Only its changed rows and a summary of the rest are read after
+ * each run. Otherwise, reading reference data would take most of the time.
  */
 const LARGE = 1_000
 
 interface Found {
   readonly name: string
   readonly partitioned: boolean
-  /** Of the primary key, quoted; null if there is none. */
+  /** The quoted primary key columns, or null if the table has no primary key. */
   readonly key: readonly string[] | null
 }
 
-/** Reads the catalogue once, after the first set-up. A partitioned table is read as one. */
+/** Lists the tables and builds the query that reads them. A partitioned table is read through its parent. */
 export async function findTables(control: RawClient): Promise<Tables> {
   const { rows } = await control.query(`
     select format('%I.%I', n.nspname, c.relname) as name, c.relkind = 'p' as partitioned,
@@ -41,7 +41,7 @@ const ROW_HASH = 'pg_catalog.hashtextextended(row(x.*)::text, 0)'
 
 /** Stores a hash of each row, so that a row that was written back with its old values counts as unchanged. */
 async function rememberRows(control: RawClient, table: Found, at: number): Promise<void> {
-  // The planner expects a look-up for many rows, and would compile the reading statement in each run.
+  // Turn off JIT. The planner overestimates the cost of the reading query and would compile it in every run.
   await control.query(`set jit = off;
     create temporary table holdfast_seen_${at} as select ${ROW_HASH} as hash, count(*) as copies from ${fromOf(table)} x group by 1;
     create index on holdfast_seen_${at} (hash); analyze holdfast_seen_${at}`)
@@ -57,14 +57,14 @@ function reading(table: Found, at: number, size: string | undefined): string {
   const isExtra = table.key === null ? `(x.tableoid, x.ctid) in (${extraCopies(from, at)})` : 'false'
   const isChanged = `(${IS_NEW} and ((${seen}) is null or ${isExtra}))`
   const kept = `from ${from} x where not ${isChanged}`
-  // Which rows are gone is of interest only if some are.
+  // The checksum of the keys shows which rows remain. It is computed only if the row count has changed.
   return `${all} where ${isChanged} union all
     select ${text(`${table.name} (unchanged)`)}, json_build_object('rows', n, 'keys',
       case when n <> ${size} then (select sum(pg_catalog.hashtext(${key}::text)) ${kept}) end)::text
     from (select count(*) as n ${kept}) kept`
 }
 
-/** Without a key, equal rows may occur several times. Selects the copies beyond the number that the set-up left, new rows last. */
+/** Returns a query for the duplicate rows that the tasks added to a table without a primary key. */
 function extraCopies(from: string, at: number): string {
   return `select part, place from (
       select x.tableoid as part, x.ctid as place, ${ROW_HASH} as hash,
@@ -73,14 +73,17 @@ function extraCopies(from: string, at: number): string {
     join pg_temp.holdfast_seen_${at} seen using (hash) where nth > copies`
 }
 
-/** Written after the set-up: `$1` is the number of a transaction that ended then. */
+/**
+ * The condition for a row written after `setup`. `$1` is the id of a transaction that ran right after
+ * `setup`.
+ */
 const IS_NEW = 'pg_catalog.age(x.xmin) < pg_catalog.age($1::text::xid)'
 
 function fromOf({ name, partitioned }: Found): string {
   return partitioned ? name : `only ${name}`
 }
 
-/** How many rows the large tables have. */
+/** Returns the row counts of the large tables. */
 async function sizesOf(control: RawClient, tables: readonly Found[]): Promise<ReadonlyMap<string, string>> {
   if (tables.length === 0) return new Map()
   const counts = async (some: readonly Found[], count: (from: string) => string) =>
@@ -101,14 +104,16 @@ async function sizesOf(control: RawClient, tables: readonly Found[]): Promise<Re
   return new Map(whole.map(({ at, n }) => [(large[at] as Found).name, n]))
 }
 
-/** `mark`: the number of a transaction that ended after the set-up, if there are large tables. */
+/**
+ * Reads the rows. `mark` is the id of a transaction that ran right after `setup`. Only large tables need it.
+ */
 export async function readSnapshotRows(
   control: RawClient,
   tables: Tables,
   mark: string,
 ): Promise<readonly SnapshotRow[]> {
   if (tables.statement === '') return []
-  // Prepared: planning a union of all tables takes the server longer than reading them.
+  // Use a prepared statement, because planning a union of all tables takes longer than running it.
   const { rows } = await control.query({
     name: 'holdfast_race_rows',
     text: tables.statement,

@@ -1,33 +1,33 @@
 /**
- * Sequences of PostgreSQL during a search.
+ * Makes the ids from PostgreSQL sequences recognizable during a search.
  *
- * Which task gets which id depends on the order of their statements, so ids must be told from other numbers. Before the tasks
- * run, each sequence is set to a number of its own that nothing else resembles. Whatever lies behind it is a generated id, in
- * whichever column, text or returned value it appears. Before the set-up runs, the sequences go back to their first values,
- * so that the set-up creates the same ids each time.
+ * The id that a task gets depends on the schedule, so ids must be distinguished from other numbers. Before
+ * the tasks run, each sequence is moved to its own range of high numbers. A number in that range counts as a
+ * generated id in any column, text or returned value. Before `setup` runs, the sequences are reset to their
+ * original values, so that `setup` always creates the same ids.
  */
 import type { RawClient } from './intercept-pg.ts'
 import { mapLeaves } from './leaves.ts'
 import { mark } from './marks.ts'
 import { wallClock } from './virtual.ts'
 
-/** Below 2^31, since most ids are stored as `int`. */
+/** The start of the first range. It is below 2^31, because most ids are stored as `int`. */
 const FIRST = 1_100_000_000
 const SPACE = 1_000_000
-/** So many numbers from the start of a sequence count as its ids. */
+/** The size of the range of numbers that count as the ids of one sequence. */
 const IDS_MAX = 20_000
-/** Of a sequence that ends earlier, such as one of `smallserial`. */
+/** The size of the range for a sequence with a low maximum, such as a `smallserial`. */
 const SMALL_SPACE = 100
 
 interface Sequence {
   readonly name: string
-  /** Where its ids begin while tasks run. */
+  /** The first id that the sequence generates for the tasks. */
   readonly start: number
   /** The last value before the search; null if there was none. */
   readonly before: string | null
   /** The next value of an unused sequence: the start, or the number at which the sequence was restarted. */
   readonly first: string
-  /** The last value that the set-up left. */
+  /** The last value after `setup`. */
   left: string | null
   used: boolean
 }
@@ -36,14 +36,14 @@ export class PgSequences {
   readonly #control: RawClient
   #sequences: Sequence[] | undefined
   #before: ReadonlyMap<string, Sequence> = new Map()
-  /** The sequences that are set for each run; undefined as long as all are. */
+  /** The sequences to set in each run. Undefined means all sequences. */
   #used: readonly Sequence[] | undefined
 
   constructor(control: RawClient) {
     this.#control = control
   }
 
-  /** Before the set-up. The first time it only notes where the sequences are. */
+  /** Resets the sequences before `setup`. The first call only records their current values. */
   async restore(): Promise<void> {
     if (this.#sequences === undefined) {
       this.#before = new Map((await this.#find()).map((found) => [found.name, found]))
@@ -53,9 +53,9 @@ export class PgSequences {
     for (const [sequence, last] of used) sequence.used ||= last !== null
   }
 
-  /** After the set-up, before the tasks. */
+  /** Moves each sequence to its high range. Called between `setup` and the tasks. */
   async lift(): Promise<void> {
-    // The first set-up may have created some.
+    // List the sequences again, because the first `setup` may have created new ones.
     if (this.#sequences === undefined) {
       this.#sequences = (await this.#find()).map((found) => ({
         ...found,
@@ -69,12 +69,12 @@ export class PgSequences {
     }
   }
 
-  /** The serial orders have run: a sequence that they did not use is left alone from now on. */
+  /** Stops setting the sequences that the serial orders did not use. */
   rest(): void {
     this.#used ??= this.#sequences?.filter(({ used }) => used)
   }
 
-  /** Leaves the sequences as the last set-up did. */
+  /** Restores the values that the sequences had after the last `setup`. */
   async end(): Promise<void> {
     this.#used = undefined
     await this.#set((sequence) => [sequence.left ?? sequence.first, sequence.left !== null])
@@ -86,7 +86,7 @@ export class PgSequences {
     )
   }
 
-  /** Marks the ids in a value, also within texts. */
+  /** Marks the generated ids in a value, including ids inside strings. */
   marked(value: unknown): unknown {
     if (!this.#sequences?.length) return value
     const isId = (number: number): boolean => this.isId(number)
@@ -107,7 +107,7 @@ export class PgSequences {
       where s.seqincrement > 0 and not s.seqcycle and pg_catalog.has_sequence_privilege(s.seqrelid, 'UPDATE')
         and not pg_catalog.pg_is_other_temp_schema(n.oid) order by 1`)
     for (const row of rows) if (row.before === null && row.readable) row.first = await this.#nextOf(row.name)
-    // Rows that an earlier search left do not have the ids of this one.
+    // Vary the range with the time, so that new ids do not collide with rows left by an earlier search.
     const unlikely = (Math.floor(wallClock() / 1_000) % 900) * 1_000
     return rows.map(({ name, first, max, before }, at) => {
       const isSmall = Number(max) < FIRST + (at + 1) * SPACE
@@ -116,12 +116,12 @@ export class PgSequences {
     })
   }
 
-  /** The catalogue does not show at which number an unused sequence was restarted. */
+  /** Reads the next value of an unused sequence. The catalog does not show that value after a RESTART. */
   async #nextOf(name: string): Promise<string> {
     return (await this.#control.query(`select last_value::text from ${name}`)).rows[0].last_value
   }
 
-  /** Sets each sequence. Returns its last value until then, without those that do not exist at the moment. */
+  /** Sets the sequences and returns their previous values. Skips sequences that no longer exist. */
   async #set(
     to: (sequence: Sequence) => readonly [value: string, called: boolean],
   ): Promise<[Sequence, string | null][]> {

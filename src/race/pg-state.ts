@@ -1,18 +1,18 @@
 /**
- * Restores the rows of a race that has no `setup`.
+ * Restores the rows between runs if a race has no `setup`.
  *
- * The rows are copied once into temporary tables, which end with the connection. After each run only the tables that the run
- * changed are restored. PostgreSQL numbers its transactions, and `xmin` is the number of the one that wrote a row, so a row is
- * new if its number is above that of the moment when the tables were complete.
+ * The rows are copied once into temporary tables. After each run, only the tables that changed are restored.
+ * Changes are detected with `xmin`, the id of the transaction that wrote a row: a row is new if that
+ * transaction is more recent than the last restore.
  */
 import { HoldfastError } from '../core/index.ts'
 import type { RawClient } from './intercept-pg.ts'
 
 interface SavedTable {
   readonly name: string
-  /** The temporary table. */
+  /** The temporary table that holds the saved rows. */
   readonly copy: string
-  /** Columns that can be inserted, quoted: generated ones are computed again. */
+  /** The quoted columns to insert. Generated columns are omitted, because the server recomputes them. */
   readonly columns: string
   /** Columns of the primary key, quoted; undefined if the table has no key. */
   readonly key: readonly string[] | undefined
@@ -29,7 +29,7 @@ const TABLES = `
   from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
   where c.relkind = 'r' and n.nspname !~ '^(pg_|information_schema)' order by 1`
 
-/** Above the number of a transaction that ended when the tables were complete. */
+/** Returns the SQL condition for a row that was written after the transaction with the id `mark`. */
 const isNew = (row: string, mark: string): string =>
   `pg_catalog.age(${row}.xmin) < pg_catalog.age('${mark}'::xid)`
 
@@ -42,7 +42,7 @@ export class PgState {
     this.#control = control
   }
 
-  /** The first call saves all rows, later ones bring them back. */
+  /** The first call saves all rows. Later calls restore them. */
   async restore(): Promise<void> {
     if (this.#tables === undefined) this.#tables = await this.#save()
     else {
@@ -53,7 +53,7 @@ export class PgState {
     this.#mark = await currentTransaction(this.#control)
   }
 
-  /** Leaves the rows as the search found them. Does nothing if they were not saved. */
+  /** Restores the rows one last time, if they were saved. */
   async end(): Promise<void> {
     if (this.#tables !== undefined) await this.restore()
   }
@@ -71,7 +71,7 @@ export class PgState {
     return tables
   }
 
-  /** Tables with a new row, or with fewer rows than were saved. */
+  /** Returns the tables in which rows were inserted, updated or deleted. */
   async #changed(tables: readonly SavedTable[]): Promise<SavedTable[]> {
     if (tables.length === 0) return []
     const counts = tables.map(
@@ -113,7 +113,7 @@ export class PgState {
   }
 }
 
-/** The number of a transaction that has just ended, as an xid. */
+/** Runs an empty transaction and returns its 32-bit id, which is comparable with `xmin`. */
 export async function currentTransaction(control: RawClient): Promise<string> {
   const { rows } = await control.query(`select (pg_catalog.txid_current() % 4294967296)::text as id`)
   return rows[0].id

@@ -1,3 +1,19 @@
+/**
+ * Detects that a statement is waiting for a lock on PostgreSQL. The SQLite version is in `sqlite/`.
+ *
+ * After it sends a statement, the scheduler must know whether a reply is coming or another task has to run
+ * first. A timeout cannot distinguish a blocked statement from a slow one, and would make replays unreliable.
+ * So we ask the server over the control connection, with `pg_isolation_test_session_is_blocked`. We repeat
+ * that check until the reply arrives or the server reports that another task blocks the statement.
+ *
+ * Each check costs a round trip, so three rules avoid most checks:
+ * - If no other connection appears to hold a lock, the first check comes only after `HIDDEN_MS`.
+ * - Otherwise the first check comes when the reply is later than usual (`LockCheckTiming`).
+ * - A statement that waits for a transaction is not checked again until a lock may have been released.
+ *
+ * PostgreSQL releases locks before it replies to COMMIT, so a check after that reply is never out of date.
+ * Errors are different: see `failed`.
+ */
 import type { RawClient } from './intercept-pg.ts'
 import { LockWatch, type Pace } from './lock-watch.ts'
 import type { Op, Task } from './task.ts'
@@ -7,16 +23,17 @@ import { deadlockError, settledWithin, unanswered, type Waits } from './waits.ts
 export interface PgWaitsParts {
   readonly control: RawClient
   readonly stallMs: number
-  /** Milliseconds from sending a statement to knowing that it is blocked, one entry each. */
+  /** For each blocked statement, the time from sending it to detecting that it is blocked. */
   readonly blockedAfterMs: number[]
   /** Shared by the schedules of one exploration. */
   readonly pace: Pace
 }
 
-/** A statement that nobody was seen to stand in the way of is asked about after this: a lock may hide in a function. */
+/**
+ * The delay before checking a statement that should not be blocked. An SQL function may have taken a lock.
+ */
 const HIDDEN_MS = 50
 
-/** Waits on PostgreSQL: the server is asked who waits for whom, where somebody can. */
 export class PgWaits implements Waits {
   readonly #parts: PgWaitsParts
   readonly #locks: LockWatch
@@ -35,8 +52,8 @@ export class PgWaits implements Waits {
   }
 
   /**
-   * The server sends an error before it releases the locks of the transaction that failed. Only when it is ready again is a
-   * waiter that is let go no longer seen to wait, and a replay exact. A connection that is lost is never ready.
+   * Waits until the connection is ready or closed. The server sends an error before it releases the locks of
+   * the failed transaction. Checking other statements during that gap would make replays unreliable.
    */
   async failed({ client }: Op): Promise<void> {
     const began = realNow()
@@ -69,7 +86,7 @@ export class PgWaits implements Waits {
         return undefined
       }
       if (realNow() - began > stallMs) throw unanswered(op, stallMs)
-      // Looking costs the server time, so a quick answer is waited for first.
+      // A lock check costs server time, so first wait briefly for the reply.
       if (realNow() - began < lookAfterMs) await turn()
       else {
         const blockers = await this.#locks.blockers(op, processID)

@@ -1,25 +1,29 @@
-/** Random priorities: schedules that find a race of few ordering constraints with a known probability. */
+/**
+ * Probabilistic concurrency testing (PCT): random schedules that find simple races with a known probability.
+ */
 import type { Choose } from './scheduler.ts'
 
 /**
- * How likely it is that a race of this depth was missed: one that shows whenever `depth` steps come in a certain order. A
- * lost update has depth 2.
+ * The probability that the search missed a race of a given depth. The depth is the number of ordering
+ * constraints between steps that trigger the race. A lost update has depth 2.
  */
 export interface PriorityBound {
   readonly depth: number
   readonly schedules: number
-  /** At most this probability, for a race within the first `PrioritySearch.steps` choices. */
+  /** An upper bound of the probability, for a race within the first `PrioritySearch.steps` choices. */
   readonly missedAtMost: number
 }
 
 const DEPTHS = [2, 3]
 
 /**
- * Each schedule gives the tasks random priorities and always moves the highest one that is ready; at `depth - 1` random
- * choices the task that would move falls below all others. Depths take turns. One schedule finds a race of its depth among
- * n tasks and k choices with probability 1 / (n * k^(depth - 1)) or more.
+ * Each schedule assigns random priorities to the tasks and always runs the ready task with the highest
+ * priority. At `depth - 1` random points, that task's priority is lowered. Schedules alternate between the
+ * depths. With n tasks and k choices, one schedule finds a race of its depth with a probability of at least 1
+ * / (n * k^(depth - 1)).
  *
- * @see Burckhardt, Kothari, Musuvathi, Nagarakatte 2010, A Randomized Scheduler with Probabilistic Guarantees of Finding Bugs
+ * @see Burckhardt, Kothari, Musuvathi, Nagarakatte 2010, A Randomized Scheduler with Probabilistic Guarantees
+ * of Finding Bugs
  */
 export class PrioritySearch {
   readonly steps: number
@@ -27,23 +31,23 @@ export class PrioritySearch {
   readonly #schedules = new Map(DEPTHS.map((depth) => [depth, 0]))
   #turns = 0
 
-  /** `steps`: how many choices a schedule is expected to have. */
+  /** `steps` is the expected number of choices in a schedule. */
   constructor({ tasks, steps }: { tasks: number; steps: number }) {
     this.steps = Math.max(1, steps)
     this.#tasks = tasks
   }
 
-  /** The depth of the next schedule. */
+  /** Returns the depth of the next schedule. */
   next(): number {
     return DEPTHS[this.#turns++ % DEPTHS.length] as number
   }
 
-  /** A schedule of this depth was run. */
+  /** Records that a schedule of this depth has run. */
   ran(depth: number): void {
     this.#schedules.set(depth, (this.#schedules.get(depth) ?? 0) + 1)
   }
 
-  /** What has been shown so far, per depth that was tried. */
+  /** Returns the probability bound for each depth that was tried. */
   bounds(): readonly PriorityBound[] {
     return [...this.#schedules]
       .filter(([, schedules]) => schedules > 0)
@@ -55,7 +59,7 @@ export class PrioritySearch {
   }
 }
 
-/** One schedule of `PrioritySearch`. */
+/** Returns the choice function for one schedule with random priorities. */
 export function byPriority({
   tasks,
   steps,
@@ -67,7 +71,7 @@ export function byPriority({
   readonly depth: number
   readonly random: () => number
 }): Choose {
-  // Initial priorities are `depth` and above; the i-th change leaves the task with priority depth - 1 - i, below them all.
+  // Initial priorities are `depth` or higher. Change number i lowers a task's priority to depth - 1 - i.
   const priorities = shuffled(
     Array.from({ length: tasks }, (_, index) => depth + index),
     random,

@@ -1,6 +1,7 @@
+import * as v from 'valibot'
 import { checkArguments, isName, isObject, show } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { checkOptions, isCount, isDuration } from '../core/index.ts'
+import { abortSignal, count, durationMs, type EntriesOf, flag, functionOf, resolveOptions, TIMER_MAX_MS, text, valueThat } from '../core/option-schemas.ts'
 import type { Store } from '../store/index.ts'
 import { poolOfStore } from '../store/pool-of.ts'
 import type { PoolLike, RawClient } from './intercept-pg.ts'
@@ -8,80 +9,129 @@ import type { StepStatement } from './interruptions.ts'
 import type { SnapshotRow } from './outcome.ts'
 import { SPIN_MS } from './spin-watch.ts'
 
-/** What `setup` and `invariant` are given: a connection of their own, outside of every task. */
+/** The connection that `setup` and `invariant` receive. Tasks do not use it. */
 export interface RaceDatabase {
-  // biome-ignore lint/suspicious/noExplicitAny: rows have the shape that the statement gives them
+  // biome-ignore lint/suspicious/noExplicitAny: the type of the rows depends on the statement
   query(text: string, values?: unknown[]): Promise<{ rows: any[]; rowCount: number | null }>
 }
 
 export interface RaceDefinition {
   /**
-   * The pool that the tasks use, or `postgres(pool)`; other pools of the same `pg` are intercepted too. For SQLite a handle of
-   * better-sqlite3, libsql or node:sqlite on a file, `sqlite({ open })`, or `sqlite:PATH`, which is opened with the driver that
-   * the file of the race loads; other handles of the same driver are intercepted too. Left out where `holdfast race FILE` is
-   * given `--store sqlite:PATH`.
+   * The database that the tasks use. Other pools and handles of the same driver are intercepted too.
+   * - PostgreSQL: a `pg.Pool` or `postgres(pool)`.
+   * - SQLite: a database file opened with better-sqlite3, libsql or node:sqlite, `sqlite({ open })`, or
+   *   `sqlite:PATH`. A path is opened with the driver that the race file imports.
+   *
+   * Optional with `holdfast race FILE --store sqlite:PATH`.
    */
   readonly store?: Store | object | string
   /**
-   * On SQLite, and with `workers`: `import.meta.url` of the file that exports this race, since a thread or a process loads it.
-   * `holdfast race FILE` knows it.
+   * The `import.meta.url` of the file that exports this race. Required on SQLite and with `workers`, because
+   * other threads or processes import the file. `holdfast race FILE` sets it automatically.
    */
   readonly module?: string | URL
   /**
-   * Brings the tables to the same state before every schedule, so keep it to DELETE and INSERT after the first. Without it,
-   * the rows and sequences that the search found are restored.
+   * Resets the tables before every schedule. It runs often, so prefer DELETE and INSERT to recreating tables.
+   * Without `setup`, the search restores the rows and sequences that existed when it started.
    */
   readonly setup?: (db: RaceDatabase) => unknown
-  /** Two to five functions, run as they are. A letter of a schedule is a task, in this order. */
+  /**
+   * Two to five functions to interleave. In a schedule string, `a` is the first task, `b` the second, and so
+   * on.
+   */
   readonly tasks: Readonly<Record<string, () => unknown>>
-  /** Checked after every schedule: false or an error is a finding, even where the outcome is that of a serial order. */
+  /**
+   * Runs after every schedule. Returning false or throwing is a finding, even if the outcome is serializable.
+   */
   readonly invariant?: (db: RaceDatabase) => unknown
   /**
-   * Says of an error or a returned value whether your own code declined the task by it: an exhausted retry, or a response that
-   * asks for another attempt. Refusals by the database are recognized without it. A declined task must have left nothing.
+   * Receives a task's error or returned value. Return true if it means that your code refused the request,
+   * for example after too many retries. Refusals by the database are recognized automatically. A refused task
+   * must leave no changes behind.
    */
   readonly refused?: (given: unknown) => boolean
   readonly options?: RaceOptions
 }
 
 export interface RaceOptions {
-  /** Chooses the random schedules and the tasks' random numbers. Default 1. */
+  /** The seed for random schedules and for the tasks' random numbers. Default 1. */
   readonly seed?: number
-  /** How many schedules at most. Default 1,000. */
+  /** The maximum number of schedules to run. Default 1,000. */
   readonly schedules?: number
-  /** How many seconds at most. Default 60. */
+  /** The time limit of the search. Default 60. */
   readonly seconds?: number
   /** Replays this schedule only. */
   readonly replay?: string
   /**
-   * True ends the search once whatever is left differs from what was run only by the order of neighbouring steps that are
-   * independent in the database. Default false: such schedules come last, since tasks may share something in memory.
+   * Skips schedules that differ from a tested one only in the order of independent statements. Default false:
+   * such schedules run last, because tasks may also share state in memory.
    */
   readonly skipEquivalent?: boolean
-  /** False leaves it at naming what removes a race that was found, and does not try it. Default true. */
+  /** Whether to test remedies after finding a race. If false, the report only suggests them. Default true. */
   readonly remedies?: boolean
-  /** A task without a step, or a statement without an answer that no task holds up, is given up after this. Default 5,000. */
+  /**
+   * How long to wait for a task's next step, or for the reply to a statement that no other task blocks. After
+   * that, the search fails. Default 5,000.
+   */
   readonly stallMs?: number
   /**
-   * How long the JavaScript of a task may run without giving the event loop back, in milliseconds. `holdfast race` and the
-   * processes of `workers` then end with RACE_SPINNING; elsewhere it is said on standard error. Default 30,000.
+   * How long a task may block the event loop. After that, `holdfast race` and worker processes exit with
+   * RACE_SPINNING. Other processes only print a warning to standard error. Default 30,000.
    */
   readonly spinMs?: number
   /**
-   * Spreads the search over so many processes, each of which loads the file that exports the race (`module`) and has a clone
-   * of the database. The report is the same for any number. Default: this process and the database itself.
+   * The number of worker processes. Each imports `module` and uses its own clone of the database. The report
+   * does not depend on the number. By default, the search runs in this process on the original database.
    */
   readonly workers?: number
-  /** Ends the search with the signal's reason; clones and processes of workers are gone by then. */
+  /** Aborts the search. It removes its workers and database clones, then rejects with the signal's reason. */
   readonly signal?: AbortSignal
 }
 
-/** More processes would wait for each other. */
 const WORKERS_MAX = 64
 
-const STALL_MS = 5_000
+export const RACE_STALL_MS = 5_000
 
-/** Set-ups that a remedy adds to a race without one: the rows still have to be restored. */
+const RaceOptionsSchema = v.pipe(
+  v.object({
+    seed: v.optional(count(0, 4_294_967_295), 1),
+    schedules: v.optional(count(1, 10_000_000), 1_000),
+    seconds: v.optional(valueThat<number>(`a number above 0 and at most ${TIMER_MAX_MS}`, (value) => typeof value === 'number' && value > 0 && value <= TIMER_MAX_MS), 60),
+    replay: v.optional(text),
+    stallMs: v.optional(durationMs(), RACE_STALL_MS),
+    spinMs: v.optional(durationMs(), SPIN_MS),
+    remedies: v.optional(flag, true),
+    skipEquivalent: v.optional(flag, false),
+    workers: v.optional(count(1, WORKERS_MAX)),
+    signal: v.optional(abortSignal),
+  } satisfies EntriesOf<RaceOptions>),
+  v.partialCheck([['workers'], ['replay']], ({ workers, replay }) => workers === undefined || replay === undefined, 'replay runs a single schedule and cannot be combined with workers'),
+)
+
+const RaceDefinitionSchema = v.object({
+  store: v.optional(
+    v.pipe(
+      valueThat('a store, a pool or an SQLite handle', (store) => ['string', 'object', 'function'].includes(typeof store)),
+      // This message omits the value, because a database URL may contain a password.
+      v.check((store) => typeof store !== 'string' || (/^sqlite:./.test(store) && store !== 'sqlite::memory:'), 'must be sqlite:PATH if it is a string, and must not be an in-memory database'),
+    ),
+  ),
+  module: v.optional(valueThat('the URL of the file that exports the race (import.meta.url)', (url) => typeof url === 'string' || url instanceof URL)),
+  setup: v.optional(functionOf()),
+  tasks: v.pipe(v.record(v.string(), functionOf()), v.minEntries(2, taskCountProblem), v.maxEntries(5, taskCountProblem)),
+  invariant: v.optional(functionOf()),
+  refused: v.optional(functionOf()),
+  options: v.optional(valueThat('an object', (options) => isObject('options', options) === true)),
+} satisfies EntriesOf<RaceDefinition>)
+
+function taskCountProblem({ received }: { readonly received: string }): string {
+  return `must be two to five functions, got ${received}`
+}
+
+/**
+ * The `setup` functions that a remedy added to races without a `setup`. Such races still need their rows
+ * restored.
+ */
 const additions = new WeakSet<object>()
 
 export function addition<Setup extends object>(setup: Setup): Setup {
@@ -96,18 +146,20 @@ export function isAddition(setup: object): boolean {
 export interface Race {
   readonly name: string
   readonly definition: RaceDefinition
-  /** @internal Set by `holdfast hunt`. Returns by how much the tasks' clock is ahead in the next run. */
+  /** @internal Set by `holdfast hunt`. Returns how far the tasks' clock is ahead in the next run. */
   readonly aheadMs?: () => number
-  /** @internal Set by `holdfast hunt`. Returns further numbers of steps after which a task is interrupted early in the search. */
+  /**
+   * @internal Set by `holdfast hunt`. Suggests additional preemptions, as the number of steps before each.
+   */
   readonly windows?: (steps: readonly StepStatement[]) => readonly number[]
   /** @internal Set by `holdfast hunt`. Returns the part of a row that is compared. */
   readonly compared?: (row: SnapshotRow) => SnapshotRow
 }
 
 /**
- * Names two to five tasks whose interleavings `explore` and `holdfast race` run against a real database.
+ * Defines two to five tasks whose interleavings `explore` and `holdfast race` run against a real database.
  *
- * @throws CONFIG_INVALID for a definition that cannot be explored
+ * @throws CONFIG_INVALID if the definition is invalid
  */
 export function race(name: string, definition: RaceDefinition): Race {
   checkArguments(
@@ -116,39 +168,14 @@ export function race(name: string, definition: RaceDefinition): Race {
     isObject('definition', definition),
     isObject('tasks', definition?.tasks),
   )
-  const names = Object.keys(definition.tasks)
-  checkOptions(
-    `race "${name}"`,
-    definition,
-    ['store', 'module', 'setup', 'tasks', 'invariant', 'refused', 'options'],
-    [
-      definition.store === undefined || // the command's --store names it
-        typeof definition.store === 'string' ||
-        typeof definition.store === 'object' ||
-        typeof definition.store === 'function' ||
-        `store must be a store, a pool or an SQLite handle, got ${show(definition.store)}`,
-      definition.module === undefined ||
-        typeof definition.module === 'string' ||
-        definition.module instanceof URL ||
-        'module must be the URL of the file that exports the race: import.meta.url',
-      definition.options === undefined || isObject('options', definition.options),
-      typeof definition.store !== 'string' ||
-        (/^sqlite:./.test(definition.store) && definition.store !== 'sqlite::memory:') ||
-        'store must be sqlite:PATH where it is a text, and not in memory',
-      (names.length >= 2 && names.length <= 5) || `tasks must be two to five functions, got ${names.length}`,
-      ...(['setup', 'invariant', 'refused'] as const).map(
-        (part) =>
-          definition[part] === undefined ||
-          typeof definition[part] === 'function' ||
-          `${part} must be a function`,
-      ),
-      names.every((task) => typeof definition.tasks[task] === 'function') || 'every task must be a function',
-    ],
-  )
+  resolveOptions(`race "${name}"`, RaceDefinitionSchema, definition)
   return { name, definition }
 }
 
-/** What `race` gave; a Race of another copy of the package will do. @throws CONFIG_INVALID */
+/**
+ * Checks the race by its shape, because it may come from another copy of the package.
+ * @throws CONFIG_INVALID
+ */
 export function checkRace(subject: string, race: Race, options: RaceOptions): void {
   checkArguments(
     subject,
@@ -158,45 +185,18 @@ export function checkRace(subject: string, race: Race, options: RaceOptions): vo
   )
 }
 
-/** With every default. */
+/** The options with their defaults applied. */
 export type ResolvedOptions = Required<Omit<RaceOptions, 'replay' | 'workers' | 'signal'>> & RaceOptions
 
-/** @throws CONFIG_INVALID, all problems at once */
+/** @throws CONFIG_INVALID with a list of all problems */
 export function resolveRaceOptions(given: RaceOptions): ResolvedOptions {
-  checkArguments('race options', isObject('options', given))
-  const { seed = 1, schedules = 1_000, seconds = 60, stallMs = STALL_MS, spinMs = SPIN_MS } = given
-  const { remedies = true, skipEquivalent = false, workers, replay } = given
-  checkOptions(
-    'race options',
-    given,
-    [
-      'seed',
-      'schedules',
-      'seconds',
-      'replay',
-      'stallMs',
-      'spinMs',
-      'remedies',
-      'skipEquivalent',
-      'workers',
-      'signal',
-    ],
-    [
-      isCount('seed', seed, 0, 4_294_967_295),
-      isCount('schedules', schedules, 1, 10_000_000),
-      isDuration('seconds', seconds),
-      isDuration('stallMs', stallMs),
-      isDuration('spinMs', spinMs),
-      typeof remedies === 'boolean' || 'remedies must be true or false',
-      typeof skipEquivalent === 'boolean' || 'skipEquivalent must be true or false',
-      workers === undefined || isCount('workers', workers, 1, WORKERS_MAX),
-      workers === undefined || replay === undefined || 'replay is one schedule: leave workers out',
-    ],
-  )
-  return { ...given, seed, schedules, seconds, stallMs, spinMs, remedies, skipEquivalent }
+  return resolveOptions('race options', RaceOptionsSchema, given) as ResolvedOptions
 }
 
-/** @throws CONFIG_INVALID for a store that the explorer cannot look into */
+/**
+ * Returns the race's `pg` pool.
+ * @throws CONFIG_INVALID if the store is not supported
+ */
 export function poolOf({ name, definition: { store } }: Race): PoolLike & { readonly options: object } {
   const pool = (poolOfStore.get(store as Store) ?? store) as Partial<PoolLike>
   if (typeof pool?.Client !== 'function' || pool.options === undefined) {
@@ -211,14 +211,14 @@ export function poolOf({ name, definition: { store } }: Race): PoolLike & { read
 }
 
 /**
- * A connection of no task, from the same driver and to the same place, or to another `database` there. `setup` fails rather
- * than waits for a lock that a task of an earlier schedule kept.
+ * Opens a control connection with the pool's settings, optionally to another `database` on the same server.
+ * It has a lock timeout, so that `setup` fails instead of hanging if an earlier task still holds a lock.
  */
 export async function openControl(
   pool: PoolLike & { readonly options: object },
-  { stallMs = STALL_MS, database }: { readonly stallMs?: number; readonly database?: string } = {},
+  { stallMs = RACE_STALL_MS, database }: { readonly stallMs?: number; readonly database?: string } = {},
 ): Promise<RawClient> {
-  // The pool hides the password from enumeration, so it is named here.
+  // The pool makes `password` non-enumerable, so spreading the options does not copy it.
   const { password } = pool.options as { password?: unknown }
   const client = new pool.Client({ ...pool.options, ...(password === undefined ? {} : { password }) })
   if (database !== undefined) leadTo(client, database)
@@ -235,7 +235,7 @@ export async function openControl(
   return client
 }
 
-/** Has a client of pg that is not connected connect to another database of its server, whatever its options name. */
+/** Points a `pg` client at another database on the same server. Call this before the client connects. */
 export function leadTo(client: object, database: string): void {
   const { connectionParameters } = client as { connectionParameters: object }
   Object.assign(connectionParameters, { database })

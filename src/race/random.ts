@@ -1,4 +1,6 @@
-/** A small seeded generator (mulberry32): the same seed gives the same numbers everywhere. */
+/**
+ * Returns a seeded random number generator (mulberry32). A seed produces the same numbers on every machine.
+ */
 export function seeded(seed: number): () => number {
   let state = seed >>> 0
   return () => {
@@ -10,7 +12,7 @@ export function seeded(seed: number): () => number {
   }
 }
 
-/** A seed of its own for the one with this number among those that a seed chooses. */
+/** Derives the seed of one random schedule from the search's seed and the schedule's number. */
 export function seedOf(seed: number, number: number): number {
   return (Math.imul(seed, 0x9e3779b1) ^ Math.imul(number + 1, 0x85ebca6b)) >>> 0
 }

@@ -1,6 +1,6 @@
 /**
- * Classes of SQLSTATEs by which a database declines a statement because of the data or of other transactions, and not because
- * the statement is wrong. The statement has no effect then, so nothing is corrupt.
+ * The SQLSTATE classes of refusals. A refusal means that the database rejected a valid statement because of
+ * the data or of other transactions. The statement has no effect, so the data stays consistent.
  */
 const REFUSING_CLASSES = new Set([
   '22', // data exception, such as a number out of range
@@ -13,13 +13,13 @@ const REFUSING_CLASSES = new Set([
 
 const DEADLOCK = '40P01'
 
-/** The same in SQLite. Extended codes contain the primary one in their last byte. */
+/** SQLite's result codes for refusals. The lowest byte of an extended code is the primary code. */
 const [SQLITE_BUSY, SQLITE_CONSTRAINT] = [5, 19]
 
-/** How many errors libraries put around the driver's error. */
+/** The maximum number of library errors to unwrap to reach the driver's error. */
 const DEPTH_MAX = 5
 
-/** True if this error of a statement is a refusal. A deadlock is not one: it is a finding. */
+/** True if the driver's error is a refusal. A deadlock counts as a finding, not as a refusal. */
 export function isDatabaseRefusal(error: unknown): boolean {
   if (typeof error !== 'object' || error === null) return false
   const { code, errcode, deadlock } = error as Record<string, unknown>
@@ -31,8 +31,8 @@ export function isDatabaseRefusal(error: unknown): boolean {
 }
 
 /**
- * True if the database or Holdfast declined the task: a refusal, or an error with the outcome `not-applied` such as a version
- * conflict. Looks into the errors of libraries.
+ * True for a refusal by the database, and for a Holdfast error with the outcome `not-applied`, such as a
+ * version conflict. Also checks errors that a library has wrapped.
  */
 export function isRefusal(error: unknown, depth = 0): boolean {
   if (typeof error !== 'object' || error === null || depth > DEPTH_MAX) return false
@@ -43,10 +43,13 @@ export function isRefusal(error: unknown, depth = 0): boolean {
   return within(error).some((inner) => isRefusal(inner, depth + 1))
 }
 
-/** Statuses by which an HTTP handler asks the client to try again: conflict, precondition, locked, too early, too many, busy. */
+/**
+ * HTTP statuses that ask the client to retry: Conflict, Precondition Failed, Locked, Too Early, Too Many
+ * Requests and Service Unavailable.
+ */
 const TRY_AGAIN = new Set([409, 412, 423, 425, 429, 503])
 
-/** True for a returned HTTP response, or its status, that asks for another attempt. */
+/** True for an HTTP response or status code that asks the client to retry. */
 export function isRefusingResponse(value: unknown): boolean {
   return TRY_AGAIN.has(typeof value === 'number' ? value : (httpStatusOf(value) ?? 0))
 }
@@ -58,7 +61,7 @@ export function httpStatusOf(value: unknown): number | undefined {
   return [status, statusCode].find((one): one is number => typeof one === 'number' && one >= 100 && one < 600)
 }
 
-/** True if the database failed with one of these. Looks into the errors of libraries. */
+/** True if the error, or an error that it wraps, has one of these SQLSTATEs. */
 export function hasSqlState(error: unknown, states: readonly string[], depth = 0): boolean {
   if (typeof error !== 'object' || error === null || depth > DEPTH_MAX) return false
   const { code } = error as { code?: unknown }
@@ -66,7 +69,7 @@ export function hasSqlState(error: unknown, states: readonly string[], depth = 0
   return within(error).some((inner) => hasSqlState(inner, states, depth + 1))
 }
 
-/** The errors that an error of a library may contain. */
+/** Returns the fields in which libraries store the original error. */
 function within(error: object): unknown[] {
   const { cause, driverError, original } = error as Record<string, unknown>
   return [cause, driverError, original]

@@ -1,24 +1,32 @@
-/** What the catalogue tells of the tables: who else is touched with them, and which of them hide more than their names say. */
+/** Reads from PostgreSQL's catalog which side effects a statement on each table can have. */
 import type { RawClient } from './intercept-pg.ts'
 import { CLOCK_TEXTS, PURE_FUNCTIONS } from './sql-words.ts'
 
 export interface Relation {
-  /** What a statement that writes here may lock or change: the table, those tied to it by foreign keys, its sequences. */
+  /**
+   * Everything that a write may lock or change: the table, tables linked by foreign keys, and its sequences.
+   */
   readonly writes: readonly string[]
-  /** Tables whose rows it may change, so that their triggers run and their defaults are taken: itself, and where foreign keys cascade to. */
+  /** The table and the tables that its changes cascade to. A write may run their triggers and defaults. */
   readonly changes: readonly string[]
-  /** A view, a sequence, a partition, a table with triggers, rules, policies or functions of the user's: what it touches is not known. */
+  /**
+   * True if the side effects are unknown: for views, sequences, partitions, and tables with triggers, rules,
+   * policies or user-defined functions.
+   */
   readonly strange: boolean
-  /** A default reads the clock, so that the order of two inserts anywhere can be told from the rows. */
+  /**
+   * True if a column default reads the clock. The rows then reveal the order of otherwise independent
+   * inserts.
+   */
   readonly clock: boolean
 }
 
-/** By name without a schema, in lower case: two tables of the same name count as one. */
+/** Keyed by lowercase name without the schema. Tables with the same name are treated as one table. */
 export type Relations = ReadonlyMap<string, Relation>
 
 /**
- * Reads the catalogue once, after the first set-up. Undefined where statements cannot be understood from their texts: the
- * default isolation is above READ COMMITTED, or operators, casts or well-known function names are the user's own.
+ * Reads the catalog. Returns undefined if SQL text cannot be analyzed on this database: the default isolation
+ * level is above READ COMMITTED, or the user has defined operators, casts or functions with built-in names.
  */
 export async function readRelations(control: RawClient): Promise<Relations | undefined> {
   const { rows } = await control.query(RELATIONS, [PURE_FUNCTIONS])
@@ -59,7 +67,7 @@ function sequencesOf(text: string): string[] {
   return [...text.matchAll(/nextval\('([^']+)'/gi)].map(([, name]) => `sequence ${name}`)
 }
 
-/** A constant, the next of a sequence, a random id, the clock. */
+/** True if a column default is a constant, a sequence value, a random UUID or the current time. */
 function isKnown(text: string): boolean {
   const functions = [...text.matchAll(/([\w.]+)\s*\(/g)].map(([, name]) => (name as string).toLowerCase())
   return functions.every(
@@ -72,14 +80,14 @@ function join(to: Map<string, string[]>, name: string, others: readonly string[]
   to.set(key, [...(to.get(key) ?? []), ...others.map((other) => other.toLowerCase())])
 }
 
-/** The table and those that these lead to, and on. */
+/** Returns the table and all tables that are reachable from it through `edges`. */
 function reached(from: string, edges: ReadonlyMap<string, readonly string[]>): string[] {
   const seen = new Set([from])
   for (const name of seen) for (const other of edges.get(name) ?? []) seen.add(other)
   return [...seen]
 }
 
-/** Functions that come with PostgreSQL are pinned and leave no row in pg_depend: what is there are the user's. */
+/** `pg_depend` has no rows for built-in functions, so every function found there is user-defined. */
 const RELATIONS = `
   select c.relname as name,
     current_setting('default_transaction_isolation') in ('read committed', 'read uncommitted')

@@ -1,4 +1,6 @@
-import { checkArguments, checkOptions, isCount, isObject, isText } from '../core/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments } from '../core/arguments.ts'
+import { count, type EntriesOf, flag, resolveOptions, text } from '../core/option-schemas.ts'
 import { oneLine } from '../core/printable.ts'
 import { cut } from '../history/report/svg-text.ts'
 import { changeText, headline, neededRefusal } from './difference-text.ts'
@@ -19,35 +21,34 @@ import {
 import type { Step } from './task.ts'
 
 export interface RenderOptions {
-  /** Columns of the terminal. Default 100. */
+  /** The width of the terminal in columns. Default 100. */
   readonly width?: number
-  /** True shows every step, value and finding. By default the report fits on one screen. */
+  /** Shows every step, value and finding. By default the report fits on one screen. */
   readonly full?: boolean
-  /** The command before `--replay` in the line that replays the finding, such as `holdfast race FILE`. */
+  /** The command to print before `--replay`, such as `holdfast race FILE`. */
   readonly command?: string
 }
 
-/** Lines of the schedule, unless everything is shown. */
+const RenderOptionsSchema = v.object({
+  width: v.optional(count(1, 10_000), 100),
+  full: v.optional(flag, false),
+  command: v.optional(text),
+} satisfies EntriesOf<RenderOptions>)
+
+/** The maximum number of lines for all steps, unless `full` is set. */
 const SCHEDULE_LINES = 22
-/** Lines of one step. */
+/** The maximum number of lines for one step, unless `full` is set. */
 const STEP_LINES = 3
 const DIFFERENCES = 4
 const OTHERS = 3
 
-/** The report for a terminal: the difference, the schedule with one column per task, remedies and coverage. */
+/**
+ * Formats a report for a terminal: the difference, the schedule with a column per task, remedies and
+ * coverage.
+ */
 export function renderReport(report: RaceReport, options: RenderOptions = {}): string {
-  checkArguments('renderReport', isReport(report), isObject('options', options))
-  const { width = 100, full = false, command } = options
-  checkOptions(
-    'renderReport',
-    options,
-    ['width', 'full', 'command'],
-    [
-      isCount('width', width, 1, 10_000),
-      typeof full === 'boolean' || 'full must be true or false',
-      command === undefined || isText('command', command),
-    ],
-  )
+  checkArguments('renderReport', isReport(report))
+  const { width, full, command } = resolveOptions('renderReport', RenderOptionsSchema, options)
   const { finding, tasks } = report
   const name = oneLine(report.name)
   const notes = noteTexts(report).map((text) => `  note:     ${text}`)
@@ -80,7 +81,7 @@ export function renderReport(report: RaceReport, options: RenderOptions = {}): s
   ].join('\n')
 }
 
-/** All differences, if the first line does not name them all; with `full` also the rows of each serial order. */
+/** Lists the differences unless the headline covers them. With `full`, adds the rows of each serial order. */
 function differences(report: RaceReport, finding: RaceFinding, full: boolean): string[] {
   const { difference } = finding
   const changes = (difference?.changes ?? []).map(changeText)
@@ -116,7 +117,7 @@ function others({ others: all, tasks }: RaceReport, full: boolean): string[] {
   ]
 }
 
-/** One column per task, time downwards. Steps that say little are left out until the rest fits. */
+/** Draws the schedule with one column per task. Omits the least important steps if it is too long. */
 function schedule(report: RaceReport, finding: RaceFinding, width: number, full: boolean): string[] {
   const column = Math.max(24, Math.floor((width - 6) / report.tasks.length) - 2)
   const line = (cells: readonly string[], first: string): string =>
@@ -164,7 +165,9 @@ function schedule(report: RaceReport, finding: RaceFinding, width: number, full:
   return [...head, ...rows]
 }
 
-/** The steps that are worth their lines: the decision, what makes the race, waits and errors, then the others in order. */
+/**
+ * Selects the steps that fit on the screen. The steps that cause the race come first, then waits and errors.
+ */
 function telling(
   { steps, responsible, decision }: RaceFinding,
   blocks: readonly { readonly step: Step; readonly lines: readonly string[] }[],
@@ -183,7 +186,6 @@ function telling(
   const shown = new Set<Step>()
   let lines = 0
   for (const one of order) {
-    // A step that is left out may cost a line that says so.
     if (lines + one.lines > SCHEDULE_LINES) break
     lines += one.lines
     shown.add(one.step)
@@ -191,7 +193,7 @@ function telling(
   return shown
 }
 
-/** The statement in two lines at most, and its answer in one. */
+/** Formats a step with at most two lines for the statement and one for its result. */
 function shortLines(step: Step, column: number): string[] {
   const [waited, answer] = [waitText(step), answerText(step)]
   const statement = wrap(oneLine(shortStatement(statementText(step))), column)

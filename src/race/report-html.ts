@@ -1,4 +1,6 @@
-import { checkArguments, checkOptions, isList, isObject, isText } from '../core/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments, isList, isObject } from '../core/arguments.ts'
+import { type EntriesOf, resolveOptions, text } from '../core/option-schemas.ts'
 import { oneLine } from '../core/printable.ts'
 import { factsList, htmlPage } from '../history/report/html-page.ts'
 import { escapeText } from '../history/report/svg-text.ts'
@@ -19,28 +21,32 @@ import {
 import type { Step } from './task.ts'
 
 export interface RaceHtmlOptions {
-  /** What was explored, such as the name of the file. */
+  /** The title of the page, such as the name of the race file. */
   readonly title: string
 }
 
+const RaceHtmlOptionsSchema = v.object({ title: text } satisfies EntriesOf<RaceHtmlOptions>)
+
+const VERDICTS = {
+  found: { word: 'race found', meaning: 'At least one interleaving has an outcome that no serial order produces.', colour: '#b91c1c' },
+  clean: { word: 'no race found', meaning: 'Every tested interleaving has the outcome of a serial order.', colour: '#15803d' },
+  untested: { word: 'no verdict', meaning: 'No race was found, but the test was incomplete. See the notes below.', colour: '#a16207' },
+}
+
 /**
- * The reports as one page: a list of the races, then for each finding what is wrong in one sentence, one column per task with
- * time downwards, the steps that make the race marked, and what this schedule and the serial orders left.
+ * Renders reports as one self-contained HTML page. Each finding has a summary, the schedule with one column
+ * per task, and a comparison with the serial orders. The steps that cause the race are highlighted.
  */
 export function raceHtml(reports: readonly RaceReport[], options: RaceHtmlOptions): string {
   checkArguments('raceHtml', isList('reports', reports), isObject('options', options))
-  const { title } = options
-  checkOptions('raceHtml', options, ['title'], [isText('title', title), ...reports.map(isReport)])
+  const { title } = resolveOptions('raceHtml', RaceHtmlOptionsSchema, options)
+  checkArguments('raceHtml', ...reports.map(isReport))
   const found = reports.filter(({ finding }) => finding !== undefined)
-  const [word, meaning] =
-    found.length > 0
-      ? ['race found', 'Some interleaving ends as no serial order does.']
-      : reports.every(({ ok }) => ok)
-        ? ['no race found', 'Every interleaving that was run ends as a serial order does.']
-        : ['no verdict', 'No race was found, but something was not tested.']
+  const withoutFinding = reports.every(({ ok }) => ok) ? VERDICTS.clean : VERDICTS.untested
+  const { word, meaning, colour } = found.length > 0 ? VERDICTS.found : withoutFinding
   return htmlPage({
     title: `${word}: ${title}`,
-    colour: found.length > 0 ? '#b91c1c' : word === 'no verdict' ? '#a16207' : '#15803d',
+    colour,
     style: STYLE,
     body: `<h1>${escapeText(title)}</h1>
 <div class="verdict"><b>${word}</b><div>${meaning}</div>
@@ -54,7 +60,7 @@ ${contents(reports)}${reports.map(section).join('\n')}`,
   })
 }
 
-/** The races with their findings, if there are several. */
+/** Renders a table of contents if there are several races. */
 function contents(reports: readonly RaceReport[]): string {
   if (reports.length < 2) return ''
   const rows = reports.map(({ name, finding, tasks, ok }, at) => {
@@ -86,7 +92,9 @@ ${remedies(finding)}<div class="scroll">${outcomes(report, finding)}</div>
 <p>Replay: <code>--replay ${finding.schedule}</code> (${preemptionsText(finding.preemptions)}).</p>`
 }
 
-/** All differences from the nearest serial order, if the headline does not say everything. */
+/**
+ * Lists the differences from the most similar serial order. A single difference is already in the headline.
+ */
 function changes({ difference }: RaceFinding): string {
   if (difference === undefined || difference.changes.length < 2) return ''
   const items = difference.changes.map((change) => `<li>${escapeText(changeText(change))}</li>`)
@@ -99,7 +107,7 @@ function notes(report: RaceReport): string {
     .join('')
 }
 
-/** A row per step. A step that waits reaches down to the one that let it go on, where its task did nothing else meanwhile. */
+/** Renders one table row per step. The cell of a blocked step spans the rows during which it waits. */
 function lanes(tasks: readonly string[], finding: RaceFinding): string {
   const { steps } = finding
   const coveredUntil = new Map<string, number>()
@@ -169,7 +177,7 @@ function remedies({ remedies }: RaceFinding): string {
 
 const MARKS = { removes: 'good', 'does not remove': 'bad', 'not tried': 'open' } as const
 
-/** What this schedule and the serial orders left; columns in which nothing stands are left out. */
+/** Renders the outcomes of this schedule and of the serial orders. Empty columns are omitted. */
 function outcomes(report: RaceReport, finding: RaceFinding): string {
   const texts = outcomeTexts(report, finding)
   const columns = (

@@ -1,11 +1,11 @@
-/** What a report says in words, for a terminal and for a page. */
+/** The wording that the terminal report and the HTML report share. */
 import { oneLine } from '../core/printable.ts'
 import { remedyText } from './remedy/remedy.ts'
 import type { RaceFinding, RaceReport } from './report.ts'
 import type { Step } from './task.ts'
 import { valueText } from './value-text.ts'
 
-/** The statement in one line, with its values in it and what went out with it around it. */
+/** Formats a statement on one line, with its parameters and any BEGIN or COMMIT that was sent with it. */
 export function statementText(step: Step): string {
   const text = step.text.replace(/\$(\d+)/g, (all, n) =>
     Number(n) <= step.values.length ? valueText(step.values[Number(n) - 1]) : all,
@@ -13,7 +13,7 @@ export function statementText(step: Step): string {
   return oneLine([step.with?.before, text, step.with?.after].filter((part) => part !== undefined).join('; '))
 }
 
-/** Long lists of columns, as an ORM writes them, as `…`. */
+/** Replaces long column lists, which ORMs generate, with `…`. */
 export function shortStatement(text: string): string {
   return text
     .replace(/\bselect\s+(distinct\s+)?([\s\S]*?)\s+from\b/gi, (all, distinct = '', columns: string) =>
@@ -28,10 +28,10 @@ export function shortStatement(text: string): string {
     )
 }
 
-/** Longer lists of columns say more about the ORM than about the race. */
+/** The maximum length of a column list, in characters. */
 const LIST_MAX = 60
 
-/** On which read the decision rests; undefined if that is not known. */
+/** Describes the step after which the task was interrupted. Returns undefined if that step is unknown. */
 export function decisionText({ decision, steps }: RaceFinding): string | undefined {
   const step = steps.find(({ number }) => number === decision)
   if (step === undefined) return undefined
@@ -46,39 +46,39 @@ export function decisionText({ decision, steps }: RaceFinding): string | undefin
   )
 }
 
-/** The results of the remedies. Remedies that were not tried are left out unless everything is shown. */
+/** Returns one line per remedy. Remedies that were not tried appear only with `full`. */
 export function remedyTexts({ remedies }: RaceFinding, full: boolean): string[] {
   const shown = full ? remedies : remedies.filter(({ result }) => result !== 'not tried')
   const widest = Math.max(0, ...shown.map(({ remedy }) => remedy.length))
   return shown.map((tried) => `${tried.remedy.padEnd(widest)}  ${oneLine(remedyText(tried))}`)
 }
 
-/** What the database answered: rows, or an error; undefined where it says nothing of interest. */
+/** Formats the rows or the error of a step. Returns undefined if the step has neither. */
 export function answerText(step: Step): string | undefined {
   if (step.error !== undefined) return `ERROR ${step.error}`
   const rows = step.result?.rows ?? []
   return rows.length > 0 ? rows.map(valueText).join(', ') : undefined
 }
 
-/** `waits for bob until step 7`; undefined where it did not wait. */
+/** Returns a text like `waits for bob until step 7`, or undefined if the step did not wait. */
 export function waitText(step: Step): string | undefined {
   if (step.waitedFor === undefined) return undefined
   const until = step.wokenAfter === undefined ? '' : ` until step ${step.wokenAfter}`
   return `waits for ${step.waitedFor.join(', ') || 'a lock'}${until}`
 }
 
-/** One outcome, told by what the others do not share. */
+/** One outcome for display, without the rows that all outcomes share. */
 export interface OutcomeText {
   /** `this schedule`, or the serial order. */
   readonly title: string
   readonly rows: readonly string[]
-  /** `bob returned 20`. */
+  /** Lines like `bob returned 20`. */
   readonly values: readonly string[]
-  /** `bob failed (…)`. */
+  /** Lines like `bob failed (…)`. */
   readonly errors: readonly string[]
 }
 
-/** The outcome that was found, then those of the serial orders. Rows that all of them have as often are left out. */
+/** Returns the outcome of the finding, followed by the outcomes of the serial orders. */
 export function outcomeTexts({ tasks }: RaceReport, finding: RaceFinding): OutcomeText[] {
   const all = [
     { title: 'this schedule', outcome: finding.outcome },
@@ -100,14 +100,14 @@ export function outcomeTexts({ tasks }: RaceReport, finding: RaceFinding): Outco
   }))
 }
 
-/** How often each row is there: two equal rows are not one. */
+/** Counts the occurrences of each row, because a duplicate row is a difference too. */
 function countOf(rows: readonly string[]): Map<string, number> {
   const counts = new Map<string, number>()
   for (const row of rows) counts.set(row, (counts.get(row) ?? 0) + 1)
   return counts
 }
 
-/** What a reader has to know even if nothing was found. */
+/** Returns the warnings that matter even if no race was found. */
 export function noteTexts({ failing, untested, refused, coverage, finding }: RaceReport): string[] {
   return [
     ...failing.map(
@@ -125,7 +125,7 @@ export function noteTexts({ failing, untested, refused, coverage, finding }: Rac
   ].map(oneLine)
 }
 
-/** What the tasks did in a serial order, so that a reader sees whether it is what was meant. */
+/** Summarizes each task's work in a serial order, so that the user can check that the intended code ran. */
 export function activityTexts({ activity }: RaceReport): string[] {
   return activity.map(({ task, returned = 'nothing', error, rowsWritten }) => {
     const end = error === undefined ? `returned ${returned.slice(0, 80)}` : `failed (${error})`
@@ -141,23 +141,27 @@ function counted(count: number, what: string): string {
   return `${count} ${what}${count === 1 ? '' : 's'}`
 }
 
-export function coverageText({ coverage: c }: RaceReport): string {
-  const extent = c.replayed
-    ? 'a replay, so no other schedule was run'
-    : c.exhaustive
-      ? 'every schedule was run'
-      : c.upToEquivalence
-        ? 'every schedule was run, or one that differs only by the order of statements that are independent in the database'
-        : `every schedule with at most ${preemptionsText(c.preemptionBound)} was run, and random ones${missed(c)}`
-  return `${c.schedules} runs (serial orders twice included), ${counted(c.outcomes, 'outcome')}, an estimated ${counted(c.estimatedSpace, 'schedule')} in all, ${c.seconds.toFixed(2)} s; ${extent}`
+export function coverageText({ coverage }: RaceReport): string {
+  const { schedules, outcomes, estimatedSpace, seconds } = coverage
+  return `${schedules} runs (including each serial order twice), ${counted(outcomes, 'outcome')}, an estimated ${counted(estimatedSpace, 'schedule')} in all, ${seconds.toFixed(2)} s; ${extentText(coverage)}`
 }
 
-/** What random priorities say of the rest; nothing where the bound is so weak that it says nothing. */
+function extentText(coverage: RaceReport['coverage']): string {
+  if (coverage.replayed) return 'a replay, so no other schedule was run'
+  if (coverage.exhaustive) return 'every schedule was run'
+  if (coverage.upToEquivalence)
+    return 'every schedule was run, or one that differs only by the order of statements that are independent in the database'
+  return `every schedule with at most ${preemptionsText(coverage.preemptionBound)} was run, and random ones${missed(coverage)}`
+}
+
+/**
+ * Describes the probability that the random schedules missed a race. Omits bounds of 0.5 or more as useless.
+ */
 function missed({ priorities, prioritySteps }: RaceReport['coverage']): string {
   const said = priorities
     .filter(({ missedAtMost }) => missedAtMost < 0.5)
-    .map(({ depth, missedAtMost }) => `depth ${depth} with probability ${missedAtMost.toPrecision(2)}`)
+    .map(({ depth, missedAtMost }) => `${missedAtMost.toPrecision(2)} at depth ${depth}`)
   return said.length === 0
     ? ''
-    : `; among runs of ${prioritySteps} steps they miss a race of ${said.join(', of ')} at most`
+    : `; among runs of ${prioritySteps} steps, the chance of missing a race is at most ${said.join(' and ')}`
 }

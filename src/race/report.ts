@@ -1,5 +1,4 @@
 import { type Check, show } from '../core/arguments.ts'
-/** What an exploration tells. */
 import type { RaceAnomaly } from './anomaly.ts'
 import type { Difference } from './difference.ts'
 import type { RunOutcome } from './outcome.ts'
@@ -10,20 +9,20 @@ import type { WaitEdge } from './scheduler.ts'
 import type { Step } from './task.ts'
 import type { Refused, TaskActivity } from './unit.ts'
 
-/** A finding as the runner of the schedule judges it. */
+/** A finding as `ScheduleRunner` reports it, before the explorer adds its analysis. */
 export interface JudgedFinding {
   readonly anomaly: RaceAnomaly
-  /** One sentence: what differs from every serial order. */
+  /** One sentence on how the outcome differs from every serial order. */
   readonly explanation: string
-  /** True if the user's `invariant` was false or failed. */
+  /** True if the user's `invariant` returned false or threw. */
   readonly violated: boolean
-  /** Replays it: `--replay`. */
+  /** The encoded schedule. Pass it to `--replay` to reproduce the finding. */
   readonly schedule: string
   readonly preemptions: number
   readonly steps: readonly Step[]
   readonly responsible: readonly number[]
   readonly remedy: string
-  /** What came of trying remedies on the tasks as they are; empty where none was tried. */
+  /** The result of each remedy. Empty if remedies were not tried. */
   readonly remedies: readonly RemedyResult[]
   readonly deadlock: readonly WaitEdge[] | undefined
   readonly outcome: RunOutcome
@@ -31,52 +30,56 @@ export interface JudgedFinding {
 }
 
 export interface RaceFinding extends JudgedFinding {
-  /** The difference from the serial order that comes nearest. */
+  /** The difference from the most similar serial order. */
   readonly difference: Difference | undefined
-  /** The number of the step after which another task may come in: as a rule the read on which the decision rests. */
+  /** The number of the step after which a preemption causes the race. Usually a read that becomes stale. */
   readonly decision: number | undefined
-  /** The number of the run that found it, serial orders included. */
+  /** The number of the first run with this finding, counting the serial orders. */
   readonly run: number
 }
 
 export interface RaceReport {
   readonly name: string
   readonly tasks: readonly string[]
-  /** True if no race was found and the search had something to test: no task fails always, and `untested` is empty. */
+  /** True if no race was found and both `failing` and `untested` are empty. */
   readonly ok: boolean
   /** The worst finding. */
   readonly finding: RaceFinding | undefined
   /** One finding for each other kind of difference, the worst first. */
   readonly others: readonly RaceFinding[]
-  /** Tasks that fail in every serial order: what they would do after that was not explored. */
+  /** Tasks that fail in every serial order. Their code after the failure was not explored. */
   readonly failing: readonly { readonly task: string; readonly error: string }[]
-  /** Sentences that say what the search could not test. */
+  /** Describes each thing that the search could not test. */
   readonly untested: readonly string[]
-  /** Tasks that were refused in some schedule, although no serial order refuses them. Their data is consistent. */
+  /** Tasks that were refused in some schedule but in no serial order. The data stayed consistent. */
   readonly refused: readonly Refused[]
-  /** What each task did in a serial order. */
+  /** A summary of each task's work in a serial order. */
   readonly activity: readonly TaskActivity[]
   readonly coverage: {
     readonly schedules: number
     readonly outcomes: number
-    /** The most interleavings that the steps of one run have: blocking leaves fewer, a task that takes other steps when it is refused has more. */
+    /**
+     * The estimated number of possible schedules. Locks can lower the real number, and retries can raise it.
+     */
     readonly estimatedSpace: number
-    /** True when one schedule was replayed, and no other run beside the serial orders. */
+    /** True if only the serial orders and one replayed schedule were run. */
     readonly replayed: boolean
     /** True when every schedule was run. */
     readonly exhaustive: boolean
     /**
-     * True when every schedule was run, or one that differs from it only by the order of neighbouring steps that are
-     * independent in the database. What tasks share in memory may tell them apart.
+     * True if each schedule that did not run differs from a tested one only in the order of independent
+     * statements. Such schedules can still behave differently if the tasks share state in memory.
      */
     readonly upToEquivalence: boolean
-    /** Every schedule with at most so many preemptions was run. */
+    /** Every schedule with at most this many preemptions was run. */
     readonly preemptionBound: number
-    /** What the schedules of random priorities show of races with few ordering constraints, among runs of `prioritySteps`. */
+    /** For each depth, the probability that the schedules with random priorities missed a race. */
     readonly priorities: readonly PriorityBound[]
-    /** The choices of the longest serial run: `priorities` speaks of races within so many. */
+    /**
+     * The number of steps in the longest serial run. `priorities` applies to races within this many steps.
+     */
     readonly prioritySteps: number
-    /** Runs that ended as no serial order does, but not when they were repeated. */
+    /** The number of runs with a wrong outcome that could not be reproduced. */
     readonly unrepeated: number
     readonly seconds: number
     readonly blockedP50Ms: number | undefined

@@ -1,7 +1,9 @@
 /**
- * A returned value in a form that can be compared and printed, whatever it is: as JSON would carry it, and beyond that
- * bigints and bytes as text, numbers that are none by name, maps and sets by what they hold, errors by name and message, and a value
- * that contains itself cut there. What throws when it is looked at (a getter, a `toJSON`, a Proxy) is a word.
+ * Converts any value to JSON-compatible data that can be compared and printed.
+ * - Bigints, bytes, NaN and infinities become strings.
+ * - Maps and sets become arrays. Errors become their name and message.
+ * - A circular reference becomes `[circular]`.
+ * - An object that throws when it is read (in a getter, `toJSON` or a Proxy) becomes `[unreadable]`.
  */
 export function plain(value: unknown, above: readonly unknown[] = []): unknown {
   switch (typeof value) {
@@ -42,7 +44,7 @@ function plainObject(value: object, above: readonly unknown[]): unknown {
 
 const bodies = new WeakMap<Response, string>()
 
-/** Runs a task. If it returns a Response of `fetch`, reads the body too, so that `plain` can show it. */
+/** Runs a task. If it returns a `fetch` Response, reads the body so that `toPlainValue` can include it. */
 export async function withBody(task: () => unknown): Promise<unknown> {
   const value = await task()
   if (isResponse(value) && !value.bodyUsed && !value.body?.locked)

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError, isHoldfastError } from '../core/index.ts'
-import { diagnose, type RaceAnomaly } from './anomaly.ts'
+import { diagnose } from './anomaly.ts'
 import type { RaceBackend } from './backend.ts'
 import { learnDurations } from './durations.ts'
 import { type Executed, Execution, type ExecutionOptions } from './execution.ts'
@@ -28,22 +28,27 @@ import {
   type UnitRunner,
 } from './unit.ts'
 
-/** Serial orders that are run again before a finding is reported; more would take longer than the search. */
+/** The maximum number of serial orders to rerun for a finding. More could take longer than the search. */
 const CHECKED_ORDERS = 6
-/** By how much the clock advances between runs if that empties a cache. */
+/** How far the tasks' clock advances between runs to make in-memory caches expire. */
 const CACHE_MS = 10 * 60_000
-/** How often a finding is repeated before it counts as one that does not repeat. */
+/** The maximum number of attempts to reproduce a finding. */
 const REPEATS = 2
-/** A serial order that is run again takes this much longer, as a schedule with waits does. This reveals durations. */
+/**
+ * A rerun of a serial order is slowed by this much, like a schedule with lock waits. This reveals durations.
+ */
 const SLOWER_MS = 20
-/** A count, a word or a sentence. Unlike a signed token, it does not change merely because a second has passed. */
+/**
+ * Matches a count, a word or a sentence. Unlike a signed token, such a value does not change with time alone.
+ */
 const MEANINGFUL = /^(-?\d{1,6}(\.\d+)?|\p{L}{1,16})$|\s/u
 
 /**
- * Runs units in this process, one at a time, and judges their outcomes.
+ * Runs work units in this process, one at a time, and judges their outcomes.
  *
- * A finding is reported only after it was confirmed: the serial orders still end as before, and the same schedule ends in a
- * finding again.
+ * An outcome can differ from the serial orders merely because time has passed since they ran. A finding is
+ * therefore confirmed before it is reported: the serial orders are checked again, and the same schedule must
+ * produce a finding a second time.
  */
 export class ScheduleRunner implements UnitRunner {
   readonly width = 1
@@ -53,13 +58,13 @@ export class ScheduleRunner implements UnitRunner {
   readonly #names: readonly string[]
   readonly #oracle: SerialOracle
   #noise = new Noise()
-  /** The runs by which all others are judged. */
+  /** The serial runs with which all other runs are compared. */
   serial: readonly SerialOutcome[] = []
   /** The very first run of this process. */
   #first: Executed | undefined
-  /** The serial orders were last run again after this, by the clock of the database. */
+  /** The database time at which the last rerun of the serial orders started. */
   #checkedMs = 0
-  /** Outcomes that were found again: another schedule with the same one needs no confirmation. */
+  /** The findings that were reproduced. Another schedule with the same outcome needs no confirmation. */
   readonly #confirmed = new Set<string>()
   #noted = 0
 
@@ -86,7 +91,9 @@ export class ScheduleRunner implements UnitRunner {
     this.#compareAnew()
   }
 
-  /** Outcomes of subsets of the tasks are run again when they are needed. */
+  /**
+   * Recomputes the serial outcomes with the current noise. The oracle reruns subsets of the tasks on demand.
+   */
   #compareAnew(): void {
     this.#oracle.forget()
     for (const { order, snapshot } of this.serial) this.#oracle.know(order, outcomeOf(snapshot, this.#noise))
@@ -133,7 +140,8 @@ export class ScheduleRunner implements UnitRunner {
     const alone = this.#findingAlone(executed)
     if (alone !== undefined) return { finding: alone }
     const first = await this.#compare(executed)
-    // The scheduler saw that the tasks wait for each other. Serial orders may do so too once a pool has no connections left.
+    // A deadlock was observed directly and needs no confirmation. A rerun could also block on an exhausted
+    // pool.
     if (first.finding === undefined || first.finding.deadlock !== undefined) return first
     if (this.#confirmed.has(textOf(first.finding))) return first
     if (await this.#serialOrdersChanged(executed)) {
@@ -159,15 +167,16 @@ export class ScheduleRunner implements UnitRunner {
   }
 
   /**
-   * Runs the serial orders again. True if time has changed what they leave: a new second, or a new day. The places are noisy
-   * from then on.
+   * Reruns the serial orders. Returns true if their outcomes changed because time has passed, such as a new
+   * second or day. The changed places count as noise from then on.
    *
-   * @throws ScheduleDivergedError if they end otherwise for another reason
+   * @throws RACE_SCHEDULE_DIVERGED if an outcome changed for another reason
    */
   async #serialOrdersChanged({ run: { choices }, snapshot: { period } }: Executed): Promise<boolean> {
-    // Seconds change on the second, and those that are rounded half a second later. No other unit is finer.
+    // One check per half second is enough: truncated seconds change at .0 and rounded seconds at .5.
     if (Math.floor(this.#checkedMs / 500) === Math.floor(period.toMs / 500)) return false
-    // Skipped pauses may have moved the clock of a task into a second that no serial order has seen.
+    // Skipped pauses may have moved a task's clock into the next second. Wait for the real clock to get
+    // there.
     const nextSecondMs = Math.ceil((this.serial.at(-1)?.snapshot.period.toMs ?? 0) / 1_000) * 1_000
     while (period.toMs >= nextSecondMs && this.#ground.nowMs() < nextSecondMs) await delay(10)
     const beganMs = this.#ground.nowMs()
@@ -210,21 +219,18 @@ export class ScheduleRunner implements UnitRunner {
   async #compare(executed: Executed): Promise<Judged> {
     const { run, violated } = executed
     const outcome = this.#outcomeOf(executed)
-    // One task after the other is a serial order, whatever came of it.
+    // A schedule that runs the tasks one after another cannot be a race, regardless of its outcome.
     if (violated === undefined && run.deadlock === undefined && isSerialOrder(run.choices))
       return { finding: undefined }
     const verdict = await this.#oracle.judge(run, outcome)
     if (violated === undefined && verdict.serial) return { finding: undefined, refused: verdict.refused }
     const explanation = violated ?? (verdict.serial ? '' : verdict.explanation)
     const diagnosis = diagnose(run.steps, run.deadlock)
-    const anomaly: RaceAnomaly =
-      diagnosis.anomaly !== 'not serializable'
-        ? diagnosis.anomaly
-        : violated !== undefined
-          ? 'invariant violated'
-          : / failed with /.test(explanation)
-            ? 'error'
-            : diagnosis.anomaly
+    let { anomaly } = diagnosis
+    if (anomaly === 'not serializable') {
+      if (violated !== undefined) anomaly = 'invariant violated'
+      else if (/ failed with /.test(explanation)) anomaly = 'error'
+    }
     const remedy = this.#ground.remedyFor?.(anomaly) ?? diagnosis.remedy
     return { finding: this.#findingOf(executed, { ...diagnosis, anomaly, remedy, explanation }) }
   }
@@ -249,7 +255,10 @@ export class ScheduleRunner implements UnitRunner {
     })
   }
 
-  /** What is wrong whatever the other tasks do. */
+  /**
+   * Finds bugs that need no concurrency: a transaction left open, or an invariant that fails in a serial
+   * order.
+   */
   #findingAlone(executed: Executed): JudgedFinding | undefined {
     const { run, violated } = executed
     const index = run.leftOpen.findIndex((status) => status !== undefined)
@@ -326,7 +335,10 @@ function activityOf(names: readonly string[], { steps, results, outside, refusal
   })
 }
 
-/** Returns the failure behind a returned value. A refusal by the database may be expected, as by an idempotent insert. */
+/**
+ * Returns the failure that a task caught and turned into a returned value. A caught refusal by the database
+ * does not count, because code such as an idempotent insert expects it.
+ */
 function caughtBy(steps: readonly Step[], value: unknown, refusal: unknown): string | undefined {
   const last = steps.findLast(({ kind, text }) => kind === 'statement' && !/^\s*rollback\b/i.test(text))
   if (last?.error !== undefined && refusal === undefined) return last.error
@@ -342,7 +354,7 @@ function statementOf({ task, text, values, with: companions }: Step): StepStatem
   return { task, text, values: values.map(tellable), ...(companions && { with: companions }) }
 }
 
-/** A parameter as it may stand in JSON: a driver takes what JSON does not. */
+/** Converts a parameter for the report. Drivers accept objects that JSON cannot represent. */
 function tellable(value: unknown): unknown {
   return typeof value === 'object' ? plain(value) : value
 }

@@ -2,8 +2,9 @@ import { checkArguments, isCount, isList, isText } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 
 /**
- * A schedule as one word: which task took each step, run-length encoded, tasks lettered in the order of `tasks`.
- * `r1:a2b3a` is two steps of the first task, three of the second, one of the first; whatever is left runs in order.
+ * Encodes a schedule as a string. Each letter is a task, in the order of `tasks`, followed by its number of
+ * steps. `r1:a2b3a` means two steps of the first task, three of the second and one of the first. A replay
+ * runs any remaining steps without preemption.
  */
 export function encodeSchedule(choices: readonly number[]): string {
   checkArguments('encodeSchedule', isList('choices', choices))
@@ -17,7 +18,10 @@ export function encodeSchedule(choices: readonly number[]): string {
   return text
 }
 
-/** @throws CONFIG_INVALID for anything that `encodeSchedule` does not write */
+/**
+ * Returns the task index of each step.
+ * @throws CONFIG_INVALID if the text is not a valid schedule for this number of tasks
+ */
 export function decodeSchedule(text: string, taskCount: number): number[] {
   checkArguments('decodeSchedule', isText('text', text), isCount('taskCount', taskCount, 1, 26))
   const problem = (why: string) =>
@@ -30,7 +34,7 @@ export function decodeSchedule(text: string, taskCount: number): number[] {
   })
 }
 
-/** How often the schedule left a task that could have gone on. */
+/** Counts how often the schedule switched away from a task that could have continued. */
 export function preemptions(choices: readonly number[], ready: readonly (readonly number[])[]): number {
   let count = 0
   for (let at = 1; at < choices.length; at += 1) {

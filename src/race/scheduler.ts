@@ -1,3 +1,43 @@
+/**
+ * Runs the tasks of a race in one chosen interleaving, called a schedule.
+ *
+ * Normally, timing decides the order in which concurrent statements reach the database. To control that
+ * order, the driver is patched (`intercept-pg.ts`). A query is not sent, but queued on its task as an
+ * operation (`Op`). The scheduler sends one operation at a time and decides when the task sees the reply.
+ *
+ *     task                 patched driver          scheduler                    database
+ *      |-- query(sql) ---------->|                     |                            |
+ *      |                         |-- task.enqueue(op)->|                            |
+ *      :                         |                     | choose() picks this task   |
+ *      : awaits the result       |<---- op.send() -----|                            |
+ *      :                         |-- sql ------------------------------------------>|
+ *      :                         |                     |-- is it blocked? --------->|
+ *      :                         |                     | if so, other tasks run     |
+ *      :                         |<---------------------------------------- reply --|
+ *      :                         |---- op.answer ----->|                            |
+ *      |<------------------------------ op.resolve() --|                            |
+ *      | runs until its next query or its end          | waits for the task,        |
+ *      |                         |                     | rechecks blocked tasks,    |
+ *      |                         |                     | and chooses again          |
+ *
+ * Timers, pool checkouts and `yieldPoint` are operations too. Between two choices, each task is:
+ * - ready: it has not started, or it has an operation that can be sent. Only ready tasks can be chosen.
+ * - blocked: its statement waits for another task's lock (`lock-wait-detection.ts`), or it waits for a
+ *   pooled connection or a long timer.
+ * - idle: it has no operation and awaits something else, such as a promise of another task.
+ * - ended: its function has returned or thrown.
+ *
+ * Two invariants make a list of task indexes enough to replay a schedule:
+ * 1. Replies are delivered to one task at a time, in a fixed order.
+ * 2. Before each choice, every sent statement has either been delivered or is known to be blocked.
+ *
+ * To see why the second is needed, suppose that Bob waits for Alice's lock and Alice commits. If the
+ * scheduler chose again immediately, Bob would be ready in some runs and not in others, depending on how fast
+ * his reply arrives.
+ *
+ * If no task is ready, the scheduler fires the earliest timeout. Without a timeout, it waits for idle tasks.
+ * If they do not continue either, it records a deadlock and fails the statement that was blocked last.
+ */
 import { isHoldfastError } from '../core/errors.ts'
 import { HoldfastError } from '../core/index.ts'
 import { messageOf, toInspectable } from '../core/thrown.ts'
@@ -10,9 +50,10 @@ import { realNow, turn } from './virtual.ts'
 import { deadlockError, type Waits } from './waits.ts'
 
 /**
- * Chooses among the tasks that are ready; `last` is the one that took the step before, `unended` are all that have not ended, or
- * left a statement behind.
- * Undefined when whose turn it is cannot go on.
+ * Returns the task that takes the next step, or undefined if the wanted task is not ready.
+ * @param last the task that took the previous step
+ * @param at the number of choices made so far
+ * @param unended the tasks that have not ended or still have a statement to send
  */
 export type Choose = (
   ready: readonly number[],
@@ -27,33 +68,33 @@ export interface WaitEdge {
   readonly statement: string
 }
 
-/** What followed from one choice. */
+/** The effect of one choice. */
 export interface Transition {
-  /** Undefined for a task that began and asked for nothing, or that came to a yield point first. */
+  /** Undefined if the choice started a task that then requested no operation or reached a yield point. */
   readonly op: Op | undefined
-  /** More than the chosen task moved: a wait ended, a limit passed, a deadlock was broken. */
+  /** True if the choice was followed by the end of a lock wait, a timeout or a deadlock. */
   readonly shook: boolean
 }
 
-/** What one schedule did. */
+/** The record of one executed schedule. */
 export interface Run {
   readonly choices: readonly number[]
-  /** Which tasks could have been chosen, per choice. */
+  /** For each choice, the tasks that were ready. */
   readonly ready: readonly (readonly number[])[]
-  /** Per choice. */
+  /** One entry for each choice. */
   readonly transitions: readonly Transition[]
   readonly steps: readonly Step[]
   readonly results: readonly ({ readonly value: unknown } | { readonly error: unknown })[]
   readonly deadlock: readonly WaitEdge[] | undefined
-  /** What the latest of the tasks' clocks shows at the end. */
+  /** The latest time on any task's clock at the end of the run. */
   readonly endMs: number
   /** True if a task in this thread asked `Date` for the time. */
   readonly hasReadDate: boolean
-  /** Per task: the refusal by the database that ended it; undefined for a task that tried again or went on. */
+  /** For each task, the database's last refusal. Undefined if the task wrote successfully afterwards. */
   readonly refusals: readonly unknown[]
-  /** Per task: the state of the transaction in which it returned a connection to its pool. */
+  /** For each task, the transaction status if it released a connection with an open transaction. */
   readonly leftOpen: readonly (Task['leftOpen'] | undefined)[]
-  /** Per task: servers that it exchanged data with, out of the explorer's control. */
+  /** For each task, the servers that it contacted outside the scheduler's control. */
   readonly outside: readonly (readonly string[])[]
 }
 
@@ -61,32 +102,31 @@ export interface SchedulePlan {
   readonly names: readonly string[]
   readonly bodies: readonly (() => unknown)[]
   readonly random: (index: number) => () => number
-  /** What the tasks' clock shows without the pauses that were skipped: milliseconds since 1970. */
+  /** Returns the tasks' current time in milliseconds since 1970, not counting skipped pauses. */
   readonly nowMs: () => number
   readonly waits: Waits
-  /** How long a task may be without a step before it is given up. Milliseconds of real time. */
+  /** How long to wait, in real time, for a task's next step before the run fails. */
   readonly stallMs: number
-  /** How long a statement takes by `performance.now()` of its task. Default 1. */
+  /** How far each statement advances its task's `performance.now()`. Default 1. */
   readonly statementMs?: number
 }
 
-/** A timer beyond this fires only when nothing else can happen: a limit for a wait, not a pause between two tries. */
+/** A longer timer is treated as a timeout instead of a pause. It fires only when no task is ready. */
 const PAUSE_MS_MAX = 5_000
-/** Turns of the event loop without a step, an answer or driver work, after which a task waits for another one's code. */
+/** After this many event loop turns without activity, a task is assumed to wait for another task's code. */
 const IDLE_TURNS = 8
-/** Steps after which a schedule is given up: a task that retries for ever is not explored to its end. */
+/** A schedule is aborted after this many steps, because a task may retry forever. */
 const STEPS_MAX = 2_000
 
-/** Limits that pass in one schedule; beyond them, tasks that wait are in a deadlock. */
+/**
+ * The maximum number of timeouts that fire in one schedule. After that, waiting tasks count as deadlocked.
+ */
 const LIMITS_MAX = 50
 
-/** How long the tasks of a failed schedule get to return their connections. */
+/** How long to wait for the tasks of an aborted schedule to release their connections. */
 const GIVE_UP_MS = 500
 
-/**
- * Runs one schedule to its end: at most one task runs JavaScript at a time, and each choice is made only after every
- * statement that was sent is answered or known, from the server, to wait for a lock.
- */
+/** Runs one schedule. An instance cannot be reused. */
 export class RaceScheduler {
   readonly #plan: SchedulePlan
   readonly #tasks: Task[]
@@ -95,7 +135,7 @@ export class RaceScheduler {
   readonly #connections = new Map<DriverClient, number>()
   #deadlock: WaitEdge[] | undefined
   #limitsFired = 0
-  /** Whose JavaScript runs, or ran last. */
+  /** The task whose JavaScript is running or ran last. */
   #running: Task | undefined
   readonly #choices: number[] = []
   readonly #started = new Set<Task>()
@@ -144,8 +184,8 @@ export class RaceScheduler {
           started.add(task)
           this.#begin(task)
           await this.#settle(task)
-          // Before its first statement a task has shared nothing: starting it is no step of its own. A yield point says that
-          // it has.
+          // A task shares no state before its first statement, so starting it is not a separate step. The
+          // exception is a yield point, which signals that the task has already used shared state.
           const first = this.#nextOp(task)
           if (first !== undefined && first.kind !== 'yield') {
             op = first
@@ -178,7 +218,7 @@ export class RaceScheduler {
     }
   }
 
-  /** Leads the tasks of a failed schedule to their ends, so that connections go back to their pools. */
+  /** Rejects all operations of a failed schedule, so that the tasks end and release their connections. */
   async #giveUp(): Promise<void> {
     const sent = this.#tasks.flatMap((task) => task.sent)
     await this.#waits.cancel(sent.filter(({ answer }) => answer === undefined))
@@ -194,9 +234,9 @@ export class RaceScheduler {
   }
 
   /**
-   * A rejection that nobody handles, or an exception from a callback, is that of the task that ran last, since one runs at a
-   * time: it fails by it, as its process would. The listeners of the process, such as a test runner's, are put back by the
-   * returned function.
+   * Treats unhandled rejections and uncaught exceptions as failures of the task that ran last. In production
+   * they would crash the process. The returned function restores the previous listeners, such as a test
+   * runner's.
    */
   #listenForEscapes(): () => void {
     const note = (error: unknown): void => {
@@ -218,18 +258,21 @@ export class RaceScheduler {
     runs(task.index)
   }
 
-  /** What the task would do next: the oldest statement, else the earliest timer that is a pause. */
+  /**
+   * Returns the task's oldest operation that can be sent. If it has only timers, returns the earliest pause.
+   */
   #nextOp(task: Task): Op | undefined {
     const others = task.pending.filter((op) => op.kind !== 'timer')
     const op = others.find((candidate) => candidate.enabled() && !this.#clientBusy(task, candidate))
     if (op !== undefined || others.length > 0 || task.sent.length > 0) return op
     const timer = earliest(task)
-    // What an ended task left behind, such as a library's housekeeping, decides nothing.
+    // Intervals and the timers of an ended task are usually a library's housekeeping, so they are not
+    // choices.
     if (timer?.again === true || task.ended !== undefined) return undefined
     return timer !== undefined && (timer.dueMs ?? 0) - task.virtualMs <= PAUSE_MS_MAX ? timer : undefined
   }
 
-  /** A connection works on one statement at a time; the next one of the same task waits in the driver's queue. */
+  /** True if the task already has a statement in flight on this connection, which runs one at a time. */
   #clientBusy(task: Task, op: Op): boolean {
     return op.client !== undefined && task.sent.some((sent) => sent.client === op.client)
   }
@@ -263,7 +306,7 @@ export class RaceScheduler {
     return known
   }
 
-  /** Gives the answer to the task and lets its code run until it asks for the next thing, waits or ends. */
+  /** Delivers the reply to the task, and lets the task run until it requests an operation, waits or ends. */
   async #hand(task: Task, op: Op): Promise<void> {
     const { answer, step } = op
     if (answer === undefined || step === undefined) return
@@ -289,8 +332,8 @@ export class RaceScheduler {
   }
 
   /**
-   * After a completion: each waiter is answered, still blocked, or blocked by another one, before the next choice. True where
-   * one was answered.
+   * Rechecks the blocked statements after a step and delivers the replies of those that have finished.
+   * Repeats until all remaining statements are blocked. Returns true if it delivered a reply.
    */
   async #wakeOthers(): Promise<boolean> {
     let woke = false
@@ -307,7 +350,7 @@ export class RaceScheduler {
         }
       }
     }
-    // A task without a step of its own may have been resumed by another one's code.
+    // Another task's code may have resumed an idle task. Give that task time to run.
     for (const task of this.#tasks) if (this.#isIdle(task)) await turn()
     return woke
   }
@@ -324,7 +367,7 @@ export class RaceScheduler {
       if (stray !== undefined) throw uncontrolled(task, stray)
       const moving = [...task.exchanges].find((exchange) => exchange.isMoving())
       const busy = task.driverWork > 0 || task.working() !== undefined || moving !== undefined
-      // A timer does not show that the task waits: it may be the limit of code that continues after `setImmediate`.
+      // A timer does not prove that the task is waiting. It may be a timeout for code that is still running.
       const hasAsked = task.sent.length > 0 || task.pending.some((op) => op.kind !== 'timer')
       if (!busy && (task.ended !== undefined || hasAsked)) return
       if (busy) turns = 0
@@ -337,7 +380,7 @@ export class RaceScheduler {
     }
   }
 
-  /** Nothing is ready: the earliest limit of a wait passes, where a task has set one. */
+  /** Fires the earliest timer of any task. Called when no task is ready. Returns false if no timer fired. */
   async #fireLimit(): Promise<boolean> {
     if (this.#limitsFired >= LIMITS_MAX) return false
     this.#limitsFired += 1
@@ -353,10 +396,10 @@ export class RaceScheduler {
   }
 
   /**
-   * All that is left may be an await that Node says nothing of, such as a message from a thread, under a lock that the others
-   * wait for. True once a task that waits for no statement has gone on by itself.
+   * Waits up to `stallMs` for an idle task to continue, and returns true if one does. The task may hold a
+   * lock while it awaits something that we cannot observe, such as a message from a thread.
    *
-   * @throws UncontrolledAwaitError for a real timer: when it fires, no schedule says
+   * @throws RACE_UNCONTROLLED_AWAIT if an idle task uses a real timer, which a schedule cannot control
    */
   async #outwait(): Promise<boolean> {
     const idle = [...this.#started].filter((task) => this.#isIdle(task))
@@ -371,8 +414,8 @@ export class RaceScheduler {
   }
 
   /**
-   * No task is ready and some are blocked: a deadlock. It is recorded, and the last one that began to wait gets the error
-   * that the server's own detector gives after `deadlock_timeout`, at once.
+   * Records a deadlock and fails the statement that was blocked last. The statement gets the server's
+   * deadlock error immediately, instead of after `deadlock_timeout`.
    */
   async #breakDeadlock(): Promise<void> {
     const blocked = this.#tasks.flatMap((task) => task.sent.map((op) => ({ task, op })))
@@ -405,7 +448,7 @@ export class RaceScheduler {
       waitsFor: op.step?.waitedFor ?? [],
       statement: op.text,
     }))
-    // Under a lock of the process, for example, that who is blocked in the database holds.
+    // An idle task can be part of the deadlock, for example if a blocked task holds an in-process mutex.
     const inMemory = stuck
       .filter((task) => this.#isIdle(task))
       .map((task) => ({
@@ -443,7 +486,7 @@ function earliest(task: Task): Op | undefined {
 }
 
 function uncontrolled(task: Task, began: Error): Error {
-  // One of our own says more than that nothing governs it.
+  // A HoldfastError is more specific than the generic message below.
   if (isHoldfastError(began)) return began
   return new HoldfastError(
     'RACE_UNCONTROLLED_AWAIT',
@@ -459,7 +502,7 @@ function errorText(thrown: unknown): string {
   return typeof code === 'string' ? `${code} ${messageOf(thrown)}` : messageOf(thrown)
 }
 
-// biome-ignore lint/suspicious/noExplicitAny: several statements in one string give several results
+// biome-ignore lint/suspicious/noExplicitAny: the driver returns an array for a multi-statement query
 function resultOf(value: any): Step['result'] {
   const result = Array.isArray(value) ? value.at(-1) : value
   return { command: result?.command, rowCount: result?.rowCount, rows: (result?.rows ?? []).slice(0, 5) }

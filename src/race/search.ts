@@ -1,73 +1,84 @@
+/**
+ * Enumerates schedules by their number of preemptions: first none, then one, then two, and so on. A
+ * preemption is a switch away from a task that could have continued. Most races need only one or two.
+ *
+ * The steps of a task are not known in advance, so the search discovers schedules by running them. A run
+ * follows a *prefix* of choices and then continues without preemption. Each alternative choice after the
+ * prefix becomes a new, longer prefix. When no prefix is left, every schedule has run.
+ *
+ * Sleep sets identify *equivalent* prefixes, which only reorder independent steps of other schedules. Those
+ * with more than two preemptions run last. With `skipEquivalent`, equivalent prefixes do not run at all.
+ *
+ * A prefix is queued, then in flight after `next`, then done after `learn`. All prefixes in flight come from
+ * the same level of the same queue, and new prefixes are appended. The order of the search is therefore the
+ * same for any number of workers, provided that `learn` is called in the order of `next`.
+ *
+ * @see Musuvathi, Qadeer 2007, Iterative Context Bounding for Systematic Testing of Multithreaded Programs
+ * @see Godefroid 1996, Partial-Order Methods for the Verification of Concurrent Systems, chapter 5
+ */
 import { HoldfastError } from '../core/index.ts'
 import { type Footprint, independent } from './footprint.ts'
 import { preemptions } from './schedule.ts'
 import type { Choose, Run } from './scheduler.ts'
 
-/** Follow these choices, then go on without preemption. */
+/** The first choices of a schedule. The rest of the schedule runs without preemption. */
 export interface Prefix {
   readonly choices: readonly number[]
   readonly preemptions: number
-  /** Where its last choice was made. */
+  /** The branch point of the last choice. */
   readonly from?: Node
-  /** It differs from schedules that are run anyway only by the order of independent steps. */
+  /** True if the prefix only reorders independent steps of other schedules. */
   readonly equivalent: boolean
 }
 
-/** Prefixes that were handed out and not yet learned: all from one level of one of the queues. */
+/** Counts the prefixes in flight. They all come from one level of one queue. */
 interface Out {
   readonly levels: Levels
   readonly preemptions: number
   count: number
 }
 
-/** A place where several tasks could go on. */
+/** A point in a schedule at which several tasks are ready. */
 interface Node {
-  /** Tasks whose next step was run from an earlier place, and nothing since then depends on it. */
+  /**
+   * The sleep set: tasks whose next step was explored at an earlier point and conflicts with no step since.
+   */
   readonly asleep: ReadonlyMap<number, Footprint>
-  /** Tasks whose next step was run from here. */
+  /** Tasks whose next step was already explored from this point. */
   readonly done: Map<number, Footprint>
 }
 
-/** What to run next: a prefix of the systematic search, a random walk, or a schedule of random priorities. */
+/** The next schedule to run: a prefix of the systematic search, a random walk, or random priorities. */
 export type Turn =
   | { readonly kind: 'prefix'; readonly prefix: Prefix }
   | { readonly kind: 'walk'; readonly number: number }
   | { readonly kind: 'priorities'; readonly number: number }
 
-/** Every so many schedules one is random: deep races do not have to wait for the systematic search. */
+/** Every third schedule is random, so that races with many preemptions can be found early. */
 const RANDOM_EVERY = 3
 
-/** Up to so many preemptions, equivalent schedules are run in their turn. */
+/** Equivalent schedules with at most this many preemptions are not postponed. */
 const PLAIN_PREEMPTIONS = 2
 
-/**
- * Which schedule comes next: those with no preemption, then with one, with two, and so on, and random ones in between.
- * Each run that followed a prefix yields one longer prefix per choice that it could have made otherwise. Sleep sets tell which
- * of these can only lead to what others lead to by another order of independent steps; beyond two preemptions such a prefix
- * comes after all others, or not at all. Pure.
- *
- * Prefixes may be taken while others have not been learned. What is taken is the same for any number of these, as long as
- * they are learned in the order in which they were taken: a prefix is handed out beside others of its own level only, and what
- * is learned from these comes behind it.
- * @see Musuvathi, Qadeer 2007, Iterative Context Bounding for Systematic Testing of Multithreaded Programs
- * @see Godefroid 1996, Partial-Order Methods for the Verification of Concurrent Systems, chapter 5 (sleep sets)
- */
+/** Decides which schedule runs next. Does no I/O. */
 export class PreemptionSearch {
   readonly #levels = new Levels()
   readonly #equivalent = new Levels()
   readonly #skips: boolean
   #turns = 0
   #out: Out | undefined
-  /** False once a run has shown that its steps are not understood. */
+  /** False once a run could not be analyzed. Sleep sets are disabled from then on. */
   #understands = true
 
-  /** `skipEquivalent`: a schedule that differs from one that is run only by the order of independent steps is not run. */
   constructor({ skipEquivalent = false }: { skipEquivalent?: boolean } = {}) {
     this.#skips = skipEquivalent
     this.#levels.add({ choices: [], preemptions: 0, equivalent: false })
   }
 
-  /** Undefined when nothing is left to run until more is learned, and for good when all was. */
+  /**
+   * Returns the next schedule. Returns undefined if the search is complete or must wait for results in
+   * flight.
+   */
   next(): Turn | undefined {
     const from = this.#due()
     if (from.fewest() === undefined) return undefined
@@ -115,18 +126,18 @@ export class PreemptionSearch {
       : this.#levels
   }
 
-  /** The prefix with the fewest preemptions that was not run, equivalent or not. */
+  /** Returns the queued prefix with the fewest preemptions, including equivalent prefixes. */
   fewest(): Prefix | undefined {
     return this.#fewest().fewest()
   }
 
-  /** That prefix, if it has fewer preemptions than this. Undefined also until more is learned. */
+  /** Takes a prefix with fewer than `limit` preemptions. Returns undefined if none is available now. */
   takeBelow(limit: number): Prefix | undefined {
     const from = this.#fewest()
     return (from.fewest()?.preemptions ?? limit) < limit ? this.#take(from) : undefined
   }
 
-  /** Those that were taken last and will not be run, in the order in which they were taken. */
+  /** Requeues prefixes whose results were discarded. Pass them in the order in which they were taken. */
   giveBack(prefixes: readonly Prefix[]): void {
     for (const prefix of [...prefixes].reverse()) {
       const levels = this.#understands && prefix.equivalent ? this.#equivalent : this.#levels
@@ -135,7 +146,7 @@ export class PreemptionSearch {
     }
   }
 
-  /** Every schedule with at most so many preemptions was run. */
+  /** Every schedule with at most this many preemptions was run. */
   get bound(): number {
     return Math.max(
       0,
@@ -143,13 +154,16 @@ export class PreemptionSearch {
     )
   }
 
-  /** How far the search has come. */
+  /** How complete the search is. */
   get extent(): 'every schedule' | 'up to equivalence' | 'bounded' {
     if (this.#levels.fewest() !== undefined) return 'bounded'
     return this.#equivalent.fewest() === undefined ? 'every schedule' : 'up to equivalence'
   }
 
-  /** `footprints`: one per choice; undefined where the steps of this run are not understood, and then none are any more. */
+  /**
+   * Queues the alternatives to the choices of a finished run. `footprints` has one entry per choice. If it is
+   * undefined, sleep sets are disabled for the rest of the search.
+   */
   learn(
     prefix: Prefix,
     { choices, ready }: Pick<Run, 'choices' | 'ready'>,
@@ -176,7 +190,7 @@ export class PreemptionSearch {
     }
   }
 
-  /** What was set aside comes in its turn. */
+  /** Disables sleep sets and moves the postponed prefixes to the main queue. */
   #stopSkipping(): void {
     this.#understands = false
     for (let prefix = this.#equivalent.take(); prefix !== undefined; prefix = this.#equivalent.take())
@@ -184,7 +198,7 @@ export class PreemptionSearch {
   }
 }
 
-/** Prefixes by their number of preemptions. */
+/** A queue of prefixes, with one level for each number of preemptions. */
 class Levels {
   readonly #levels: Prefix[][] = []
 
@@ -197,7 +211,7 @@ class Levels {
     this.#levels[prefix.preemptions]?.push(prefix)
   }
 
-  /** Before all others of its level. */
+  /** Puts a prefix back at the front of its level. */
   return(prefix: Prefix): void {
     this.#levels[prefix.preemptions]?.unshift(prefix)
   }
@@ -211,7 +225,7 @@ class Levels {
   }
 }
 
-/** Who sleeps after the last choice of a prefix that was just run; the choice now counts as run from there. */
+/** Returns the sleep set after the last choice of a prefix, and records that choice as explored. */
 function wake({ choices, from }: Prefix, footprint: Footprint): Map<number, Footprint> {
   const choice = choices.at(-1) as number
   if (from === undefined) return new Map()
@@ -228,12 +242,15 @@ function still(
   return new Map([...asleep].filter(([task, other]) => task !== choice && independent(other, footprint)))
 }
 
-/** The task that moved last goes on while it can, else the first that is ready. */
+/** Chooses the previous task if it is still ready, otherwise the first ready task. */
 export function goOn(ready: readonly number[], last: number | undefined): number {
   return last !== undefined && ready.includes(last) ? last : (ready[0] as number)
 }
 
-/** Makes these choices, then goes on without preemption. @throws ScheduleDivergedError where one is not ready */
+/**
+ * Makes the given choices, then continues without preemption.
+ * @throws RACE_SCHEDULE_DIVERGED if a chosen task is not ready
+ */
 export function follow(choices: readonly number[], whyNotReady: (task: number) => string): Choose {
   return (ready, last, at) => {
     const choice = choices[at]
@@ -245,8 +262,8 @@ export function follow(choices: readonly number[], whyNotReady: (task: number) =
 }
 
 /**
- * One after the other: nobody begins before the one before has ended, also while that one waits for what is not governed. The
- * tasks that the order leaves out do nothing, and come last.
+ * Runs the tasks one after another. A task starts only after the previous task has ended, even if that task
+ * is idle. Tasks that are not in `order` come last.
  */
 export function serially(order: readonly number[]): Choose {
   return (ready, _last, _at, unended) => {
@@ -260,7 +277,7 @@ export function randomWalk(random: () => number): Choose {
   return (ready) => ready[Math.floor(random() * ready.length)] as number
 }
 
-/** How many orders the steps of a run have when each task keeps its own order. */
+/** Counts the ways to interleave the steps of a run while keeping the order within each task. */
 export function interleavings(choices: readonly number[]): number {
   const counts = new Map<number, number>()
   for (const choice of choices) counts.set(choice, (counts.get(choice) ?? 0) + 1)

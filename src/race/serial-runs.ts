@@ -1,10 +1,13 @@
-/** Learns from the serial orders what is noise. */
+/** Learns which values are noise by comparing repeated runs of the serial orders. */
 import { HoldfastError } from '../core/index.ts'
 import { describeDifference, learnNoise, Noise, outcomeOf, type Snapshot, traceOf } from './noise.ts'
 import { sameOutcome } from './outcome.ts'
 import type { Known } from './unit.ts'
 
-/** The runs of one order: two with other random numbers. The first order has another one before, with those of the second. */
+/**
+ * Two runs of one serial order, with different random numbers. The first order has three runs, of which the
+ * first two use the same random numbers.
+ */
 export interface SerialRuns {
   readonly order: readonly number[]
   readonly runs: readonly Snapshot[]
@@ -15,9 +18,7 @@ export interface SerialBaseline extends Omit<Known, 'idPlaces'> {
   readonly firstRun: string | undefined
 }
 
-/**
- * Pure. @throws ScheduleDivergedError if two runs of one order differ by more than chance and time
- */
+/** @throws RACE_SCHEDULE_DIVERGED if two runs of one order have a difference that is not noise */
 export function learnSerialRuns(
   race: string,
   names: readonly string[],
@@ -43,7 +44,7 @@ export function learnSerialRuns(
     const trace = traceOf(noise, early.differences, learned.differences, names)
     if (trace !== undefined) fail(trace)
     if (sameOutcome(outcomeOf(first, noise), outcomeOf(again, noise))) continue
-    // A second may have begun between the two.
+    // The clock may have reached a new second between the two runs.
     const timed = new Noise(noise)
     for (const { path, word, kind } of early.differences) if (kind === 'time') timed.learn(path, word, kind)
     if (sameOutcome(outcomeOf(first, timed), outcomeOf(again, timed))) {

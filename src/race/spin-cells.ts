@@ -1,16 +1,18 @@
-/** What the thread that watches reads of the thread that runs the tasks: places in a shared `Int32Array`. */
+/**
+ * The messages to the watchdog thread, and the indexes of the `Int32Array` that it shares with the search.
+ */
 
 /** Milliseconds after which the event loop counts as stuck; zero while nothing is watched. */
 export const LIMIT_MS = 0
-/** Counted up with each turn of the event loop. */
+/** A counter that is incremented on each turn of the event loop. */
 export const BEATS = 1
-/** The index of the task whose JavaScript runs or ran last, and one; zero for no task. */
+/** The index of the task that is running or ran last, plus 1. Zero means no task. */
 export const TASK = 2
 
 /** The signal that ends a process whose event loop is stuck. Nothing else sends it. */
 export const SPIN_SIGNAL = 'SIGVTALRM'
 
-/** What to write for a stuck task, or for `setup` at the first place. */
+/** The texts to write to standard error and standard output if the event loop is stuck. */
 export interface Texts {
   readonly error: string
   readonly output: string
@@ -18,8 +20,8 @@ export interface Texts {
 
 export interface WatchedRaces {
   readonly texts: readonly Texts[]
-  /** The process is to end. */
+  /** True if the watchdog should kill the process. */
   readonly ends: boolean
-  /** Processes that would outlive it, such as a temporary server. */
+  /** The ids of child processes to stop first, such as a temporary database server. */
   readonly children: readonly number[]
 }

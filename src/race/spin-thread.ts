@@ -1,4 +1,4 @@
-/** The thread that watches. It shares nothing with the tasks but the cells, which it reads by a clock of its own. */
+/** The watchdog thread. It polls a shared counter to detect that the tasks' event loop is stuck. */
 import { writeSync } from 'node:fs'
 import { parentPort, workerData } from 'node:worker_threads'
 import { BEATS, LIMIT_MS, SPIN_SIGNAL, TASK, type WatchedRaces } from './spin-cells.ts'
@@ -13,7 +13,7 @@ parentPort?.on('message', (message: WatchedRaces) => {
 })
 
 let beats = -1
-/** Counted in looks: a machine that slept, or a process that was stopped, has not spun. */
+/** Computed from the number of polls, so that time during which the process was suspended does not count. */
 let stillMs = 0
 let isTold = false
 
@@ -37,7 +37,7 @@ function tell({ texts, ends, children }: WatchedRaces): void {
   if (text !== undefined) writeSync(2, text.error)
   if (!ends) return
   if (text !== undefined && text.output !== '') writeSync(1, text.output)
-  // No code of the other thread can run any more, so it cannot end by itself.
+  // The main thread is stuck, so it cannot clean up or exit by itself.
   for (const child of children) kill(child, 'SIGQUIT')
   kill(process.pid, SPIN_SIGNAL)
 }
@@ -46,6 +46,6 @@ function kill(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal)
   } catch {
-    // It has ended.
+    // The process has already exited.
   }
 }

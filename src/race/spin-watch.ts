@@ -1,6 +1,6 @@
 /**
- * A task that never gives the event loop back cannot be stopped by anything in the same event loop, so a thread watches it. See
- * docs/design/0020-a-task-that-spins.md.
+ * Detects a task that blocks the event loop, for example with an endless loop. A timer in the same event loop
+ * would never fire, so the watchdog runs in its own thread. See docs/design/0020-a-task-that-spins.md.
  */
 
 import { url as debuggedAt } from 'node:inspector'
@@ -8,7 +8,7 @@ import { Worker } from 'node:worker_threads'
 import { HoldfastError } from '../core/index.ts'
 import { BEATS, LIMIT_MS, TASK, type Texts, type WatchedRaces } from './spin-cells.ts'
 
-/** Long enough for any computation between two statements, short enough for a job of CI. */
+/** The default for `spinMs`: long enough for real computations and short enough for a CI job. */
 export const SPIN_MS = 30_000
 
 export interface Spinnable {
@@ -20,34 +20,34 @@ export interface Spinnable {
 const cells = new Int32Array(new SharedArrayBuffer(12))
 let thread: Worker | undefined
 let watched: Spinnable | undefined
-/** How the process that is the search's own tells the error before it ends. */
+/** Formats the error before the process is killed. Undefined if the watchdog must not kill this process. */
 let ending: ((error: HoldfastError<'RACE_SPINNING'>) => Texts) | undefined
 const children = new Set<number>()
 
-/** For a process that is the search's own: it is ended if a task spins, after these texts were written. */
+/** Lets the watchdog print an error and kill this process. Call it only in a process that Holdfast owns. */
 export function endWhereItSpins(tell: (error: HoldfastError<'RACE_SPINNING'>) => Texts): void {
   ending = tell
 }
 
-/** A process that has to end with this one, until the returned function is called. */
+/** Registers a child process for the watchdog to stop too. The returned function unregisters it. */
 export function endsWithThisProcess(pid: number): () => void {
   children.add(pid)
   return () => children.delete(pid)
 }
 
-/** A turn of the event loop. One store, since it stands in every turn of a schedule. */
+/** Signals that the event loop is alive. It is called on every turn, so it must be cheap. */
 export function beat(): void {
   Atomics.add(cells, BEATS, 1)
 }
 
-/** The JavaScript of this task runs from here on. */
+/** Records which task is about to run, so that the watchdog can name it. */
 export function runs(index: number): void {
   Atomics.store(cells, TASK, index + 1)
 }
 
 /**
- * Watches until the returned function is called; the caller has to `beat` meanwhile. Not under a debugger, where the event loop
- * stops at every breakpoint.
+ * Enables the watchdog until the returned function is called. The caller must call `watchdogHeartbeat`
+ * regularly. Does nothing under a debugger, because breakpoints stop the event loop.
  */
 export function watchSpinning(spinnable: Spinnable): () => void {
   if (debuggedAt() !== undefined) return () => {}
@@ -70,7 +70,7 @@ function textsOf(message: string): Texts {
   return { error: `holdfast: ${message}; it cannot be stopped from here\n`, output: '' }
 }
 
-/** The same around the loading of the file that exports the race. */
+/** Enables the watchdog while `load` imports a race file. */
 export async function watchLoading<T>(path: string, load: () => Promise<T>, limitMs = SPIN_MS): Promise<T> {
   const beats = setInterval(beat, 50).unref()
   const unwatch = watchSpinning({ race: path, names: [], limitMs })
@@ -82,7 +82,7 @@ export async function watchLoading<T>(path: string, load: () => Promise<T>, limi
   }
 }
 
-/** Undefined if this is the source and Node does not run it: the library's own tests watch the build. */
+/** Starts the watchdog thread. Returns undefined if we run from source and Node cannot load TypeScript. */
 function startThread(): Worker | undefined {
   const isSource = import.meta.url.endsWith('.ts')
   if (isSource && !(process.features as { typescript?: unknown }).typescript) return undefined

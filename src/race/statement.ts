@@ -1,9 +1,8 @@
-/** What a statement does to transactions, as far as its text tells. */
+/** Infers from SQL text whether a statement writes or commits. */
 import { covered } from './remedy/plain-select.ts'
 
 const WRITES = /\b(insert|update|delete|merge)\b/i
 
-/** True for a statement after which the task has done something that lasts. */
 export function writesOrCommits(text: string): boolean {
   const bare = covered(text)
   if (/^\s*(commit|end)\b/i.test(bare)) return true
@@ -11,8 +10,8 @@ export function writesOrCommits(text: string): boolean {
 }
 
 /**
- * True if the text may change rows, so that its own COMMIT is a step that others can wait for. A text with other commands is left
- * alone, because they may end a transaction or refuse to run in one.
+ * True if the SQL may change rows, so that its implicit COMMIT should be a separate step. False if it
+ * contains other kinds of commands, because those may end a transaction or fail inside one.
  */
 export function commitsItself(text: string, volatileFunctions: ReadonlySet<string>): boolean {
   const statements = covered(text.replace(/(\$(?:[a-z_]\w*)?\$)[\s\S]*?\1/gi, "''"))
@@ -35,7 +34,9 @@ function mayWrite(bare: string, volatileFunctions: ReadonlySet<string>): boolean
 const QUOTED_OR_COMMENT =
   /\be'(?:[^'\\]|\\[\s\S]|'')*'|'[^']*'|"[^"]*"|(\$(?:[a-z_]\w*)?\$)[\s\S]*?\1|(--[^\n]*|\/\*[\s\S]*?\*\/)/gi
 
-/** Removes the comments with which tracers and code generators label statements. Returns a text with nested comments unchanged. */
+/**
+ * Removes SQL comments, which tracers and code generators add. Returns SQL with nested comments unchanged.
+ */
 export function withoutComments(text: string): string {
   if (!/--|\/\*/.test(text) || /\/\*((?!\*\/)[\s\S])*\/\*/.test(text)) return text
   return text.replace(QUOTED_OR_COMMENT, (part, _tag, comment) => (comment === undefined ? part : ' ')).trim()

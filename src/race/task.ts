@@ -3,10 +3,12 @@ import type { PipelinedControl } from '../core/index.ts'
 import { toInspectable } from '../core/thrown.ts'
 import type { ForeignWork } from './foreign-work.ts'
 
-/** Who is calling: set where a task starts, and again where a driver's callback enters the task's code. */
+/**
+ * The task to which the running code belongs. It is set when a task starts and restored in driver callbacks.
+ */
 export const currentTask = new AsyncLocalStorage<Task>()
 
-/** Runs `use` as nobody's task: what the driver does for itself is not a step of the user's code. */
+/** Runs `use` outside any task, so that the driver's internal calls do not become steps. */
 export function asNobody<T>(use: () => T): T {
   return currentTask.exit(use)
 }
@@ -16,46 +18,48 @@ export interface DriverClient {
   readonly database?: string
   readonly port?: number
   readonly processID?: number | null
-  /** False while the server works. What the driver keeps under its own names may be missing. */
+  /**
+   * False while a query is in flight. This and the following fields are `pg` internals and may be missing.
+   */
   readonly readyForQuery?: boolean
   readonly _ending?: boolean
   readonly _ended?: boolean
   readonly connection?: {
     prependListener(event: 'readyForQuery', listener: (message: { status: string }) => void): unknown
   }
-  /** 'I' outside of a transaction. Older drivers do not say. */
+  /** Returns 'I' outside a transaction. Older versions of `pg` do not have this method. */
   getTransactionStatus?(): string | null
 }
 
 export type StepKind = 'start' | 'statement' | 'checkout' | 'timer' | 'yield'
 
-/** Something that a task asked for and that the scheduler decides when to do. */
+/** An operation that a task has requested. The scheduler decides when it runs. */
 export interface Op {
   readonly kind: StepKind
   readonly text: string
   readonly values: readonly unknown[]
   readonly client?: DriverClient
-  /** The task itself took this connection from a pool, or opened it. */
+  /** True if this task opened the connection or took it from a pool. */
   readonly own?: boolean
-  /** Commands that go out with it, in one flight. */
+  /** Commands that are sent in the same round trip, such as BEGIN. */
   readonly with?: PipelinedControl
-  /** A cursor: it goes on reading after it was answered. */
+  /** True for a cursor, which can keep reading after its step. */
   readonly lazy?: boolean
-  /** Milliseconds of virtual time after which a timer may fire. */
+  /** The virtual time at which a timer is due. */
   readonly dueMs?: number
-  /** A timer of `setInterval`: housekeeping more often than a step, so it fires only when nothing else can happen. */
+  /** True for `setInterval`. Intervals are usually housekeeping, so they fire only when no task is ready. */
   readonly again?: boolean
-  /** False while doing it could only wait, as a checkout from an exhausted pool. */
+  /** False while the operation cannot proceed, such as a checkout from an exhausted pool. */
   enabled(): boolean
-  /** Does it; the promise settles when the answer has arrived. */
+  /** Performs the operation. The promise settles when the reply arrives. */
   send(step: Step): Promise<unknown>
   resolve(value: unknown): void
   reject(error: unknown): void
-  /** Once sent: what came back, held until the scheduler hands it to the task. */
+  /** The reply, which is kept here until the scheduler delivers it to the task. */
   answer?: { readonly value: unknown } | { readonly error: unknown }
-  /** Once sent: fulfils when `answer` is there. */
+  /** Set when the operation is sent. Resolves once `answer` is set. */
   settled?: Promise<void>
-  /** The step in the trace, once sent. */
+  /** The entry in the trace. Set when the operation is sent. */
   step?: Step
 }
 
@@ -66,16 +70,16 @@ export interface Step {
   readonly kind: StepKind
   readonly text: string
   readonly values: readonly unknown[]
-  /** Commands that went out with it, such as its BEGIN. */
+  /** Commands that were sent in the same round trip, such as BEGIN. */
   readonly with?: PipelinedControl
   /** The connection, numbered in the order of first use. */
   readonly connection?: number
   /**
-   * True for a statement outside of a transaction and for the COMMIT that the database runs after it. These are two steps,
-   * since another task may act between them.
+   * True for a write outside a transaction and for its implicit COMMIT. They are two steps, because another
+   * task may act between them.
    */
   autocommit?: boolean
-  /** Rows read or written, an error, or undefined while no answer came. */
+  /** The statement's result. Undefined if the statement failed or has not finished. */
   result?:
     | {
         readonly command?: string
@@ -84,53 +88,55 @@ export interface Step {
       }
     | undefined
   error?: string
-  /** Tasks that it waited for, where the database made it wait. */
+  /** The tasks that blocked this step, if it waited for a lock. */
   waitedFor?: readonly string[]
   /** The number of the step after which the wait ended. */
   wokenAfter?: number
 }
 
 /**
- * A task of one schedule.
- *
- * It is *runnable* while an op of `pending` is enabled, *blocked* while an op of `sent` has no answer, *idle* when it has
- * neither and has not ended (it waits for another task's JavaScript), and ended once `ended` is set.
+ * The state of one task during one schedule. `pending` holds the operations that it has requested, and `sent`
+ * holds those whose reply it has not received. `scheduler.ts` describes the states of a task.
  */
 export class Task {
   readonly name: string
   readonly index: number
   readonly pending: Op[] = []
   readonly sent: Op[] = []
-  /** Operations of the driver in flight that are not steps, such as opening a connection. */
+  /** The number of driver calls in flight that are not steps, such as opening a connection. */
   driverWork = 0
-  /** Node's own work that it has begun, by async id. */
+  /** Asynchronous work that the task started in Node, such as file I/O, keyed by async id. */
   readonly foreign = new Map<number, ForeignWork>()
   uncontrolled: Error | undefined
-  /** The last timer that it has not from the explorer: taken before the search, as by `promisify(setTimeout)`. */
+  /**
+   * The call site of the task's last real timer. Code gets one if it saved `setTimeout` before the search.
+   */
   realTimer: Error | undefined
-  /** The last of what it began that may speak at any time and that nothing here listens to: a thread, a watched file. */
+  /**
+   * The call site of the last long-lived event source that the task created, such as a Worker or `fs.watch`.
+   */
   lasting: Error | undefined
-  /** Connections that were begun; where they lead is known a moment later. */
+  /** New connections whose destination has not been checked yet. */
   readonly connecting: { readonly began: Error; isHere(): boolean }[] = []
-  /** Requests to servers of this process that are under way. */
+  /** Network requests in flight. The scheduler waits while their data is in transit. */
   readonly exchanges = new Set<{ readonly began: Error; isMoving(): boolean }>()
   ended: { readonly value: unknown } | { readonly error: unknown } | undefined
-  /** What a promise was rejected with that it let go of. In a service this ends the process. */
+  /** The task's first unhandled rejection or uncaught exception. In production it would crash the process. */
   escaped: { readonly error: unknown } | undefined
-  /** The last refusal by the database after which the task has written nothing. Its error may have become an HTTP response. */
+  /** The database's last refusal, even if the task caught the error. A later successful write clears it. */
   refusal: unknown
-  /** Connections to servers that the explorer does not control, over which the task exchanged data. */
+  /** The servers that the task contacted outside the scheduler's control. */
   readonly outside = new Set<string>()
-  /** The task returned a connection to its pool in this state of a transaction: open, or failed. */
+  /** Set if the task released a connection inside an open ('T') or failed ('E') transaction. */
   leftOpen: 'T' | 'E' | undefined
   virtualMs = 0
-  /** The pauses that were skipped. */
+  /** The total length of the pauses that were skipped. */
   pausedMs = 0
-  /** What the clock shows: the time of the database at the last answer, and the pauses that were skipped. */
+  /** The task's current time: the database time at its last reply, plus `pausedMs`. */
   clockMs: number
   hasReadDate = false
   random: () => number
-  /** True once the schedule was given up: its code is led to an end. */
+  /** True once the schedule has ended or was aborted. New operations are then rejected. */
   closed = false
   #refused = 0
 
@@ -147,14 +153,14 @@ export class Task {
     return Math.floor(this.clockMs)
   }
 
-  /** A pause of the task is over. */
+  /** Advances the task's clocks by the length of a skipped pause. */
   pause(ms: number): void {
     this.virtualMs += ms
     this.pausedMs += ms
     this.clockMs += ms
   }
 
-  /** Called where the task's code enters the driver. Resolves when the scheduler has done it. */
+  /** Queues an operation for the scheduler. Resolves when the scheduler delivers the reply. */
   ask(op: Omit<Op, 'resolve' | 'reject'>): Promise<unknown> {
     return new Promise((resolve, reject) => {
       if (this.closed) {
@@ -166,8 +172,9 @@ export class Task {
   }
 
   /**
-   * The schedule was given up. A ROLLBACK still goes out, so that no connection returns to its pool inside a transaction;
-   * everything else is refused, and a task that asks for ever is left waiting.
+   * Handles an operation after the schedule has ended. A ROLLBACK is still sent, so that the connection is
+   * clean when it returns to its pool. Other operations are rejected. After 100 operations they stay pending
+   * instead, which stops an endless retry loop.
    */
   #askClosed(
     op: Omit<Op, 'resolve' | 'reject'>,
@@ -179,13 +186,15 @@ export class Task {
     else if (this.#refused < 100) reject(new Error('the schedule was given up'))
   }
 
-  /** What it awaits and nothing here governs: a connection that leads out of the process is one. */
+  /**
+   * Returns the call site of an operation that the scheduler cannot control, such as an external connection.
+   */
   strayed(): Error | undefined {
     for (const { began, isHere } of this.connecting.splice(0)) if (!isHere()) this.uncontrolled ??= began
     return this.uncontrolled
   }
 
-  /** Work of Node's that it has under way, and that ends by itself. */
+  /** Returns the first of the task's asynchronous Node operations that is still in flight. */
   working(): ForeignWork | undefined {
     for (const work of this.foreign.values()) if (work.isUnderWay()) return work
     return undefined
@@ -207,7 +216,7 @@ export class Task {
   }
 }
 
-/** The line of the trace for an op, before it is sent. */
+/** Creates the trace entry for an operation that is about to be sent. */
 export function stepOf(
   op: Omit<Op, 'resolve' | 'reject'>,
   number: number,

@@ -1,9 +1,11 @@
-/** The server reports the state of the transaction after each statement, but only recent versions of `pg` keep it. */
+/**
+ * The server reports the transaction status after each statement, but only recent `pg` versions expose it.
+ */
 import type { DriverClient } from './task.ts'
 
 const statuses = new WeakMap<DriverClient, string>()
 
-/** Returns 'I' outside of a transaction, 'T' inside, 'E' in a failed transaction, or undefined if the state is not known. */
+/** Returns 'I' outside a transaction, 'T' inside one, 'E' inside a failed one, or undefined if unknown. */
 export function transactionStatus(client: DriverClient): string | undefined {
   return client.getTransactionStatus?.() ?? statuses.get(client)
 }

@@ -1,6 +1,6 @@
 /**
- * One search at a time, since a search replaces the globals and the driver of its process and its set-up changes the rows
- * that another search of the same database reads. Further searches wait for their turn.
+ * Allows one search at a time per process and per database. A search patches the globals and the driver of
+ * its process, and its `setup` changes rows that another search would read.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError } from '../core/index.ts'
@@ -8,17 +8,17 @@ import type { RawClient } from './intercept-pg.ts'
 import { currentTask } from './task.ts'
 import { realNow } from './virtual.ts'
 
-/** The end of the last search that was begun. Two copies of the package patch the same globals. */
+/** The key of a promise for the end of all queued searches. It is global, so that package copies share it. */
 const LAST = Symbol.for('holdfast.race.last')
 const shared = globalThis as { [LAST]?: Promise<unknown> }
 
-/** How long a search in another process is waited for before its state is asked again. */
+/** The interval between attempts to lock the database. */
 const POLL_MS = 50
 
 /**
- * Runs `search` once all earlier ones in this process have ended.
+ * Runs `search` after all earlier searches in this process have ended.
  *
- * @throws SearchBusyError if they have not ended after `waitMs`
+ * @throws RACE_BUSY if they have not ended after `waitMs`
  */
 export async function inTurn<T>(race: string, waitMs: number, search: () => Promise<T>): Promise<T> {
   if (currentTask.getStore() !== undefined)
@@ -54,9 +54,9 @@ async function endsWithin(search: Promise<unknown>, waitMs: number): Promise<boo
 }
 
 /**
- * Waits until no other process searches on this database, and keeps others out until the connection ends.
+ * Acquires an advisory lock that excludes other searches from this database until `control` is closed.
  *
- * @throws SearchBusyError after `waitMs`
+ * @throws RACE_BUSY if the lock is not free within `waitMs`
  */
 export async function claimDatabase(race: string, control: RawClient, waitMs: number): Promise<void> {
   for (const began = realNow(); ; ) {

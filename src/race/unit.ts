@@ -1,4 +1,6 @@
-/** One schedule to run, and what came of it, as plain data: both may cross to another process. */
+/**
+ * A work unit describes one schedule to run. Units and results are plain data that can be sent to workers.
+ */
 import type { Footprint } from './footprint.ts'
 import type { IdPlaces } from './id-places.ts'
 import type { StepStatement } from './interruptions.ts'
@@ -11,57 +13,57 @@ import type { Choose } from './scheduler.ts'
 import { follow, goOn, randomWalk, serially } from './search.ts'
 
 export type Unit =
-  /** `draw`: which random numbers the tasks get. `pauseMs`: real time that passes before each step. */
+  /** `draw` selects the tasks' random numbers. `pauseMs` is a real pause before each step. */
   | {
       readonly kind: 'serial'
       readonly order: readonly number[]
       readonly draw: number
       readonly pauseMs?: number
-      /** The database generates ids that no other number resembles. */
+      /** Makes the database generate high ids that are easy to recognize. See `id-places.ts`. */
       readonly shiftsIds?: boolean | undefined
     }
   | { readonly kind: 'prefix' | 'replay'; readonly choices: readonly number[] }
-  /** A prefix that may not be possible: the schedule then goes on without it. */
+  /** A suggested prefix. Choices of tasks that are not ready are ignored. */
   | { readonly kind: 'guess'; readonly choices: readonly number[] }
   | { readonly kind: 'walk'; readonly seed: number }
   | { readonly kind: 'priorities'; readonly seed: number; readonly depth: number; readonly steps: number }
 
-/** What came of a unit. */
 export interface Ran {
   readonly choices: readonly number[]
-  /** Which tasks could have been chosen, per choice. */
+  /** For each choice, the tasks that were ready. */
   readonly ready: readonly (readonly number[])[]
-  /** One per choice; undefined where the steps are not understood. */
+  /** One footprint per choice, or undefined if the steps were not analyzed. */
   readonly footprints: readonly Footprint[] | undefined
   readonly outcome: RunOutcome
   /** The statements of a serial order; undefined for other schedules. */
   readonly statements: readonly StepStatement[] | undefined
-  /** Of a serial order: what the noise is learned from. */
+  /** The raw rows and results from which noise is learned. Set only for serial orders. */
   readonly snapshot: Snapshot | undefined
-  /** What each task did. */
   readonly activity: readonly TaskActivity[]
-  /** Tasks that were refused, although no serial order refuses them. */
+  /** Tasks that were refused in this run but in no serial order. */
   readonly refused: readonly Refused[]
-  /** The run ended as no serial order does, but not when it was repeated. */
+  /** True if the run had a wrong outcome that could not be reproduced. */
   readonly unrepeated: boolean
-  /** Of a serial order: only what is wrong without concurrency. */
+  /** For a serial order, this can only be a bug that needs no concurrency. */
   readonly finding: JudgedFinding | undefined
-  /** Milliseconds from sending a statement to knowing that it is blocked, one entry each. */
+  /** For each blocked statement, the time from sending it to detecting that it is blocked. */
   readonly blockedAfterMs: readonly number[]
 }
 
-/** What one task did in a run, as evidence that something was tested. */
+/** A summary of one task's work in a run. It shows whether the intended code was tested. */
 export interface TaskActivity {
   readonly task: string
-  /** Statements, and yield points. */
+  /** The number of statements and yield points. */
   readonly steps: number
   readonly rowsWritten: number
-  /** As JSON; undefined if it failed. */
+  /** The returned value as JSON, or undefined if the task failed. */
   readonly returned: string | undefined
   readonly error: string | undefined
-  /** The task returned, but only to report this failure: a wrong statement, or an HTTP status from 400. */
+  /**
+   * A failure that the task did not throw: a caught SQL error, or a returned HTTP status of 400 or higher.
+   */
   readonly caught: string | undefined
-  /** Servers with which it exchanged data out of the explorer's control. */
+  /** The servers that the task contacted outside the scheduler's control. */
   readonly outside: readonly string[]
 }
 
@@ -70,36 +72,35 @@ export interface Refused {
   readonly error: string
 }
 
-/** What a serial order did. */
 export interface SerialOutcome {
   readonly order: readonly number[]
   readonly snapshot: Snapshot
 }
 
-/** What the serial orders have shown, by which all other runs are judged. */
+/** Everything that was learned from the serial orders. All other runs are compared with it. */
 export interface Known {
   readonly noise: NoiseData
   readonly idPlaces: IdPlaces
   readonly serial: readonly SerialOutcome[]
 }
 
-/** Runs units: here, or in other processes. */
+/** Runs work units, either in this process or in worker processes. */
 export interface UnitRunner {
-  /** How many units may be under way at once. */
+  /** The maximum number of units in flight. */
   readonly width: number
-  /** @throws what the schedule ends with: a divergence, an uncontrolled await, an error of `setup` */
+  /** @throws RACE_SCHEDULE_DIVERGED, RACE_UNCONTROLLED_AWAIT or RACE_SETUP_FAILED */
   run(unit: Unit): Promise<Ran>
   know(known: Known): void
   /**
-   * True if the tasks do again what they did in the very first run once their clock has advanced. It advances between all
-   * further runs then.
+   * Advances the tasks' clock to make in-memory caches expire. Returns true if the tasks then behave as in
+   * the very first run. In that case, the clock also advances before every later run.
    */
   expireCaches?(): Promise<boolean>
-  /** The very first run as a finding, if it was run here: `difference` from all later ones. */
+  /** Returns a finding for a first run that differed from all later runs, if it ran in this process. */
   describeFirstRun?(difference: string): JudgedFinding | undefined
 }
 
-/** Who takes which step. `names` are those of the tasks. */
+/** Returns the function that chooses the task for each step of the unit. */
 export function chooseOf(unit: Unit, names: readonly string[]): Choose {
   switch (unit.kind) {
     case 'serial':

@@ -1,6 +1,6 @@
 /**
- * Rows of a query without ORDER BY come in any order, and PostgreSQL's choice depends on all earlier schedules: where an update
- * found room for the new version of a row. The tasks get such rows sorted, so that a schedule ends in the same way every time.
+ * Sorts the results of queries without ORDER BY, so that a schedule always has the same outcome. PostgreSQL
+ * usually returns such rows in their physical order, which depends on the updates of all earlier schedules.
  */
 import { covered } from './remedy/plain-select.ts'
 import { wallClock } from './virtual.ts'
@@ -8,20 +8,20 @@ import { wallClock } from './virtual.ts'
 export interface Ordering {
   /** Views that sort their rows, in lower case and without their schemas. */
   readonly sortedViews: ReadonlySet<string>
-  /** Generated ids tell the order of the inserts, which says nothing about the query. */
+  /** Generated ids depend on the order of the inserts, so they are used only to break ties. */
   isGeneratedId(value: number): boolean
 }
 
-/** Longer answers are left as they are. */
+/** Results with more rows than this are not sorted. */
 const ROWS_MAX = 10_000
 const DAY_MS = 86_400_000
 const SET_FUNCTION = /\bfrom\s+(only\s+)?[\w".]+\s*\(|\bwith\s+ordinality\b|^\s*select\s+\w+\s*\([^)]*\)\s*$/i
-/** Rows that follow the text of the query or a stored list. Code relies on that order. */
+/** Matches queries whose row order comes from the SQL text or from an array. Code relies on that order. */
 const LISTED = /\b(values|unnest|generate_series|jsonb?_array_elements\w*)\s*\(|\b(union\s+all|recursive)\b/i
 /** The end of a subquery that sorts only to choose one row. */
 const FIRST_ROW = /\border\s+by\b[^()]*\blimit\s+1\s*\)/gi
 
-/** Whether the order of the rows says nothing. */
+/** True if the statement does not define the order of its rows. */
 export function isUnordered(text: string, { sortedViews }: Ordering): boolean {
   const bare = covered(text)
   if (/\border\s+by\b/i.test(bare.replace(FIRST_ROW, ')'))) return false
@@ -32,7 +32,7 @@ export function isUnordered(text: string, { sortedViews }: Ordering): boolean {
   return !(bare.match(/\w+/g) ?? []).some((word) => sortedViews.has(word.toLowerCase()))
 }
 
-/** Sorts the rows of an answer in place if the query does not, and the lists that it aggregates. */
+/** If the query does not define an order, sorts its rows and its aggregated arrays in place. */
 export function sortUnordered(text: string, answer: unknown, ordering: Ordering): void {
   const { rows, fields = [] } = (answer ?? {}) as {
     readonly rows?: Record<string, unknown>[]
@@ -52,7 +52,7 @@ export function sortUnordered(text: string, answer: unknown, ordering: Ordering)
 
 const AGGREGATED = /^\s*(coalesce\s*\(\s*|\(\s*select\s+)*(array|json|jsonb)_agg\s*\(/i
 
-/** Returns the positions of the columns that are aggregated lists. Other lists are stored values, whose order has a meaning. */
+/** Returns the indexes of the columns that are aggregated arrays. Stored arrays must keep their order. */
 function aggregatedColumns(bare: string, count: number): number[] {
   const items: string[] = []
   let depth = 0
@@ -64,7 +64,7 @@ function aggregatedColumns(bare: string, count: number): number[] {
     if (word === (items.length === 0 ? 'select' : ',')) items.push('')
     else if (items.length > 0) items[items.length - 1] += token
   }
-  // A star is an unknown number of columns, so positions count from an end of the list without one.
+  // A `*` expands to an unknown number of columns, so count from the side of the list that has no `*`.
   const hasStar = (some: string[]): boolean => some.some((item) => /\*\s*$/.test(item))
   return items.flatMap((item, at) => {
     if (!AGGREGATED.test(item)) return []

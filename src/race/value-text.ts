@@ -1,6 +1,6 @@
 import { plain } from './returned.ts'
 
-/** A parameter or a column as a person reads it: text in quotes, the rest as JSON, bigints as their digits. */
+/** Formats a parameter or column value for a report: strings in single quotes, other values as JSON. */
 export function valueText(value: unknown): string {
   if (typeof value === 'string') return `'${value}'`
   try {

@@ -1,13 +1,13 @@
-/** Randomness of tasks: from the task's own seeded numbers, so that a schedule is the same whenever it is run. */
+/** Provides each task with seeded random numbers, so that a schedule behaves the same in every run. */
 import { createRequire } from 'node:module'
 import { currentTask } from './task.ts'
 import type { Replace } from './virtual.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: the builtins are replaced by look-alikes
+// biome-ignore lint/suspicious/noExplicitAny: the patches wrap built-in functions with many overloads
 type Any = any
 const require = createRequire(import.meta.url)
 
-/** Replaces Math.random and what of `crypto` draws random numbers; keys are the real ones, since they are not compared. */
+/** Replaces `Math.random` and the random functions of `crypto`. Key generation is not replaced. */
 export function virtualRandom(replace: Replace): void {
   const crypto = require('node:crypto')
   const web = globalThis.crypto as Any
@@ -19,11 +19,11 @@ export function virtualRandom(replace: Replace): void {
     }
   replace(Math, 'random', (real) => orReal(real, Math, (random) => random()))
   for (const holder of [crypto, web]) replace(holder, 'randomUUID', (real) => orReal(real, holder, uuid))
-  // `crypto.getRandomValues` is a getter that reads this one.
+  // This also covers `getRandomValues` of `node:crypto`, which delegates to the Web Crypto function.
   replace(web, 'getRandomValues', (real) => orReal(real, web, fill))
   replace(crypto, 'randomBytes', (real) =>
     orReal(real, crypto, (random, size: Any, callback?: Any) => {
-      // A size that is none is refused by the real one.
+      // Let the real function handle an invalid size.
       if (!Number.isInteger(size) || size < 0) return real(size, callback)
       return told(callback, fill(random, Buffer.alloc(size)))
     }),
@@ -51,7 +51,7 @@ export function virtualRandom(replace: Replace): void {
   )
 }
 
-/** By a callback a moment later, where there is one. */
+/** Passes the value to the callback on the next tick, or returns the value if there is no callback. */
 function told(callback: Any, value: unknown): unknown {
   if (typeof callback !== 'function') return value
   process.nextTick(callback, null, value)

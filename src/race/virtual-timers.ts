@@ -1,14 +1,14 @@
-/** Timers of tasks: a pause is a step of the schedule, and is not waited for. */
+/** Turns the timers of a task into steps of the schedule. No real time passes while a task sleeps. */
 import { createRequire } from 'node:module'
 import { promisify } from 'node:util'
 import { currentTask, type Op, type Task } from './task.ts'
 import type { Replace } from './virtual.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: the globals are replaced by look-alikes
+// biome-ignore lint/suspicious/noExplicitAny: the patches wrap built-in functions with many overloads
 type Any = any
 const require = createRequire(import.meta.url)
 
-/** Replaces the timers of `globalThis`, `timers` and `timers/promises`, and the deadline of a signal. */
+/** Replaces the timers of `globalThis`, `timers` and `timers/promises`, and `AbortSignal.timeout`. */
 export function virtualTimers(replace: Replace): void {
   const timers = require('node:timers')
   const promises = require('node:timers/promises')
@@ -139,7 +139,7 @@ function virtualTimer(task: Task, callback: Any, given: Any, args: Any[], again:
           try {
             callback(...args)
           } catch (error) {
-            // Nobody is above the callback of a timer: in a service it ends the process.
+            // In production, an exception in a timer callback would crash the process.
             task.escaped ??= { error }
           }
         }),

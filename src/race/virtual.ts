@@ -1,25 +1,25 @@
-/** Timers, the clock and randomness of tasks are the explorer's: a back-off is explored, not waited for. */
+/** Replaces timers, clocks and random numbers inside tasks, so that runs are fast and repeatable. */
 import { syncBuiltinESMExports } from 'node:module'
 import { watchForeignWork } from './foreign-work.ts'
 import { currentTask } from './task.ts'
 import { virtualRandom } from './virtual-random.ts'
 import { virtualTimers } from './virtual-timers.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: the globals are replaced by look-alikes
+// biome-ignore lint/suspicious/noExplicitAny: the patches wrap built-in functions with many overloads
 type Any = any
 
 const SECOND_NS = 1_000_000_000n
 
 const realImmediate = globalThis.setImmediate
 export const realNow = performance.now.bind(performance)
-/** The clock of this machine, also while tasks have another one. */
+/** The real `Date.now`, even when called inside a task. */
 export const wallClock = Date.now.bind(Date)
-/** One turn of the event loop. */
+/** Resolves after one turn of the event loop. */
 export const turn = (): Promise<void> => new Promise((resolve) => realImmediate(resolve))
 
 /**
- * Keeps the event loop from sleeping until the function it gives is called: to be woken takes as long as many an answer.
- * `each` turn is told.
+ * Keeps the event loop busy until the returned function is called, because waking it up can take as long as a
+ * query. Calls `each` on every turn.
  */
 export function stayAwake(each: () => void): () => void {
   let over = false
@@ -33,10 +33,10 @@ export function stayAwake(each: () => void): () => void {
   }
 }
 
-/** Puts what `make` makes of the real one in its place. */
+/** Replaces `holder[name]` with the result of `make`, which receives the original value. */
 export type Replace = (holder: Any, name: string, make: (real: Any) => unknown) => void
 
-/** Replaces the globals until the returned function is called, and notes what tasks have under way meanwhile. */
+/** Replaces the globals and tracks the tasks' asynchronous work, until the returned function is called. */
 export function virtualise(): () => void {
   const undo = standIn()
   const hook = watchForeignWork()
@@ -47,8 +47,8 @@ export function virtualise(): () => void {
 }
 
 /**
- * Replaces the globals alone. Code outside of tasks sees the real ones, so this may stand before a file is loaded that
- * takes its `setTimeout` or `randomUUID` then and there.
+ * Replaces the globals until the returned function is called. They behave normally outside tasks. Call this
+ * before importing code that saves a reference to a function such as `setTimeout` or `randomUUID`.
  */
 export function standIn(): () => void {
   const undo: (() => void)[] = []
@@ -60,7 +60,7 @@ export function standIn(): () => void {
     })
   }
   virtualTimers(replace)
-  // Own deadlines of a task, such as the end of its tries, come as its pauses pass.
+  // Skipped pauses advance this clock, so that a task's own deadlines still expire.
   replace(performance, 'now', () => () => currentTask.getStore()?.virtualMs ?? realNow())
   replace(process, 'hrtime', (real) => {
     const nanoseconds = (): bigint => {

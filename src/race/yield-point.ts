@@ -2,10 +2,10 @@ import { checkArguments, isText } from '../core/arguments.ts'
 import { currentTask } from './task.ts'
 
 /**
- * A place where another task may go on, for shared state that is not in the database: a file, a cache, a variable. `what` is
- * what the report shows.
+ * Marks a point at which the search may switch to another task. Use it if tasks share state outside the
+ * database, such as a file, a cache or a variable. `what` is the label of the step in the report.
  *
- * Guarantee: outside of an exploration it does nothing but resolve.
+ * Outside a search, it resolves immediately.
  */
 export async function yieldPoint(what: string): Promise<void> {
   checkArguments('yieldPoint', isText('what', what))

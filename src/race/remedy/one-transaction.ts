@@ -1,11 +1,12 @@
 /**
- * Tries a remedy on a task whose statements are spread over several transactions: all of them go into one, on the connection
- * that the task takes first, from whichever pool. Its own transactions become savepoints, so that ORMs and HTTP handlers
- * work as before.
+ * Wraps a whole task in one transaction, which some remedies need.
+ *
+ * All statements use the first connection that the task takes from any pool. The task's own transactions
+ * become savepoints, so ORMs and HTTP handlers keep working.
  */
 import { currentTask, type Task } from '../task.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: a driver's pool and client, passed on as they are
+// biome-ignore lint/suspicious/noExplicitAny: the driver's pool and client are passed through
 type Any = any
 
 /** The transaction around a task. */
@@ -13,17 +14,17 @@ interface Whole {
   readonly begin: string
   /** The driver's own client; undefined until the task takes a connection. */
   client: Any
-  /** Where the client leads. */
+  /** Identifies the server and database of the client. */
   address: string
-  /** The same client for the task, which cannot release it. */
+  /** A proxy of the client for the task. Its `release` does nothing. */
   shared: Any
-  /** Open transactions of the task itself. */
+  /** The number of the task's own transactions that are open, as savepoints. */
   savepoints: number
 }
 
 const wholes = new WeakMap<Task, Whole>()
 
-/** The task with all of its statements in one transaction, which is committed when the task returns. */
+/** Wraps a task so that all its statements run in one transaction, which commits when the task returns. */
 export function inOneTransaction(body: () => unknown, begin: string): () => Promise<unknown> {
   return async () => {
     const task = currentTask.getStore()
@@ -39,7 +40,7 @@ export function inOneTransaction(body: () => unknown, begin: string): () => Prom
       await end('commit')
       return value
     } catch (error) {
-      if (wholes.has(task)) await end('rollback').catch(() => {}) // the first error counts
+      if (wholes.has(task)) await end('rollback').catch(() => {}) // keep the original error
       throw error
     } finally {
       whole.client?.release()
@@ -47,7 +48,10 @@ export function inOneTransaction(body: () => unknown, begin: string): () => Prom
   }
 }
 
-/** The connection of the transaction around this task; undefined if there is none, or if the pool leads elsewhere. */
+/**
+ * Returns the connection of the task's outer transaction. Returns undefined if the task is not wrapped, or if
+ * the pool connects to another database.
+ */
 export function wholeClient(task: Task, pool: Any, take: () => Promise<Any>): Promise<Any> | undefined {
   const whole = wholes.get(task)
   if (whole === undefined) return undefined
@@ -58,7 +62,7 @@ export function wholeClient(task: Task, pool: Any, take: () => Promise<Any>): Pr
     whole.client = client
     whole.shared = withoutRelease(client, whole)
     const { savepoints } = whole
-    whole.savepoints = Number.NaN // its own BEGIN is none of the task's
+    whole.savepoints = Number.NaN // prevents this BEGIN from becoming a savepoint
     await client.query(whole.begin)
     whole.savepoints = savepoints
     return whole.shared
@@ -70,7 +74,7 @@ function addressOf({ options }: Any): string {
   return JSON.stringify([connectionString, host, port, database])
 }
 
-/** True for a statement outside of the transaction around its task. */
+/** True if a wrapped task uses a connection other than that of its outer transaction. */
 export function strays(task: Task, client: object): boolean {
   const whole = wholes.get(task)
   return whole !== undefined && whole.client !== undefined && whole.client !== client
@@ -78,7 +82,7 @@ export function strays(task: Task, client: object): boolean {
 
 const SAVEPOINT = 'holdfast_race'
 
-/** The command for a savepoint in place of one for a transaction, within the transaction around a task. */
+/** In a wrapped task, translates BEGIN, COMMIT and ROLLBACK into savepoint commands. */
 export function nested(task: Task, text: string): string {
   const whole = wholes.get(task)
   if (whole === undefined || Number.isNaN(whole.savepoints)) return text
@@ -86,7 +90,7 @@ export function nested(task: Task, text: string): string {
     whole.savepoints += 1
     return `savepoint ${SAVEPOINT}_${whole.savepoints}`
   }
-  // The level is that of the transaction around.
+  // Ignore SET TRANSACTION, because the outer transaction determines the isolation level.
   if (/^\s*set\s+(local\s+)?transaction\b/i.test(text)) return 'select 1'
   const [, word = ''] = /^\s*(commit|end|rollback|abort)\b(?!\s+(to|prepared)\b)/i.exec(text) ?? []
   if (word === '' || whole.savepoints === 0) return text
@@ -106,12 +110,11 @@ function withoutRelease(client: Any, whole: Whole): Any {
   })
 }
 
-/** A task that is run again so often is given up: another one makes progress, or none does. */
 const ATTEMPTS_MAX = 10
 
 /**
- * The task, run again from its beginning while it is refused in one of these ways. `wasRefused` is asked after a task that
- * returned, since an HTTP handler turns an error into a response.
+ * Wraps a task so that it restarts after a retryable error. `wasRefused` is checked when the task returns
+ * normally, because an HTTP handler turns errors into responses.
  */
 export function runAgain(
   body: () => unknown,

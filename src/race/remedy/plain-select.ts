@@ -1,6 +1,6 @@
-/** Reading a statement far enough to change it, and saying why it cannot be. Text alone: comments and quotes are covered. */
+/** Inspects and rewrites simple SQL statements with regular expressions. This is not a full SQL parser. */
 
-/** The statement with what literals and comments hold covered, so that words are words and places stay the same. */
+/** Masks string literals and comments, so that patterns do not match inside them. Offsets stay the same. */
 export function covered(text: string): string {
   return text.replace(/'(?:[^']|'')*'|--[^\n]*|\/\*[\s\S]*?\*\//g, (part) =>
     part.startsWith("'") ? `'${'x'.repeat(part.length - 2)}'` : ' '.repeat(part.length),
@@ -21,24 +21,28 @@ const OBSTACLES: readonly (readonly [RegExp, string])[] = [
   [/^(?![\s\S]*\bfrom\b)/i, 'it reads no table'],
 ]
 
-/** Why a SELECT is not one of the rows of a single table; undefined where it is. */
+/**
+ * Returns the reason why a statement is not a plain SELECT of rows from one table, or undefined if it is one.
+ */
 export function whyNotPlain(text: string): string | undefined {
   const bare = covered(text).replace(/\border\s+by\b[\s\S]*$/i, '')
   return OBSTACLES.find(([pattern]) => pattern.test(bare))?.[1]
 }
 
-/** The SELECT with FOR UPDATE; for one that is plain. */
+/** Appends FOR UPDATE to a plain SELECT. */
 export function forUpdate(text: string): string {
   return `${withoutEnd(text)} for update`
 }
 
-/** The SELECT with one more column, the last; for one that is plain. */
+/** Appends a column to the select list of a plain SELECT. */
 export function withColumn(text: string, column: string): string {
   const at = /\bfrom\b/i.exec(covered(text))?.index ?? text.length
   return `${text.slice(0, at).trimEnd()}, ${column} ${text.slice(at)}`
 }
 
-/** The UPDATE for rows that fulfil one condition more. Undefined for several statements. */
+/**
+ * Adds a condition to the WHERE clause of an UPDATE. Returns undefined if the text has several statements.
+ */
 export function withCondition(text: string, condition: string): string | undefined {
   const bare = covered(text)
   if (/;\s*\S/.test(bare)) return undefined
@@ -57,10 +61,7 @@ const COLUMN_EQUALS = new RegExp(
   'i',
 )
 
-/**
- * The columns that a condition compares with a value each, all by `and`, in their order there; undefined where it does
- * anything else.
- */
+/** Returns the columns of a condition like `a = $1 and b = 2`, or undefined if it has another form. */
 export function comparedColumns(where: string): string[] | undefined {
   const parts = covered(where).split(/\band\b/i)
   const columns = parts.flatMap((part) => COLUMN_EQUALS.exec(part)?.[1] ?? [])
@@ -75,8 +76,8 @@ const FOLDED_EQUALS = new RegExp(
 const IS_NULL = new RegExp(String.raw`^[\s(]*${COLUMN}\s+is\s+null[\s)]*$`, 'i')
 
 /**
- * Returns the unique index that enforces a check such as `lower(email) = $1 and deleted_at is null`, or undefined if the condition
- * has another form.
+ * Returns the unique index that enforces a check such as `lower(email) = $1 and deleted_at is null`, or
+ * undefined if the condition has another form.
  */
 export function checkedKey(condition: string): { columns: string[]; where?: string } | undefined {
   const columns: string[] = []
@@ -93,8 +94,8 @@ export function checkedKey(condition: string): { columns: string[]; where?: stri
 }
 
 /**
- * The columns that a condition compares with one value each, with these values as texts. `text` is the whole statement. Undefined
- * if the condition does anything else.
+ * Returns the columns and values of a condition like `a = $1 and b = 2`, or undefined if it has another form.
+ * `text` is the whole statement.
  */
 export function comparedValues(
   text: string,
@@ -111,7 +112,7 @@ export function comparedValues(
   return text === '' ? undefined : found
 }
 
-/** The values that an INSERT gives its columns, as texts. Empty for an insert in another form. */
+/** Returns the columns and values of an `INSERT … (columns) VALUES (…)`. The map is empty for other forms. */
 export function insertedValues(text: string, values: readonly unknown[]): ReadonlyMap<string, string> {
   const given = /\bvalues\s*\(([^()]*)\)/i.exec(text)?.[1]?.split(',') ?? []
   const columns = insertTarget(text)?.columns ?? []
@@ -129,7 +130,7 @@ function writtenValue(written: string, values: readonly unknown[]): string {
   return text.replace(/^'([\s\S]*)'$/, (_, inner: string) => inner.replaceAll("''", "'"))
 }
 
-/** A value of a row or of a parameter, so that both can be compared. */
+/** Converts a column value or a parameter to a string, so that the two can be compared. */
 export function comparableText(value: unknown): string {
   return value instanceof Date ? value.toISOString() : String(value)
 }
@@ -145,9 +146,9 @@ const INSERT = new RegExp(
 )
 
 export interface InsertTarget {
-  /** As it is written there. */
+  /** The table name as written in the statement. */
   readonly table: string
-  /** Without quotes, in lower case; undefined where the statement does not name them. */
+  /** The unquoted lowercase column names, or undefined if the statement has no column list. */
   readonly columns: readonly string[] | undefined
 }
 
@@ -162,14 +163,14 @@ function withoutEnd(text: string): string {
   return text.replace(/;?\s*$/, '')
 }
 
-/** A statement with its parameters and its answer. */
+/** A statement with its parameters and its result. */
 interface Answered {
   readonly text: string
   readonly values: readonly unknown[]
   readonly result?: { readonly rows?: readonly unknown[] } | undefined
 }
 
-/** The column that gets the next number, as `max(number) + 1` or `count(*) + 1` computes it. */
+/** Returns the inserted column whose value comes from the read, as in `max(number) + 1` or `count(*) + 1`. */
 export function numberedColumn(read: Answered, insert: Answered): string | undefined {
   if (!/\b(max|count)\s*\(/i.test(read.text)) return undefined
   const [row = {}] = (read.result?.rows ?? []) as Record<string, unknown>[]
@@ -181,7 +182,7 @@ export function numberedColumn(read: Answered, insert: Answered): string | undef
   return undefined
 }
 
-/** What stands behind WHERE. */
+/** Returns the WHERE condition of a statement. */
 export function conditionOf(text: string): string {
   const condition = /\bwhere\b([\s\S]*)$/i.exec(text)?.[1] ?? ''
   return condition

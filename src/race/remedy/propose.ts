@@ -16,22 +16,22 @@ import { factsOf, type TaskFacts, writes } from './task-facts.ts'
 import { CheckedVersions, LockedReads, SerializableTransactions, type Treatment } from './treatment.ts'
 import { keyText, type UniqueKey } from './unique-index.ts'
 
-/** A way to put a remedy in. */
+/** One way to apply a remedy to the tasks. */
 export interface Trial {
   readonly how: string
   readonly treatment?: Treatment
-  /** Tasks whose statements go into one transaction, begun so. */
+  /** The tasks to wrap in one transaction each. `begin` is the statement that starts the transaction. */
   readonly wrapped: readonly string[]
   readonly begin: string
-  /** Tasks that are run again when they fail with one of these SQLSTATEs. */
+  /** The tasks to retry if they fail with one of the SQLSTATEs in `againOn`. */
   readonly again: readonly string[]
   readonly againOn: readonly string[]
   readonly index?: UniqueKey
-  /** Why the trial applies only a part of the remedy. It can then confirm the remedy, but not refute it. */
+  /** Set to a reason if the trial applies only part of the remedy. A remaining race then proves nothing. */
   readonly incomplete?: string
 }
 
-/** The ways to try a remedy, best first; or why there is none. */
+/** The trials for a remedy, best first, or the reason why the remedy cannot be tried. */
 export type Proposal = { readonly remedy: RemedyName } & (
   | { readonly trials: readonly Trial[] }
   | { readonly reason: string }
@@ -42,7 +42,7 @@ export type FindingToRemedy = Pick<RaceFinding, 'anomaly' | 'steps' | 'responsib
 export const NOTHING: Trial = { how: '', wrapped: [], begin: 'begin', again: [], againOn: [] }
 export const NO_DEADLOCK = 'no task waits for another in a circle'
 
-/** Each remedy of the field, and how it can be put in without changing the code. Pure. */
+/** Works out how to apply each standard remedy without changing the user's code. */
 export function propose(finding: FindingToRemedy, tasks: readonly string[]): Proposal[] {
   const facts = tasks.map((task) => factsOf(task, finding.steps))
   return [
@@ -69,7 +69,8 @@ function rowLock(finding: FindingToRemedy, facts: readonly TaskFacts[]): Proposa
   )
   const joined = near.find((step) => /\bjoin\b/i.test(step.text) && whyNotPlain(step.text) !== undefined)
   const partly = joined && { incomplete: `FOR UPDATE cannot be added to the join at step ${joined.number}` }
-  // First the rows that the decision was read from; else every row that a writing task reads, such as the parent's.
+  // First lock only the reads involved in the race. Then lock every read before a write, such as a parent
+  // row.
   const trials = [near, writing].flatMap((steps) => {
     const plain = steps.filter((step) => whyNotPlain(step.text) === undefined)
     return plain.length === 0 ? [] : [{ ...lockTrial(plain, facts), ...partly }]
@@ -120,7 +121,9 @@ function versionCheck(finding: FindingToRemedy, facts: readonly TaskFacts[]): Pr
   }
 }
 
-/** The same condition; or the update names its row by columns that the read has returned, such as its id. */
+/**
+ * True if both statements have the same condition, or if the UPDATE selects the row by values that were read.
+ */
 function isSameRow(read: Step, update: Step): boolean {
   const [a, b] = [accessOf(read), accessOf(update)]
   if (a?.kind !== 'read' || b === undefined || a.table !== b.table) return false
@@ -184,7 +187,7 @@ function uniqueTrial(index: UniqueKey): Trial {
   return { ...NOTHING, how: `UNIQUE ${keyText(index)} on ${index.table}`, index }
 }
 
-/** No statement can be moved before another one from outside: what can be said is the order. */
+/** Only suggests a lock order. It cannot be tried, because we cannot reorder the statements of a task. */
 function orderedLocking(finding: FindingToRemedy): Proposal {
   const remedy = 'ordered locking'
   if (finding.deadlock === undefined) return { remedy, reason: NO_DEADLOCK }
@@ -206,7 +209,7 @@ function orderedLocking(finding: FindingToRemedy): Proposal {
   }
 }
 
-/** `on`: what the victim of a deadlock fails with, having rolled back whatever it did. */
+/** Proposes to retry deadlock victims. `on` is the error code that a victim receives. */
 export function retryRemedy(facts: readonly TaskFacts[], on: string): Proposal {
   const again = restartable(facts)
   if (again.length === 0)
@@ -226,7 +229,9 @@ function responsible(finding: FindingToRemedy): RowAccess[] {
     .flatMap((step) => accessOf(step) ?? [])
 }
 
-/** What they read may be out of date when they write, whatever each transaction does. */
+/**
+ * Returns the tasks that use several transactions. A lock in one transaction does not protect the next one.
+ */
 function inSeveralTransactions(facts: readonly TaskFacts[]): string[] {
   return facts.flatMap(({ task, transactions, alone }) => (transactions + alone > 1 ? task : []))
 }

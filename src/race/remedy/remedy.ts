@@ -9,16 +9,16 @@ export type RemedyName =
   | 'ordered locking'
   | 'retry'
 
-/** What came of exploring the same tasks again with a remedy put in between them and the database. */
+/** The result of exploring the tasks again with a remedy applied. */
 export type RemedyResult =
   | {
       readonly remedy: RemedyName
       readonly result: 'removes'
-      /** What was changed. */
+      /** Describes how the remedy was applied. */
       readonly how: string
-      /** How many were run, serial orders twice included. */
+      /** The number of runs, including two for each serial order. */
       readonly schedules: number
-      /** True when every schedule was. */
+      /** True if every possible schedule was run. */
       readonly exhaustive: boolean
     }
   | {
@@ -26,7 +26,7 @@ export type RemedyResult =
       readonly result: 'does not remove'
       readonly how: string
       readonly schedules: number
-      /** What is still found; undefined where the remedy changes what the tasks do one after the other. */
+      /** The remaining anomaly, or undefined if the remedy failed because it changes a serial outcome. */
       readonly anomaly: RaceAnomaly | undefined
       readonly explanation: string
     }
@@ -36,7 +36,7 @@ function stillText({ anomaly, explanation }: Extract<RemedyResult, { result: 'do
   return anomaly === undefined || anomaly === 'error' ? explanation : `${anomaly} still`
 }
 
-/** `removes it: 34 runs clean, every schedule among them (FOR UPDATE at step 1)`. */
+/** Describes the result of a remedy in one line of the report. */
 export function remedyText(tried: RemedyResult): string {
   switch (tried.result) {
     case 'removes':
@@ -58,14 +58,17 @@ const PHRASES: Readonly<Record<RemedyName, string>> = {
   retry: 'another attempt for the task that is refused',
 }
 
-/** What to do, in agreement with the trials: the remedies that removed the race, or those that were not refuted. Pure. */
+/**
+ * Returns the advice for the report: the remedies that removed the race. If none did, returns the standard
+ * advice with a note on the remedies that failed.
+ */
 export function recommended(
   { remedy }: { readonly remedy: string },
   remedies: readonly RemedyResult[],
 ): string {
   const removing = remedies.filter(({ result }) => result === 'removes')
   if (removing.length > 0) {
-    // What only a change of the code can try stays in the list.
+    // Keep the standard advice that cannot be tried without changing the user's code.
     const [, own] = /,? or (one UPDATE .*|the condition in the UPDATE .*|a sequence)$/.exec(remedy) ?? []
     const phrases = removing.map((tried) =>
       tried.remedy === 'unique constraint' && 'how' in tried

@@ -1,26 +1,25 @@
 import { accessOf } from '../anomaly.ts'
 import type { Step } from '../task.ts'
 
-/** How a task uses transactions, as far as one schedule shows. */
+/** How a task used transactions in one schedule. */
 export interface TaskFacts {
   readonly task: string
-  /** Statements outside of any transaction, each of which commits by itself. */
+  /** The number of statements that ran outside a transaction. */
   readonly alone: number
   readonly transactions: number
-  /** True when it can be begun again after a failure: nothing of it stands before its last COMMIT. */
+  /** True if the task commits at most once, so that it is safe to restart after a failure. */
   readonly restartable: boolean
 }
 
 const BEGINS = /^(begin|start\s+transaction)\b/i
 const ENDS = /^(commit|end|rollback|abort)\b(?!\s+(to|prepared)\b)/i
 
-/** Pure. */
 export function factsOf(task: string, steps: readonly Step[]): TaskFacts {
   let [open, alone, transactions, commits] = [false, 0, 0, 0]
   for (const step of steps) {
     if (step.task !== task || step.kind !== 'statement') continue
     if (step.autocommit) {
-      // Its COMMIT is a step of its own.
+      // Count only the write. Its COMMIT appears as a separate step.
       if (writes(step)) {
         alone += 1
         commits += 1

@@ -5,7 +5,7 @@ import { inOneTransaction, runAgain } from './one-transaction.ts'
 import type { Trial } from './propose.ts'
 import { createIndex, dropIndex } from './unique-index.ts'
 
-/** On PostgreSQL the tasks are wrapped where they are called. */
+/** Returns a copy of a PostgreSQL race with the trial's transactions, retries and index added. */
 export function treatPg(race: Race, trial: Trial): Race {
   const { wrapped, begin, again, againOn } = trial
   const fits = (error: unknown): boolean => hasSqlState(error, againOn)
@@ -16,7 +16,7 @@ export function treatPg(race: Race, trial: Trial): Race {
   return withIndex({ ...race, definition: { ...race.definition, tasks: Object.fromEntries(tasks) } }, trial)
 }
 
-/** True if the task was refused in a way that another attempt may get past. */
+/** If the current task has a retryable refusal, clears it and returns true. */
 function forgetRefusal(fits: (error: unknown) => boolean): boolean {
   const task = currentTask.getStore()
   if (task === undefined || !fits(task.refusal)) return false
@@ -24,7 +24,7 @@ function forgetRefusal(fits: (error: unknown) => boolean): boolean {
   return true
 }
 
-/** The race with a unique index, where that is the remedy. */
+/** If the trial needs a unique index, returns a copy of the race whose `setup` creates that index. */
 export function withIndex(race: Race, { index }: Trial): Race {
   if (index === undefined) return race
   const { definition } = race

@@ -15,26 +15,26 @@ export interface TaskStatement {
   readonly values: readonly unknown[]
 }
 
-/** A change to statements on their way between a task and the driver, so that a remedy is tried on code that stays as it is. */
+/** Rewrites statements between a task and the driver, to try a remedy without changing the user's code. */
 export interface Treatment {
-  /** What is sent instead; the same text where nothing is changed. */
+  /** Returns the SQL to send, which may be unchanged. */
   rewrite(task: Task, statement: TaskStatement): string
-  /** What the task gets to see; `sent` is what went out. */
+  /** Returns the result that the task receives. `sent` is the rewritten statement. */
   answered(task: Task, sent: TaskStatement, result: QueryResult): QueryResult
   /** How many statements were changed. */
   readonly changed: number
-  /** Set where a statement went past the one connection of its task. */
+  /** True if a statement ran outside the transaction that wraps its task. */
   strayed: boolean
 }
 
-/** What `pg` answers. */
+/** The result of a `pg` query. */
 export interface QueryResult {
   readonly rows: (Record<string, unknown> | unknown[])[]
   readonly rowCount: number | null
   readonly fields: readonly { readonly name: string }[]
 }
 
-/** FOR UPDATE on these SELECTs. */
+/** Adds FOR UPDATE to the given SELECT statements. */
 export class LockedReads implements Treatment {
   changed = 0
   strayed = false
@@ -55,7 +55,7 @@ export class LockedReads implements Treatment {
   }
 }
 
-/** Every transaction is SERIALIZABLE, whatever it asked for. */
+/** Makes every transaction SERIALIZABLE, regardless of the level that the task requested. */
 export class SerializableTransactions implements Treatment {
   changed = 0
   strayed = false
@@ -73,7 +73,7 @@ export class SerializableTransactions implements Treatment {
 
 const LEVEL = /\s*isolation\s+level\s+(serializable|repeatable\s+read|read\s+committed|read\s+uncommitted),?/i
 
-/** The statement that begins a transaction, or names its level, with SERIALIZABLE in it. */
+/** Rewrites BEGIN or SET TRANSACTION to use SERIALIZABLE. Returns other statements unchanged. */
 export function serializable(text: string): string {
   if (/^(begin|start\s+transaction)\b/i.test(text)) {
     return text
@@ -95,8 +95,9 @@ interface ReadRow {
 }
 
 /**
- * Optimistic locking: a row is updated only while it is the version that the task read, by its `xmin`. The read is one of
- * `reads` and returned one row. The update names that row by the same condition, or by columns that were read.
+ * Adds optimistic locking: an UPDATE succeeds only if the row's `xmin` has not changed since the task read
+ * it. The read must be in `reads` and return one row. The UPDATE must select that row by the same condition
+ * or by values that were read.
  */
 export class CheckedVersions implements Treatment {
   changed = 0
@@ -122,7 +123,7 @@ export class CheckedVersions implements Treatment {
             named.size > 0 &&
             [...named].every(([column, value]) => one.values.get(column) === value))),
     )
-    // One update: the next one of this task meets the version that this one writes.
+    // Check only the first UPDATE of the row, because that UPDATE changes the version itself.
     if (row !== undefined) rows.splice(rows.indexOf(row), 1)
     const checked = row === undefined ? undefined : withCondition(text, `xmin = '${row.version}'`)
     if (checked === undefined) return text

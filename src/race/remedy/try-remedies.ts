@@ -6,7 +6,7 @@ import type { SerialOutcome } from '../unit.ts'
 import type { Proposal, Trial } from './propose.ts'
 import type { RemedyResult } from './remedy.ts'
 
-/** One exploration without remedies: the report, and what the serial orders did. */
+/** The result of one search: its report and the outcomes of the serial orders. */
 export interface Exploration {
   readonly report: RaceReport
   readonly serial: readonly SerialOutcome[]
@@ -14,23 +14,25 @@ export interface Exploration {
 
 export type ExploreOnce = (race: Race, options: RaceOptions, trial: Trial | undefined) => Promise<Exploration>
 
-/** What a kind of database has to do with it. */
+/** The database-specific operations for trying remedies. */
 export interface Trials {
   readonly race: Race
   propose(finding: NonNullable<RaceReport['finding']>, tasks: readonly string[]): Proposal[]
-  /** The race with the parts of a remedy that stand around its tasks. */
+  /** Returns a copy of the race with the trial applied to its tasks and `setup`. */
   treat(race: Race, trial: Trial): Race
-  /** Takes back what a trial left in the database. */
+  /** Drops the index that a trial created. */
   clean?(race: Race): Promise<void>
 }
 
-/** How many schedules one way to try a remedy is worth, where the budget has as many left. */
+/** The maximum number of schedules for one trial. */
 const SCHEDULES_MAX = 200
 
 /**
- * Explores the tasks again with each remedy in turn, out of what the search has left of its schedules and seconds. A remedy
- * removes the race when no schedule shows one and the serial orders still do what they did: a remedy that makes the tasks
- * fail is none. The same seed and budget in schedules give the same answer.
+ * Explores the tasks again with each remedy, using the search's remaining schedules and seconds.
+ *
+ * A remedy removes the race if no schedule has a finding and the serial outcomes are unchanged. Without the
+ * second condition, a remedy that makes every task fail would pass. The result is deterministic for a given
+ * seed and number of schedules.
  */
 export async function tryRemedies(
   trials: Trials,
@@ -75,7 +77,7 @@ type Tried = {
   [K in RemedyResult['result']]: Omit<Extract<RemedyResult, { result: K }>, 'remedy'>
 }[RemedyResult['result']]
 
-/** What was found without the remedy. */
+/** The result of the search without a remedy. */
 interface Before {
   readonly finding: NonNullable<RaceReport['finding']>
   readonly tasks: readonly string[]
@@ -111,7 +113,8 @@ async function tryOne(
       ]
     if (treatment !== undefined && treatment.changed === 0 && trial.wrapped.length === 0)
       return [{ result: 'not tried', reason: 'no statement of the tasks could be changed so' }, used]
-    // An answer that is read after the COMMIT may still be that of another moment.
+    // Accept a remedy that fixes the rows even if returned values still differ. A task may read them after
+    // COMMIT.
     const isHarmless =
       report.finding?.difference?.costly === false && before.finding.difference?.costly !== false
     if (report.finding !== undefined && !isHarmless) {
@@ -125,7 +128,7 @@ async function tryOne(
       return [{ result: 'does not remove', how, schedules, anomaly: undefined, explanation }, used]
     }
     const told = isHarmless ? `${how}; only returned values may still differ from every serial order` : how
-    // The runs that find the race without the remedy have to be among them.
+    // The trial proves nothing if it had fewer runs than the search needed to find the race.
     if (!exhaustive && schedules < before.finding.run)
       return [{ result: 'not tried', reason: `the time was up after ${schedules} runs` }, used]
     return [{ result: 'removes', how: told, schedules, exhaustive }, used]

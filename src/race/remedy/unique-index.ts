@@ -1,6 +1,6 @@
 import type { RaceDatabase } from '../race.ts'
 
-/** The index that tries a unique constraint; one that a killed process left would hide the race. */
+/** The name of the trial index. It is fixed, so that a search can drop an index left by a killed process. */
 export const INDEX = 'holdfast_race_unique'
 
 export interface UniqueKey {
