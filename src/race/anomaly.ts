@@ -66,7 +66,7 @@ export function accessOf(
 ): RowAccess | undefined {
   checkArguments(
     'accessOf',
-    typeof step?.text === 'string' || `step must be one of a finding, got ${show(step)}`,
+    typeof step?.text === 'string' || `step must be an entry of finding.steps, got ${show(step)}`,
   )
   for (const [kind, pattern] of PATTERNS) {
     const table = pattern.exec(step.text)?.[1]
@@ -117,7 +117,7 @@ function together(steps: readonly Step[], first: RowAccess, second: RowAccess): 
 export function updateRemedy(update: string): string {
   const computes = /\bset\b[\s\S]*?("?\w+"?)\s*=\s*(?:\w+\.)?\1\s*[-+*/]/i.test(update)
   return computes
-    ? 'the condition in the UPDATE itself (WHERE the value is still enough), with a look at how many rows it changed'
+    ? 'the condition in the UPDATE itself (such as WHERE balance >= amount) with a check of the affected row count'
     : 'one UPDATE that computes the new value'
 }
 
@@ -160,7 +160,7 @@ export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] |
       anomaly: 'shared connection',
       responsible: shared,
       remedy:
-        'a connection for each request: the tasks share one connection, so each is part of the other one’s transaction, and neither locks nor SERIALIZABLE help; use a pool, and pool.connect() for a transaction',
+        'a connection for each request: the tasks share one connection, so they also share its transaction, and neither locks nor SERIALIZABLE help. Use pool.connect() for each transaction',
     }
   }
   const accesses = steps.filter((s) => s.error === undefined).flatMap((step) => accessOf(step) ?? [])
@@ -200,7 +200,7 @@ export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] |
     return {
       anomaly: 'check-then-insert',
       responsible: [inserted.read.step, inserted.w.step, inserted.own.step],
-      remedy: `a unique constraint on ${numbered}, and another attempt for the task that it refuses; or a sequence`,
+      remedy: `a unique constraint on ${numbered} with a retry after a violation, or a sequence`,
     }
   }
   if (inserted?.read.counts) {
@@ -208,7 +208,7 @@ export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] |
       anomaly: 'phantom',
       responsible: [inserted.read.step, inserted.w.step, inserted.own.step],
       remedy:
-        'a lock on the row that carries the limit (SELECT … FOR UPDATE on the parent), or SERIALIZABLE with retry; no unique key can say how many are allowed',
+        'a lock on the row that defines the limit (SELECT … FOR UPDATE on the parent), or SERIALIZABLE with retry; no unique key can limit the number of rows',
     }
   }
   if (inserted !== undefined) {
@@ -233,7 +233,7 @@ export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] |
     return {
       anomaly: 'write skew',
       responsible: [skew.read.step, skew.w.step, skew.own.step],
-      remedy: 'SERIALIZABLE with retry, or a lock on every row that the decision read (SELECT … FOR UPDATE)',
+      remedy: 'SERIALIZABLE with retry, or a lock on every row that the decision depends on (SELECT … FOR UPDATE)',
     }
   }
   const dirty = accesses
@@ -252,7 +252,7 @@ export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] |
     return {
       anomaly: 'dirty read',
       responsible: [dirty.w.step, dirty.read.step, dirty.last.step],
-      remedy: 'one transaction around both writes, so that nobody reads what does not stay',
+      remedy: 'one transaction around both writes, so that other tasks cannot read the intermediate state',
     }
   }
   const twice = accesses.find((first) =>
@@ -280,12 +280,12 @@ export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] |
       anomaly: 'not serializable',
       responsible: [],
       remedy:
-        'no statement takes part: keep what the tasks share in the database, or let one task at a time read and write it (a lock)',
+        'the race is outside the database: move the shared state into the database, or protect it with a lock',
     }
   }
   return {
     anomaly: 'not serializable',
     responsible: stale.slice(0, 1).flatMap(({ read, w, own }) => [read.step, w.step, own.step]),
-    remedy: 'SERIALIZABLE with retry, or a row lock on what the task reads in order to write',
+    remedy: 'SERIALIZABLE with retry, or a lock on the rows that the task reads before it writes',
   }
 }

@@ -21,7 +21,7 @@ export function headline(finding: RaceFinding, tasks: readonly string[]): string
   const refusal = neededRefusal(finding)
   if (refusal !== undefined)
     return oneLine(
-      `${listed(tasks)} ${tasks.length === 2 ? 'both' : 'all'} succeed, but one after the other, one of them fails with "${refusal}"`,
+      `${listed(tasks)} ${tasks.length === 2 ? 'both' : 'all'} succeed, but in any serial order one of them fails with "${refusal}"`,
     )
   const [first, ...others] = [...(difference?.changes ?? [])].sort((a, b) => weight(a) - weight(b))
   if (first === undefined) return oneLine(explanation)

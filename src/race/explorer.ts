@@ -175,7 +175,7 @@ export class Explorer {
     for (const { task, outside } of activity) {
       for (const server of outside) {
         this.#untested.add(
-          `${task} exchanged data with ${server} over a connection that was open before; the search does not control it, so other orders of that data were not tested`,
+          `${task} exchanged data with ${server} over an already open connection that the search does not control, so races on that server were not tested`,
         )
       }
     }
@@ -348,12 +348,12 @@ export class Explorer {
       this.#options.replay === undefined
     )
       this.#untested.add(
-        'the search ended after only serial orders had run: allow it more seconds or schedules',
+        'the search ended after only serial orders had run: increase seconds or schedules',
       )
     for (const [index, task] of this.#names.entries())
       if (activities.every((all) => all[index]?.steps === 0) && !failing.some((one) => one.task === task))
         this.#untested.add(
-          `${task} reached neither the database nor a yield point, so nothing came in between`,
+          `${task} reached neither the database nor a yield point, so it could not be interleaved with other tasks`,
         )
     const untested = [...this.#untested]
     return {

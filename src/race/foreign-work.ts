@@ -74,16 +74,16 @@ export function watchForeignWork(): { disable(): unknown } {
       const task = currentTask.getStore()
       if (task === undefined) return
       const note = (isUnderWay: () => boolean): void => {
-        task.foreign.set(id, { began: beginning(`${type} begun by task ${task.name}`), isUnderWay })
+        task.foreign.set(id, { began: beginning(`${type} started by task ${task.name}`), isUnderWay })
       }
       if (type === 'Timeout')
-        task.realTimer = beginning(`a timer taken before the search, begun by task ${task.name}`)
+        task.realTimer = beginning(`a real timer from a function saved before the search, started by task ${task.name}`)
       // Record the call site now. The socket connects later, when the user's code is no longer on the stack.
       else if (type === 'TCPWRAP' || type === 'PIPEWRAP')
-        sockets.set(id, beginning(`a connection begun by task ${task.name}`))
+        sockets.set(id, beginning(`a connection started by task ${task.name}`))
       else if (NETWORK.test(type)) noteNetwork(task, type, resource, sockets.get(trigger))
       else if (LASTING.has(type)) {
-        const began = beginning(`${LASTING.get(type)} begun by task ${task.name}`)
+        const began = beginning(`${LASTING.get(type)} started by task ${task.name}`)
         if (type !== 'MESSAGEPORT' || !LOADER.test(began.stack ?? '')) task.lasting = began
         else {
           // Node opens one port for each request to the loader thread, and closes it after the reply.
@@ -129,7 +129,7 @@ function isNative(type: string, resource: Any): boolean {
  * TCP connection is not set yet, so it is checked later.
  */
 function noteNetwork(task: Task, type: string, resource: Any, socket: Error | undefined): void {
-  const began = socket ?? beginning(`${type} begun by task ${task.name}`)
+  const began = socket ?? beginning(`${type} started by task ${task.name}`)
   if (type === 'TCPCONNECTWRAP') task.connecting.push({ began, isHere: () => listensHere(resource.port) })
   else if (type !== 'HTTPCLIENTREQUEST' || !isGoverned(resource.req)) task.uncontrolled ??= began
 }

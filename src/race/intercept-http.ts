@@ -81,8 +81,8 @@ export function interceptHttp(): () => void {
     url: { readonly hostname: string; readonly port: number },
   ): string | undefined => {
     const where = `${url.hostname}:${url.port}`
-    const began = fetchCall.getStore() ?? beginning(`a request begun by task ${task.name}`)
-    began.message = `a request to ${where} begun by task ${task.name}`
+    const began = fetchCall.getStore() ?? beginning(`a request started by task ${task.name}`)
+    began.message = `a request to ${where} started by task ${task.name}`
     if (!isLoopback(url.hostname) || !listensHere(url.port)) {
       task.uncontrolled ??= began
       return undefined

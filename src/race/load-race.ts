@@ -20,7 +20,7 @@ export async function loadRace(module: string, name: string): Promise<Race> {
     throw new HoldfastError(
       'RACE_MODULE_UNLOADABLE',
       {
-        reason: `${path} cannot be loaded by a thread or process of the search (${messageOf(cause)}): export the race as default from a file that needs no test runner, and import it in the test`,
+        reason: `${path} cannot be loaded in a worker (${messageOf(cause)}): export the race as default from a file that needs no test runner, and import it in the test`,
       },
       { cause: toInspectable(cause) },
     )
@@ -28,6 +28,6 @@ export async function loadRace(module: string, name: string): Promise<Race> {
   const race = races.find((one) => one.name === name)
   if (race !== undefined) return race
   throw new HoldfastError('RACE_MODULE_UNLOADABLE', {
-    reason: `${path} does not export the race "${name}" as default or in an array, which a thread or process of the search needs`,
+    reason: `${path} does not export the race "${name}", so workers cannot load it: add it to the default export`,
   })
 }

@@ -207,7 +207,7 @@ export function learnNoise(
     if (!learned)
       return { differences: [...found.values()], unexplained: describeDifference(compared, names) }
   }
-  return { differences: [...found.values()], unexplained: 'values that change together' }
+  return { differences: [...found.values()], unexplained: 'too many values depend on each other' }
 }
 
 /** Records the words in noisy places that both runs have in common. */
@@ -247,7 +247,7 @@ export function wordsIn({ rows, returned, errors }: Snapshot): [key: string, wor
 export function describeDifference(differences: readonly WordDifference[], names: readonly string[]): string {
   const first = differences.find(({ kind }) => kind !== 'time') ?? differences[0]
   return first === undefined
-    ? 'the same values in other places'
+    ? 'the same values appear in different places'
     : `${placeText(first.path, names)} is ${first.one}, then ${first.other}`
 }
 
@@ -258,7 +258,7 @@ export function placeText(path: string, names: readonly string[]): string {
   const name = names[Number(task)]
   return what === 'error of'
     ? `the error of ${name}`
-    : `what ${name} returned${rest === '' ? '' : ` (${rest.replace(/^\./, '')})`}`
+    : `the result of ${name}${rest === '' ? '' : ` (${rest.replace(/^\./, '')})`}`
 }
 
 /**
@@ -309,7 +309,7 @@ function compare(
       differences.push(...wordsOf(place, x, y, one, other)),
     )
     if (shape !== undefined)
-      return `${placeText(shape, names)} has another form: ${JSON.stringify(was)}, then ${JSON.stringify(is)}`
+      return `${placeText(shape, names)} changes its structure: ${JSON.stringify(was)}, then ${JSON.stringify(is)}`
   }
   return differences
 }

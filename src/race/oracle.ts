@@ -79,12 +79,12 @@ export class SerialOracle {
     const failed = all.filter((index) => outcome.errors[index] !== undefined && !refused.includes(index))
     for (const index of failed) {
       if (await this.#failsSerially(index, outcome.errors[index] as string)) continue
-      const explanation = `task ${this.#parts.names[index]} failed with "${outcome.errors[index]}", which no serial order does`
+      const explanation = `task ${this.#parts.names[index]} failed with "${outcome.errors[index]}", which does not happen in any serial order`
       return { serial: false, explanation }
     }
     const done = all.filter((index) => !failed.includes(index) && !refused.includes(index))
     if (done.length === all.length)
-      return { serial: false, explanation: 'the rows or returned values are those of no serial order' }
+      return { serial: false, explanation: 'the rows or returned values do not match any serial order' }
     for (const order of permutations(done)) {
       const serial = await this.serial(order)
       if (serial.rows !== outcome.rows || done.some((i) => serial.values[i] !== outcome.values[i])) continue
@@ -92,7 +92,7 @@ export class SerialOracle {
       const needless = await Promise.all(refused.map((index) => this.#isRefusedSerially(index, outcome)))
       return { serial: true, refused: refused.filter((_, at) => !needless[at]) }
     }
-    const explanation = 'the rows or returned values are those of no serial order of the tasks that succeeded'
+    const explanation = 'the rows or returned values do not match any serial order of the tasks that succeeded'
     return { serial: false, explanation }
   }
 

@@ -117,7 +117,7 @@ function checkDatabase({ name }: Race, compared: string, used: ReadonlySet<strin
   throw new HoldfastError('CONFIG_INVALID', {
     subject: `race "${name}"`,
     problems: [
-      `store is the database ${compared}, but the tasks use ${[...used].join(' and ')}: give both the same address`,
+      `store is the database ${compared}, but the tasks use ${[...used].join(' and ')}: connect both to the same database`,
     ],
   })
 }

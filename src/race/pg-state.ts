@@ -106,7 +106,7 @@ export class PgState {
       throw new HoldfastError('CONFIG_INVALID', {
         subject: 'race',
         problems: [
-          `setup is missing, and this database user may not restore the rows of ${tables.map(({ name }) => name).join(', ')} without it: that takes a superuser, or "grant set on parameter session_replication_role"`,
+          `the race has no setup, and the database user is not allowed to restore the rows of ${tables.map(({ name }) => name).join(', ')}: add a setup, connect as a superuser, or run "grant set on parameter session_replication_role"`,
         ],
       })
     }

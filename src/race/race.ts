@@ -180,7 +180,7 @@ export function checkRace(subject: string, race: Race, options: RaceOptions): vo
   checkArguments(
     subject,
     (typeof race?.name === 'string' && isObject('', race.definition?.tasks) === true) ||
-      `the first argument must be what race(…) gave, got ${show(race)}`,
+      `the first argument must be the result of race(…), got ${show(race)}`,
     isObject('options', options),
   )
 }

@@ -151,7 +151,7 @@ function cellOf(step: Step, rows: number, { responsible: marked, decision }: Rac
     ...(overtaken === undefined
       ? []
       : [
-          `<span class="decision">the decision rests on this; step ${overtaken} comes in between \u2192</span>`,
+          `<span class="decision">the task relies on this result, but step ${overtaken} runs before it acts \u2192</span>`,
         ]),
   ]
   return `<td class="${kinds.join(' ')}"${rows > 1 ? ` rowspan="${rows}"` : ''}>${lines.join('')}</td>`

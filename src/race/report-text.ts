@@ -41,8 +41,8 @@ export function decisionText({ decision, steps }: RaceFinding): string | undefin
   const isRead = /^\s*(select|with)\b/i.test(step.text)
   return oneLine(
     isRead
-      ? `${step.task} decides on what it read at step ${step.number}, and ${others.join(', ')} came in between`
-      : `${others.join(', ')} came in after step ${step.number} of ${step.task}`,
+      ? `${step.task} acts on the data it read at step ${step.number}, but ${others.join(', ')} ran in between`
+      : `${others.join(', ')} ran after step ${step.number} of ${step.task}`,
   )
 }
 
@@ -112,16 +112,16 @@ export function noteTexts({ failing, untested, refused, coverage, finding }: Rac
   return [
     ...failing.map(
       ({ task, error }) =>
-        `${task} fails in every serial order (${error}), so what it does after that was not explored`,
+        `${task} fails in every serial order (${error}), so its code after the failure was not explored`,
     ),
     ...untested,
     ...(finding === undefined ? refused : []).map(
       ({ task, error }) =>
-        `${task} was refused in some schedules, which no serial order does (${error}); its data is consistent, but its caller gets an error unless the task runs again`,
+        `${task} was refused in some schedules, but never in a serial order (${error}); the data is consistent, but the caller gets an error unless the task retries`,
     ),
     ...(coverage.unrepeated === 0
       ? []
-      : [`${counted(coverage.unrepeated, 'schedule')} ended otherwise, but not when repeated`]),
+      : [`${counted(coverage.unrepeated, 'schedule')} had a wrong outcome that could not be reproduced`]),
   ].map(oneLine)
 }
 

@@ -103,6 +103,6 @@ export function isReport(report: unknown): Check {
   const { name, tasks } = (report ?? {}) as Partial<RaceReport>
   return (
     (typeof name === 'string' && Array.isArray(tasks)) ||
-    `report must be what explore gave, got ${show(report)}`
+    `report must be the result of explore(), got ${show(report)}`
   )
 }

@@ -192,7 +192,7 @@ export class ScheduleRunner implements UnitRunner {
       if (unexplained === undefined) continue
       throw new HoldfastError('RACE_SCHEDULE_DIVERGED', {
         step: 0,
-        reason: `race "${this.#race.name}": the serial order ${this.#namesOf(order).join(', then ')} ends otherwise than before: ${unexplained}. Something outlives setup, such as a cache of this process`,
+        reason: `race "${this.#race.name}": the serial order ${this.#namesOf(order).join(', then ')} has a different outcome than before: ${unexplained}. Some state outlives setup, such as an in-memory cache`,
       })
     }
     this.#checkedMs = beganMs
@@ -249,9 +249,9 @@ export class ScheduleRunner implements UnitRunner {
     if (this.#first === undefined) return undefined
     return this.#findingOf(this.#first, {
       anomaly: 'state outlives setup',
-      explanation: `the first run ended otherwise than the same order later (${difference}), so something in this process outlives setup, such as a cache or a flag, and later runs did less`,
+      explanation: `the first run differs from later runs of the same order (${difference}), so some in-memory state outlives setup, such as a cache or a flag`,
       responsible: [],
-      remedy: 'reset it in setup, so that every run does what the first one did',
+      remedy: 'reset that state in setup, so that every run behaves like the first',
     })
   }
 
@@ -269,7 +269,7 @@ export class ScheduleRunner implements UnitRunner {
       )
       return this.#findingOf(executed, {
         anomaly: 'transaction left open',
-        explanation: `${task} returned a connection to its pool inside a transaction, so the next statements on that connection, whoever sends them, become part of it`,
+        explanation: `${task} returned a connection to its pool inside a transaction, so the next user of the connection continues that transaction`,
         responsible: responsible.map(({ number }) => number),
         remedy:
           'one connection for the whole transaction: pool.connect(), then BEGIN to COMMIT or ROLLBACK on that client, then release(); pool.query() may send each statement over another connection',
@@ -281,7 +281,7 @@ export class ScheduleRunner implements UnitRunner {
       anomaly: 'invariant violated',
       explanation: `${violated} without concurrency: ${this.#namesOf(order).join(', then ')}`,
       responsible: [],
-      remedy: 'no concurrency is needed for this: correct the invariant, the set-up or the tasks',
+      remedy: 'this is not a concurrency bug: correct the invariant, the setup or the tasks',
     })
   }
 

@@ -26,10 +26,10 @@ export function decodeSchedule(text: string, taskCount: number): number[] {
   checkArguments('decodeSchedule', isText('text', text), isCount('taskCount', taskCount, 1, 26))
   const problem = (why: string) =>
     new HoldfastError('CONFIG_INVALID', { subject: 'replay', problems: [`"${text.slice(0, 60)}" ${why}`] })
-  if (!/^r1:([a-z]([1-9]\d{0,5})?)*$/.test(text)) throw problem('is no schedule: it looks like r1:a2b3a')
+  if (!/^r1:([a-z]([1-9]\d{0,5})?)*$/.test(text)) throw problem('is not a schedule: expected a string like r1:a2b3a')
   return [...text.slice(3).matchAll(/([a-z])(\d*)/g)].flatMap(([, letter = 'a', count]) => {
     const index = letter.charCodeAt(0) - 97
-    if (index >= taskCount) throw problem(`names task ${letter}, and there are ${taskCount} tasks`)
+    if (index >= taskCount) throw problem(`names task ${letter}, but there are only ${taskCount} tasks`)
     return Array<number>(count ? Number(count) : 1).fill(index)
   })
 }

@@ -158,7 +158,7 @@ export class RaceScheduler {
       for (;;) {
         if (this.#steps.length > STEPS_MAX) {
           throw new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
-            reason: `no end after ${STEPS_MAX} steps: does a task retry for ever?`,
+            reason: `the schedule did not end after ${STEPS_MAX} steps: check whether a task retries forever`,
           })
         }
         const can = this.#tasks.filter((task) => !started.has(task) || this.#nextOp(task) !== undefined)
@@ -225,7 +225,7 @@ export class RaceScheduler {
     for (const task of this.#tasks) {
       task.closed = true
       for (const op of [...task.pending.splice(0), ...task.sent.splice(0)]) {
-        op.reject(new Error('the schedule was given up'))
+        op.reject(new Error('the schedule was aborted'))
       }
     }
     const began = realNow()
@@ -432,13 +432,13 @@ export class RaceScheduler {
       if (waiting.length === 0) {
         for (const task of stuck) if (task.lasting !== undefined) throw uncontrolled(task, task.lasting)
         throw new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
-          reason: `task ${names} waits for something that no task and no statement will give`,
+          reason: `task ${names} awaits a promise that no task or statement will resolve`,
         })
       }
       this.#deadlock ??= waiting
       for (const task of stuck) {
         for (const op of task.pending.splice(0))
-          op.reject(deadlockError('the pool is exhausted by tasks that wait for it'))
+          op.reject(deadlockError('the pool is exhausted: the tasks hold all connections and wait for more'))
         await this.#settle(task)
       }
       return
@@ -454,7 +454,7 @@ export class RaceScheduler {
       .map((task) => ({
         task: task.name,
         waitsFor: edges.map((edge) => edge.task),
-        statement: 'no statement: what it awaits is in memory, or the explorer does not govern it',
+        statement: 'no statement: the task awaits something in memory or outside the control of the search',
       }))
     this.#deadlock ??= [...edges, ...inMemory]
     const victim = blocked.sort((a, b) => (b.op.step?.number ?? 0) - (a.op.step?.number ?? 0))[0]
@@ -491,7 +491,7 @@ function uncontrolled(task: Task, began: Error): Error {
   return new HoldfastError(
     'RACE_UNCONTROLLED_AWAIT',
     {
-      reason: `task ${task.name} waits for something that the explorer does not govern (${began.message}${placeOf(began)}): keep such waits out of tasks, or replace them`,
+      reason: `task ${task.name} waits for something that the search does not control (${began.message}${placeOf(began)}): move the call out of the task, or replace it with a stub`,
     },
     { cause: began },
   )

@@ -55,7 +55,7 @@ export function watchSpinning(spinnable: Spinnable): () => void {
   const { race, names, limitMs } = spinnable
   if (watched?.race !== race || watched.names !== names) {
     const texts = ['the file, `setup` or `invariant`', ...names.map((name) => `task ${name}`)].map((what) =>
-      textsOf(`race "${race}": ${what} has kept the event loop for ${limitMs} ms`),
+      textsOf(`race "${race}": ${what} has blocked the event loop for ${limitMs} ms`),
     )
     thread?.postMessage({ texts, ends: ending !== undefined, children: [...children] } satisfies WatchedRaces)
   }
@@ -67,7 +67,7 @@ export function watchSpinning(spinnable: Spinnable): () => void {
 
 function textsOf(message: string): Texts {
   if (ending !== undefined) return ending(new HoldfastError('RACE_SPINNING', { reason: message }))
-  return { error: `holdfast: ${message}; it cannot be stopped from here\n`, output: '' }
+  return { error: `holdfast: ${message}; stop the process manually if it hangs\n`, output: '' }
 }
 
 /** Enables the watchdog while `load` imports a race file. */
@@ -88,7 +88,7 @@ function startThread(): Worker | undefined {
   if (isSource && !(process.features as { typescript?: unknown }).typescript) return undefined
   const file = isSource ? './spin-thread.ts' : './spin-thread.js'
   const started = new Worker(new URL(file, import.meta.url), { workerData: { cells }, execArgv: [] })
-  started.on('error', (error) => process.emitWarning(`tasks that spin are not seen: ${error.message}`))
+  started.on('error', (error) => process.emitWarning(`the watchdog failed, so endless loops in tasks will not be detected: ${error.message}`))
   started.unref()
   return started
 }

@@ -183,7 +183,7 @@ export class Task {
   ): void {
     this.#refused += 1
     if (/^rollback\b/i.test(op.text)) op.send(stepOf(op, 0, this.name)).then(resolve, reject)
-    else if (this.#refused < 100) reject(new Error('the schedule was given up'))
+    else if (this.#refused < 100) reject(new Error('the schedule was aborted'))
   }
 
   /**

@@ -24,7 +24,7 @@ export async function inTurn<T>(race: string, waitMs: number, search: () => Prom
   if (currentTask.getStore() !== undefined)
     throw new HoldfastError('CONFIG_INVALID', {
       subject: `race "${race}"`,
-      problems: ['a task cannot search a race itself'],
+      problems: ['a search cannot be started from inside a task'],
     })
   const before = shared[LAST]
   let end = (): void => {}

@@ -108,7 +108,7 @@ export function chooseOf(unit: Unit, names: readonly string[]): Choose {
     case 'prefix':
       return follow(
         unit.choices,
-        (task) => `task ${names[task]} was ready there before and is not now: the code is not deterministic`,
+        (task) => `task ${names[task]} was ready at this step in an earlier run, but is not ready now: the code is not deterministic`,
       )
     case 'guess': {
       const { choices } = unit
@@ -118,7 +118,7 @@ export function chooseOf(unit: Unit, names: readonly string[]): Choose {
       }
     }
     case 'replay':
-      return follow(unit.choices, (task) => `task ${names[task]} should go on and cannot`)
+      return follow(unit.choices, (task) => `task ${names[task]} is next in the schedule, but is blocked or has ended`)
     case 'walk':
       return randomWalk(seeded(unit.seed))
     case 'priorities':

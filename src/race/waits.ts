@@ -36,7 +36,7 @@ export function settledWithin(op: Op, ms: number): Promise<boolean> {
 /** Returns the error for a statement that has no reply although no task blocks it. */
 export function unanswered(op: Op, ms: number): HoldfastError<'RACE_UNCONTROLLED_AWAIT'> {
   return new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
-    reason: `"${op.text}" got no answer within ${ms} ms, and no task holds it up: it takes that long, or it waits for a session that is not one of the tasks`,
+    reason: `"${op.text}" got no answer within ${ms} ms, and no task blocks it: either it is slow (increase stallMs), or it waits for a session that is not one of the tasks`,
   })
 }
 

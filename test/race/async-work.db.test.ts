@@ -123,7 +123,7 @@ it('reports the call site of a setTimeout reference that was saved before the se
   const taken = setTimeout
   const wait = () => new Promise((resolve) => taken(resolve, 60_000))
   await expect(runSearch({ alice: wait, bob: wait })).rejects.toThrow(
-    /a timer taken before the search, begun by task \w+, at .*async-work\.db\.test\.ts:\d+/,
+    /a real timer from a function saved before the search, started by task \w+, at .*async-work\.db\.test\.ts:\d+/,
   )
 })
 
@@ -176,7 +176,7 @@ it.each<[string, () => unknown]>([
     bob: () => take(2),
   }
   await expect(runSearch(tasks, 25, { stallMs: 200 })).rejects.toThrow(
-    new RegExp(`${what} begun by task alice, at .*async-work\\.db\\.test\\.ts:\\d+`),
+    new RegExp(`${what} started by task alice, at .*async-work\\.db\\.test\\.ts:\\d+`),
   )
 })
 
@@ -199,7 +199,7 @@ it('rejects a task that waits for another task, because it cannot run serially',
     },
   }
   await expect(explore(race('governed', definition), { schedules: 25, stallMs: 200 })).rejects.toThrow(
-    'task alice waits for something that no task and no statement will give',
+    'task alice awaits a promise that no task or statement will resolve',
   )
 })
 
@@ -281,7 +281,7 @@ it('without a setup, the rows are restored before each schedule and at the end',
   expect(await read()).toEqual(before)
   const useless = race('useless setup', { store: db.pool, tasks, setup: () => {} })
   await expect(explore(useless)).rejects.toThrow(
-    /account\.balance is 97, then 94, then 91\. .*no setup that undoes/,
+    /account\.balance is 97, then 94, then 91\. .*setup does not undo/,
   )
 })
 

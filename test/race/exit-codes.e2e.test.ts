@@ -124,28 +124,28 @@ const endings: Record<string, Ending> = {
     args: ['--spin-seconds', '1'],
     code: null,
     error: 'RACE_SPINNING',
-    says: /the file, `setup` or `invariant` has kept the event loop for 1000 ms/,
+    says: /the file, `setup` or `invariant` has blocked the event loop for 1000 ms/,
   },
   'a task that spins': {
     file: withdraw('\nfor (;;);'),
     args: ['--spin-seconds', '1'],
     code: null,
     error: 'RACE_SPINNING',
-    says: /race "withdraw": task alice has kept the event loop for 1000 ms/,
+    says: /race "withdraw": task alice has blocked the event loop for 1000 ms/,
   },
   'a task that calls nextTick forever': {
     file: withdraw('\nawait new Promise(() => { const f = () => process.nextTick(f); f() })'),
     args: ['--spin-seconds', '1'],
     code: null,
     error: 'RACE_SPINNING',
-    says: /task alice has kept the event loop/,
+    says: /task alice has blocked the event loop/,
   },
   'a task that spins in a worker of the search': {
     file: withdraw('\nfor (;;) await null'),
     args: ['--spin-seconds', '1', '--workers', '1'],
     code: 2,
     error: 'RACE_SPINNING',
-    says: /task alice has kept the event loop/,
+    says: /task alice has blocked the event loop/,
   },
 }
 

@@ -45,7 +45,7 @@ it('identifies the stale read among many statements, in a report of at most 40 l
   const report = await explore(race('wide', { store: db.pool, setup, tasks }), { remedies: false })
   const text = renderReport(report)
   expect(text).toMatch(
-    /^wide: account 2: balance is 110 instead of 130\n {2}LOST UPDATE: ten decides on what it read at step 8/,
+    /^wide: account 2: balance is 110 instead of 130\n {2}LOST UPDATE: ten acts on the data it read at step 8/,
   )
   expect(report.finding?.steps[7]?.text).toContain('select balance')
   expect(text.split('\n').length).toBeLessThanOrEqual(40)

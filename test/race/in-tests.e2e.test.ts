@@ -112,9 +112,9 @@ describe('yieldPoint', () => {
 
   it('lets another task run, and appears as a step in the report', async () => {
     const { finding } = await look(() => yieldPoint('count the visit'))
-    expect(finding?.explanation).toContain('no serial order')
+    expect(finding?.explanation).toContain('do not match any serial order')
     expect(finding?.steps.map(({ kind, text }) => [kind, text])).toContainEqual(['yield', 'count the visit'])
-    expect(finding?.remedy).toMatch(/^no statement takes part: /)
+    expect(finding?.remedy).toMatch(/^the race is outside the database: /)
   })
 
   it('is required to interleave code that sends no statements', async () => {

@@ -125,7 +125,7 @@ describe('serial orders', () => {
 
   it('are rejected if values carry over from one run to the next', () => {
     expect(() => learn(balance(97), balance(94), balance(91))).toThrow(
-      /race "deposits": the serial order ann gave two different outcomes: account.balance is 97, then 94, then 91/,
+      /race "deposits": the serial order ann produced two different outcomes: account.balance is 97, then 94, then 91/,
     )
     expect(() => learn(balance('on'), balance('off'), balance('on'))).toThrow(
       /account.balance is on, then off/,

@@ -32,7 +32,7 @@ describe('the serial oracle', () => {
   it('accepts only the outcome of a serial order', async () => {
     expect(await oracle().judge(done, outcome('both'))).toEqual({ serial: true, refused: [] })
     expect(await oracle().judge(done, outcome('none'))).toMatchObject({
-      explanation: expect.stringMatching(/no serial order/),
+      explanation: expect.stringMatching(/any serial order/),
     })
   })
 

@@ -20,18 +20,18 @@ describe('a SELECT to which FOR UPDATE can be added', () => {
   })
 
   it.each([
-    ['select count(*) from booking', 'it adds up rows'],
-    ['select room, 1 from booking group by room', 'it adds up rows'],
-    ['select distinct room from booking', 'it adds up rows'],
-    ['select 1 union select 2 from a', 'it holds several SELECTs'],
-    ['select id from a where b in (select b from c)', 'it holds several SELECTs'],
+    ['select count(*) from booking', 'it aggregates rows'],
+    ['select room, 1 from booking group by room', 'it aggregates rows'],
+    ['select distinct room from booking', 'it aggregates rows'],
+    ['select 1 union select 2 from a', 'it contains several SELECTs'],
+    ['select id from a where b in (select b from c)', 'it contains several SELECTs'],
     ['select a.id from a join b on a.id = b.id', 'it reads several tables'],
     ['select a.id from a, b where a.id = b.id', 'it reads several tables'],
-    ['select id from a for share', 'it locks already'],
-    ['select now()', 'it reads no table'],
-    ['select 1 from a; select 2 from b', 'it is several statements'],
-    ['with x as (select 1) select 1 from x', 'it is no SELECT'],
-    ['update a set b = 1', 'it is no SELECT'],
+    ['select id from a for share', 'it already locks its rows'],
+    ['select now()', 'it does not read a table'],
+    ['select 1 from a; select 2 from b', 'it contains several statements'],
+    ['with x as (select 1) select 1 from x', 'it is not a SELECT'],
+    ['update a set b = 1', 'it is not a SELECT'],
   ])('not %s', (text, why) => {
     expect(whyNotPlain(text)).toBe(why)
   })

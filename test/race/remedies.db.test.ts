@@ -58,7 +58,7 @@ describe('remedies', () => {
     expect(of('serializable')).toMatchObject(CLEAN)
     expect(of('unique constraint')).toMatchObject({ result: 'not tried' })
     expect(renderReport(report)).toMatch(
-      /row lock +removes it: \d+ runs clean, every schedule among them \(FOR UPDATE/,
+      /row lock +removes it: \d+ clean runs, covering every schedule \(FOR UPDATE/,
     )
     expect(raceHtml([report], { title: 'x' }).match(/<tr class="good">/g)).toHaveLength(3)
   })
@@ -158,7 +158,7 @@ describe('remedies', () => {
       }
     }
     const { of } = await runSearch({ alice: past(10), bob: past(20) })
-    expect(of('row lock')).toMatchObject({ reason: expect.stringContaining('past the pool') })
+    expect(of('row lock')).toMatchObject({ reason: expect.stringContaining('bypasses the pool') })
     expect(of('version check')).toMatchObject({ result: 'removes' })
   })
 
@@ -212,7 +212,7 @@ describe('remedies', () => {
     expect(of('row lock')).toMatchObject({
       result: 'does not remove',
       anomaly: undefined,
-      explanation: 'alice, then bob ends otherwise with it',
+      explanation: 'it changes the outcome of the serial order alice, then bob',
     })
   })
 })
@@ -228,7 +228,7 @@ describe('trying remedies', () => {
     expect(few.of('serializable')).toEqual({
       remedy: 'serializable',
       result: 'not tried',
-      reason: 'the budget of the search is spent',
+      reason: 'the search has no time or schedules left',
     })
   })
 

@@ -55,7 +55,7 @@ const cases: readonly {
     name: 'a lost update, whose writer waits',
     replay: 'r1:a2b3aba',
     tasks: { alice: withdraw(30, ''), bob: withdraw(50, '') },
-    why: /no serial order/,
+    why: /any serial order/,
     anomaly: 'lost update',
     waits: 1,
   },

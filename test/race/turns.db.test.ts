@@ -50,7 +50,7 @@ it('refuses a search within a task', async () => {
   const inner = additions('inner', 'update shared set n = n + $1')
   const outer = race('outer', { store: db.pool, tasks: { a: () => explore(inner), b: () => 1 } })
   expect((await explore(outer)).failing).toMatchObject([
-    { task: 'a', error: expect.stringContaining('a task cannot search a race itself') },
+    { task: 'a', error: expect.stringContaining('a search cannot be started from inside a task') },
   ])
 })
 

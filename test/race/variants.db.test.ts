@@ -66,7 +66,7 @@ it('tries remedies on statements with comments', async () => {
     await run('-- write\nupdate counter set n = $1 where id = 1', [Number(rows[0].n) + 1])
   })
   const text = renderReport(await runSearch(tasks, { remedies: true, schedules: 120 }))
-  expect(text).toMatch(/decides on what it read.*row lock +removes it.*version check +removes it/s)
+  expect(text).toMatch(/acts on the data it read.*row lock +removes it.*version check +removes it/s)
 })
 
 it('reports a row lock as not tried if it cannot be added to the stale read', async () => {

@@ -8,17 +8,17 @@ export function covered(text: string): string {
 }
 
 const OBSTACLES: readonly (readonly [RegExp, string])[] = [
-  [/^(?!\s*select\b)/i, 'it is no SELECT'],
-  [/;\s*\S/, 'it is several statements'],
-  [/\bselect\b[\s\S]*\bselect\b|\b(union|intersect|except)\b/i, 'it holds several SELECTs'],
+  [/^(?!\s*select\b)/i, 'it is not a SELECT'],
+  [/;\s*\S/, 'it contains several statements'],
+  [/\bselect\b[\s\S]*\bselect\b|\b(union|intersect|except)\b/i, 'it contains several SELECTs'],
   [
     /\b(count|sum|avg|min|max|array_agg|json_agg|jsonb_agg|string_agg|bool_or|bool_and)\s*\(/i,
-    'it adds up rows',
+    'it aggregates rows',
   ],
-  [/\b(group\s+by|having|distinct|over\s*\()/i, 'it adds up rows'],
-  [/\bfor\s+(update|share|no\s+key\s+update|key\s+share)\b/i, 'it locks already'],
+  [/\b(group\s+by|having|distinct|over\s*\()/i, 'it aggregates rows'],
+  [/\bfor\s+(update|share|no\s+key\s+update|key\s+share)\b/i, 'it already locks its rows'],
   [/\bjoin\b|\bfrom\b[^;]*?,[^;]*?(\bwhere\b|$)/i, 'it reads several tables'],
-  [/^(?![\s\S]*\bfrom\b)/i, 'it reads no table'],
+  [/^(?![\s\S]*\bfrom\b)/i, 'it does not read a table'],
 ]
 
 /**

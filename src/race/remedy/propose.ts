@@ -40,7 +40,7 @@ export type Proposal = { readonly remedy: RemedyName } & (
 export type FindingToRemedy = Pick<RaceFinding, 'anomaly' | 'steps' | 'responsible' | 'deadlock'>
 
 export const NOTHING: Trial = { how: '', wrapped: [], begin: 'begin', again: [], againOn: [] }
-export const NO_DEADLOCK = 'no task waits for another in a circle'
+export const NO_DEADLOCK = 'the finding is not a deadlock'
 
 /** Works out how to apply each standard remedy without changing the user's code. */
 export function propose(finding: FindingToRemedy, tasks: readonly string[]): Proposal[] {
@@ -83,7 +83,7 @@ function rowLock(finding: FindingToRemedy, facts: readonly TaskFacts[]): Proposa
     reason:
       first === undefined
         ? 'no task reads before it writes'
-        : `FOR UPDATE cannot stand at step ${first.number}: ${whyNotPlain(first.text)}`,
+        : `FOR UPDATE cannot be added to step ${first.number}: ${whyNotPlain(first.text)}`,
   }
 }
 
@@ -105,14 +105,14 @@ function versionCheck(finding: FindingToRemedy, facts: readonly TaskFacts[]): Pr
     return whyNotPlain(step.text) === undefined && later.some((update) => isSameRow(step, update))
   })
   if (reads.length === 0)
-    return { remedy, reason: 'as far as the conditions tell, no task reads the row that it then updates' }
+    return { remedy, reason: 'judging by the WHERE conditions, no task reads the row that it then updates' }
   const again = restartable(facts)
   return {
     remedy,
     trials: [
       {
         ...NOTHING,
-        how: `the update after ${stepsText(reads)} only of the version that was read${againText(again)}`,
+        how: `the update after ${stepsText(reads)} checks the row version${againText(again)}`,
         treatment: new CheckedVersions(new Set(reads.map((step) => step.text))),
         again,
         againOn: ['40001'],
@@ -162,7 +162,7 @@ export function uniqueConstraint(finding: FindingToRemedy): Proposal {
   const insert = finding.steps.find((step) => step.number === inserted?.step)
   const read = accesses.find(({ kind, table }) => kind === 'read' && table === inserted?.table)
   if (insert === undefined || read === undefined)
-    return { remedy, reason: 'no task inserts a row after it looked for one like it' }
+    return { remedy, reason: 'no task inserts a row after checking whether it exists' }
   const target = insertTarget(insert.text)
   const numbered = numberedColumn(finding.steps.find((step) => step.number === read.step) as Step, insert)
   const condition = conditionOf(finding.steps.find((step) => step.number === read.step)?.text ?? '')
@@ -172,14 +172,14 @@ export function uniqueConstraint(finding: FindingToRemedy): Proposal {
       remedy,
       trials: [uniqueTrial({ ...key, table: target.table, columns: [...(key?.columns ?? []), numbered] })],
     }
-  if (read.counts) return { remedy, reason: 'a unique key cannot say how many rows are allowed' }
+  if (read.counts) return { remedy, reason: 'a unique key cannot limit the number of rows' }
   if (target === undefined || key === undefined)
     return { remedy, reason: `"${condition}" at step ${read.step} does not compare columns with values` }
   const missing = key.columns.filter(
     (column) =>
       !column.endsWith(')') && target.columns?.includes(column.replaceAll('"', '').toLowerCase()) === false,
   )
-  if (missing.length > 0) return { remedy, reason: `the insert does not give ${missing.join(', ')}` }
+  if (missing.length > 0) return { remedy, reason: `the INSERT does not set ${missing.join(', ')}` }
   return { remedy, trials: [uniqueTrial({ ...key, table: target.table })] }
 }
 
@@ -215,7 +215,7 @@ export function retryRemedy(facts: readonly TaskFacts[], on: string): Proposal {
   if (again.length === 0)
     return {
       remedy: 'retry',
-      reason: 'the tasks leave something behind before they fail, so they cannot be run again',
+      reason: 'the tasks commit more than once, so they cannot be retried safely',
     }
   return {
     remedy: 'retry',

@@ -33,14 +33,14 @@ export type RemedyResult =
   | { readonly remedy: RemedyName; readonly result: 'not tried'; readonly reason: string }
 
 function stillText({ anomaly, explanation }: Extract<RemedyResult, { result: 'does not remove' }>): string {
-  return anomaly === undefined || anomaly === 'error' ? explanation : `${anomaly} still`
+  return anomaly === undefined || anomaly === 'error' ? explanation : `still found: ${anomaly}`
 }
 
 /** Describes the result of a remedy in one line of the report. */
 export function remedyText(tried: RemedyResult): string {
   switch (tried.result) {
     case 'removes':
-      return `removes it: ${tried.schedules} runs clean${tried.exhaustive ? ', every schedule among them' : ''} (${tried.how})`
+      return `removes it: ${tried.schedules} clean runs${tried.exhaustive ? ', covering every schedule' : ''} (${tried.how})`
     case 'does not remove':
       return `does not remove it: ${stillText(tried)} (${tried.how})`
     case 'not tried':
@@ -55,7 +55,7 @@ const PHRASES: Readonly<Record<RemedyName, string>> = {
   serializable: 'SERIALIZABLE with retry',
   'unique constraint': 'a unique constraint',
   'ordered locking': 'ordered locking',
-  retry: 'another attempt for the task that is refused',
+  retry: 'a retry of the refused task',
 }
 
 /**

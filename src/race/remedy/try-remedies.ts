@@ -68,7 +68,7 @@ export async function tryRemedies(
       result = { remedy, ...tried } as RemedyResult
       if (tried.result === 'removes') break
     }
-    results.push(result ?? { remedy, result: 'not tried', reason: 'the budget of the search is spent' })
+    results.push(result ?? { remedy, result: 'not tried', reason: 'the search has no time or schedules left' })
   }
   return results
 }
@@ -107,12 +107,12 @@ async function tryOne(
       return [
         {
           result: 'not tried',
-          reason: 'statements that go past the pool of `store` cannot be put into one transaction',
+          reason: 'a task bypasses the pool of `store`, so its statements cannot be put into one transaction',
         },
         used,
       ]
     if (treatment !== undefined && treatment.changed === 0 && trial.wrapped.length === 0)
-      return [{ result: 'not tried', reason: 'no statement of the tasks could be changed so' }, used]
+      return [{ result: 'not tried', reason: 'the remedy does not apply to any statement of the tasks' }, used]
     // Accept a remedy that fixes the rows even if returned values still differ. A task may read them after
     // COMMIT.
     const isHarmless =
@@ -124,13 +124,13 @@ async function tryOne(
     }
     if (other !== undefined) {
       const orderText = other.order.map((task) => before.tasks[task]).join(', then ')
-      const explanation = `${orderText} ends otherwise with it`
+      const explanation = `it changes the outcome of the serial order ${orderText}`
       return [{ result: 'does not remove', how, schedules, anomaly: undefined, explanation }, used]
     }
     const told = isHarmless ? `${how}; only returned values may still differ from every serial order` : how
     // The trial proves nothing if it had fewer runs than the search needed to find the race.
     if (!exhaustive && schedules < before.finding.run)
-      return [{ result: 'not tried', reason: `the time was up after ${schedules} runs` }, used]
+      return [{ result: 'not tried', reason: `the search reached its limit after ${schedules} runs` }, used]
     return [{ result: 'removes', how: told, schedules, exhaustive }, used]
   } catch (error) {
     const reason = `with ${how}: ${messageOf(error)}`
