@@ -9,8 +9,14 @@
  *
  * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
  */
-import { accessesOf, meet, type StepStatement, type TableAccess } from '../race/interruptions.ts'
+
 import { PURE_FUNCTIONS } from '../race/sql-words.ts'
+import {
+  accessesOf,
+  mayTouchSameRow,
+  type StepStatement,
+  type TableAccess,
+} from '../race/suggest-preemptions.ts'
 import { credentialHeaders, withCredentialsOf } from './credentials.ts'
 import { digest, type RecordedCall, requestShape, statementShape } from './model.ts'
 
@@ -149,11 +155,11 @@ function exposure(own: Profile, other: Profile): Suspicion {
         !lock.inserts &&
         lock.unit === first.unit &&
         lock.at <= first.at &&
-        other.uses.some((theirs) => theirs.locks && meet(lock, theirs)),
+        other.uses.some((theirs) => theirs.locks && mayTouchSameRow(lock, theirs)),
     )
     for (const later of touched.filter(({ at }) => at > first.at)) {
       const decides = !first.writes && later.writes
-      const writesBack = decides && meet(first, later)
+      const writesBack = decides && mayTouchSameRow(first, later)
       const isKeptOut =
         first.unit === later.unit &&
         (isLocked || (writesBack && !later.inserts && hasLevel(own, 'repeatable read')))
@@ -167,7 +173,7 @@ function exposure(own: Profile, other: Profile): Suspicion {
 }
 
 function conflicts(a: Use, b: Use): boolean {
-  if (!meet(a, b)) return false
+  if (!mayTouchSameRow(a, b)) return false
   if (a.inserts && b.inserts) return a.words.has('conflict') || b.words.has('conflict')
   return (a.locks && b.locks) || changes(a, b) || changes(b, a)
 }

@@ -3,7 +3,7 @@
  * database state before each call can be saved.
  */
 import { messageOf } from '../core/thrown.ts'
-import type { StepStatement } from '../race/interruptions.ts'
+import type { StepStatement } from '../race/suggest-preemptions.ts'
 import type { DatabaseState } from './database-state.ts'
 import { launch, orUndefinedAfter, type Project } from './launch.ts'
 import type { CallEnd, CallStart, RecordedCall } from './model.ts'

@@ -4,9 +4,10 @@
  * The diagnosis is a heuristic that compares the text and order of the statements. It chooses the wording of
  * the report, but never decides whether a schedule is a race.
  */
+
 import { checkArguments, isList, show } from '../core/arguments.ts'
-import { conditionOf, numberedColumn } from './remedy/plain-select.ts'
 import type { WaitEdge } from './scheduler.ts'
+import { conditionOf, numberedColumn } from './sql-text.ts'
 import type { Step } from './task.ts'
 import { valueText } from './value-text.ts'
 
@@ -95,18 +96,18 @@ function withValues(text: string, condition: string, values: readonly unknown[])
 }
 
 /** True if both accesses appear to touch the same rows. An access without a condition matches every row. */
-function meet(write: RowAccess, other: RowAccess): boolean {
+function touchSameRows(write: RowAccess, other: RowAccess): boolean {
   if (write.table !== other.table) return false
   return write.where === other.where || write.where === '' || other.where === ''
 }
 
 /** True if both writes are in one transaction, so that no other task sees the first without the second. */
-function together(steps: readonly Step[], first: RowAccess, second: RowAccess): boolean {
+function inSameTransaction(steps: readonly Step[], first: RowAccess, second: RowAccess): boolean {
   let open = false
-  for (const { task, number, text, with: companions } of steps) {
+  for (const { task, number, text, with: pipelined } of steps) {
     if (task !== first.task || number >= second.step) continue
-    if (/^\s*(begin|start\s+transaction)\b/i.test(text) || companions?.before !== undefined) open = true
-    if (/^\s*(commit|rollback(?!\s+to)|end|abort)\b/i.test(text) || companions?.after !== undefined)
+    if (/^\s*(begin|start\s+transaction)\b/i.test(text) || pipelined?.before !== undefined) open = true
+    if (/^\s*(commit|rollback(?!\s+to)|end|abort)\b/i.test(text) || pipelined?.after !== undefined)
       open = false
     if (number >= first.step && !open) return false
   }
@@ -133,12 +134,12 @@ function numberedBy(steps: readonly Step[], read: RowAccess, insert: RowAccess):
 function sharedTransaction(steps: readonly Step[]): number[] | undefined {
   const open = new Map<number, Step>()
   for (const step of steps) {
-    const { connection, text, with: companions, autocommit } = step
+    const { connection, text, with: pipelined, autocommit } = step
     if (connection === undefined || autocommit) continue
     const begun = open.get(connection)
     if (begun !== undefined && begun.task !== step.task) return [begun.number, step.number]
-    if (/^\s*(begin|start\s+transaction)\b/i.test(companions?.before ?? text)) open.set(connection, step)
-    if (/^\s*(commit|rollback(?!\s+to)|end|abort)\b/i.test(companions?.after ?? text)) open.delete(connection)
+    if (/^\s*(begin|start\s+transaction)\b/i.test(pipelined?.before ?? text)) open.set(connection, step)
+    if (/^\s*(commit|rollback(?!\s+to)|end|abort)\b/i.test(pipelined?.after ?? text)) open.delete(connection)
   }
   return undefined
 }
@@ -233,18 +234,19 @@ export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] |
     return {
       anomaly: 'write skew',
       responsible: [skew.read.step, skew.w.step, skew.own.step],
-      remedy: 'SERIALIZABLE with retry, or a lock on every row that the decision depends on (SELECT … FOR UPDATE)',
+      remedy:
+        'SERIALIZABLE with retry, or a lock on every row that the decision depends on (SELECT … FOR UPDATE)',
     }
   }
   const dirty = accesses
     .filter((read) => read.kind === 'read')
     .flatMap((read) =>
       writes
-        .filter((w) => w.task !== read.task && w.at < read.at && meet(w, read))
+        .filter((w) => w.task !== read.task && w.at < read.at && touchSameRows(w, read))
         .flatMap((w) =>
           writes
             .filter((last) => last.task === w.task && last.at > read.at && last.kind !== 'insert')
-            .filter((last) => meet(last, w) && !together(steps, w, last))
+            .filter((last) => touchSameRows(last, w) && !inSameTransaction(steps, w, last))
             .map((last) => ({ w, read, last })),
         ),
     )[0]

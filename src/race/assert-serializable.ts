@@ -1,13 +1,13 @@
 import { HoldfastError } from '../core/index.ts'
 import { exploreWithin } from './explore.ts'
 import { checkRace, type Race, type RaceOptions, resolveRaceOptions } from './race.ts'
-import { renderReport } from './render.ts'
 import type { RaceReport } from './report.ts'
+import { renderReport } from './report-terminal.ts'
 
 /** The default time limit of a test in Vitest and Jest. */
 const TEST_MS = 5_000
 /** The fraction of the time limit that the search may use. The rest is a reserve for a busy machine. */
-const SHARE = 0.75
+const SEARCH_FRACTION = 0.75
 
 /** Returns the time limit of the current Vitest test, or the default limit under other test runners. */
 function testMs(): number {
@@ -24,7 +24,7 @@ function testMs(): number {
  */
 async function exploreInTest(race: Race, given: RaceOptions): Promise<RaceReport> {
   checkRace('explore', race, given)
-  const limit = (testMs() * SHARE) / 1_000
+  const limit = (testMs() * SEARCH_FRACTION) / 1_000
   const options = resolveRaceOptions({ seconds: limit, ...race.definition.options, ...given })
   const report = await exploreWithin(race, options, limit)
   if (report.finding === undefined && !report.ok)

@@ -16,12 +16,12 @@ export function headline(finding: RaceFinding, tasks: readonly string[]): string
   if (violated) return oneLine(explanation)
   if (deadlock !== undefined) {
     const stuck = [...new Set(deadlock.map(({ task }) => task))]
-    return oneLine(`${listed(stuck)} wait for each other (deadlock)${victims(finding, tasks)}`)
+    return oneLine(`${joinTaskNames(stuck)} wait for each other (deadlock)${victims(finding, tasks)}`)
   }
-  const refusal = neededRefusal(finding)
+  const refusal = missingSerialError(finding)
   if (refusal !== undefined)
     return oneLine(
-      `${listed(tasks)} ${tasks.length === 2 ? 'both' : 'all'} succeed, but in any serial order one of them fails with "${refusal}"`,
+      `${joinTaskNames(tasks)} ${tasks.length === 2 ? 'both' : 'all'} succeed, but in any serial order one of them fails with "${refusal}"`,
     )
   const [first, ...others] = [...(difference?.changes ?? [])].sort((a, b) => weight(a) - weight(b))
   if (first === undefined) return oneLine(explanation)
@@ -31,7 +31,7 @@ export function headline(finding: RaceFinding, tasks: readonly string[]): string
 }
 
 /** If all tasks succeeded here but a task fails in every serial order, returns that task's error message. */
-export function neededRefusal({ outcome, serial }: RaceFinding): string | undefined {
+export function missingSerialError({ outcome, serial }: RaceFinding): string | undefined {
   if (outcome.errors.some((error) => error !== undefined)) return undefined
   const errors = serial.map((one) => one.outcome.errors.find((error) => error !== undefined))
   const [first] = errors
@@ -40,7 +40,7 @@ export function neededRefusal({ outcome, serial }: RaceFinding): string | undefi
 
 function victims({ outcome }: RaceFinding, tasks: readonly string[]): string {
   const failed = tasks.filter((_, task) => outcome.errors[task] !== undefined)
-  return failed.length === 0 ? '' : `, and ${listed(failed)} ${failed.length === 1 ? 'fails' : 'fail'}`
+  return failed.length === 0 ? '' : `, and ${joinTaskNames(failed)} ${failed.length === 1 ? 'fails' : 'fail'}`
 }
 
 /** Returns a sort key. Extra and missing rows are the most informative changes, so they come first. */
@@ -61,7 +61,9 @@ export function changeText(change: OutcomeChange): string {
       const isInstant = ({ is }: { readonly is: unknown }): number => Number(String(is).startsWith('<now'))
       const sorted = [...change.columns].sort((a, b) => isInstant(a) - isInstant(b))
       const [columns, rest] = [sorted.slice(0, 3), change.columns.length - 3]
-      const texts = columns.map(({ column, is, instead }) => `${column} is ${contrast(shown, is, instead)}`)
+      const texts = columns.map(
+        ({ column, is, instead }) => `${column} is ${contrast(formatValue, is, instead)}`,
+      )
       const row = change.row === '' ? '' : ` ${cut(change.row, VALUE_MAX)}`
       return oneLine(
         `${change.table}${row}: ${texts.join(', ')}${rest > 0 ? `, and ${rest} more columns` : ''}`,
@@ -81,7 +83,7 @@ export function changeText(change: OutcomeChange): string {
 function resultText(change: Extract<OutcomeChange, { kind: 'result' }>): string {
   const { task, value, error, insteadValue, insteadError } = change
   if (error === undefined && insteadError === undefined)
-    return `${task} returned ${contrast(shownJson, value, insteadValue)}`
+    return `${task} returned ${contrast(formatJson, value, insteadValue)}`
   if (error === undefined)
     return `${task} succeeded instead of failing with "${messageOf(insteadError as string)}"`
   if (insteadError === undefined) return `${task} failed with "${messageOf(error)}" instead of succeeding`
@@ -111,22 +113,22 @@ function messageOf(error: string): string {
 }
 
 function rowText(values: Readonly<Record<string, unknown>>): string {
-  const columns = Object.entries(values).filter(([, value]) => value !== null && !isMade(value))
-  const texts = columns.slice(0, 4).map(([column, value]) => `${column} ${shown(value)}`)
+  const columns = Object.entries(values).filter(([, value]) => value !== null && !hasPlaceholder(value))
+  const texts = columns.slice(0, 4).map(([column, value]) => `${column} ${formatValue(value)}`)
   return `${texts.join(', ')}${columns.length > 4 ? ', …' : ''}`
 }
 
 /** True if the value contains a placeholder for a generated id or a timestamp. */
-function isMade(value: unknown): boolean {
+function hasPlaceholder(value: unknown): boolean {
   return typeof value === 'string' && withoutNames(value) !== value
 }
 
-function shown(value: unknown): string {
-  if (isMade(value)) return cut(withoutNames(value as string), VALUE_MAX)
+function formatValue(value: unknown): string {
+  if (hasPlaceholder(value)) return cut(withoutNames(value as string), VALUE_MAX)
   return cut(typeof value === 'string' ? `'${value}'` : (JSON.stringify(value) ?? 'null'), VALUE_MAX)
 }
 
-function shownJson(json: string | undefined): string {
+function formatJson(json: string | undefined): string {
   if (json === undefined || json === 'undefined') return 'nothing'
   return cut(withoutNames(json), 2 * VALUE_MAX)
 }
@@ -139,6 +141,6 @@ function withoutNames(text: string): string {
 }
 
 /** Joins names as in `alice, bob and carol`. */
-export function listed(names: readonly string[]): string {
+export function joinTaskNames(names: readonly string[]): string {
   return names.length < 2 ? (names[0] ?? '') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`
 }

@@ -44,13 +44,16 @@ export interface Difference {
   readonly kind: string
 }
 
-interface Told {
+interface ComparedOutcomes {
   readonly outcome: RunOutcome
   readonly serial: readonly { readonly order: readonly string[]; readonly outcome: RunOutcome }[]
 }
 
 /** Returns the difference from the most similar serial order, or undefined if no serial order has run. */
-export function differenceOf(tasks: readonly string[], { outcome, serial }: Told): Difference | undefined {
+export function differenceOf(
+  tasks: readonly string[],
+  { outcome, serial }: ComparedOutcomes,
+): Difference | undefined {
   const all = serial.map(({ order, outcome: other }) => {
     const more = minus(outcome.rows, other.rows)
     const less = minus(other.rows, outcome.rows)
@@ -83,8 +86,8 @@ export function differenceOf(tasks: readonly string[], { outcome, serial }: Told
         ],
   )
   const rows = rowChanges(more.map(parsed), less.map(parsed))
-  const telling = rows.filter((change) => change.kind !== 'row' || change.columns.some(isTelling))
-  const changes = [...(telling.length > 0 ? telling : rows), ...results]
+  const significant = rows.filter((change) => change.kind !== 'row' || change.columns.some(isRealChange))
+  const changes = [...(significant.length > 0 ? significant : rows), ...results]
   return {
     order,
     changes,
@@ -146,25 +149,25 @@ function rowChanges(more: readonly Line[], less: readonly Line[]): OutcomeChange
   const left = [...less]
   const surplus: Line[] = []
   const changed = more.flatMap((line): OutcomeChange[] => {
-    const [twin] = left
+    const [counterpart] = left
       .filter(({ table, values }) => table === line.table && isSameRow(line.values, values))
       .sort((a, b) => likeness(b, line) - likeness(a, line))
-    if (twin === undefined) {
+    if (counterpart === undefined) {
       surplus.push(line)
       return []
     }
-    left.splice(left.indexOf(twin), 1)
+    left.splice(left.indexOf(counterpart), 1)
     const columns = Object.keys(line.values)
-      .filter((column) => !same(line.values[column], twin.values[column]))
-      .map((column) => ({ column, is: line.values[column], instead: twin.values[column] }))
+      .filter((column) => !same(line.values[column], counterpart.values[column]))
+      .map((column) => ({ column, is: line.values[column], instead: counterpart.values[column] }))
     // The name of a generated value depends on the whole row, so it changes whenever another column does.
-    const telling = columns.filter(isTelling)
+    const significant = columns.filter(isRealChange)
     return [
       {
         kind: 'row',
         table: line.table,
         row: labelOf(line.values),
-        columns: telling.length > 0 ? telling : columns,
+        columns: significant.length > 0 ? significant : columns,
       },
     ]
   })
@@ -180,7 +183,7 @@ function isSameRow(a: Line['values'], b: Line['values']): boolean {
 /**
  * False if the values differ only in the names of generated values, which is a side effect of other changes.
  */
-function isTelling({ is, instead }: { readonly is: unknown; readonly instead: unknown }): boolean {
+function isRealChange({ is, instead }: { readonly is: unknown; readonly instead: unknown }): boolean {
   return !isAlike(is, instead)
 }
 

@@ -1,21 +1,21 @@
 import { HoldfastError } from '../core/index.ts'
 import { messageOf, toInspectable } from '../core/thrown.ts'
 import type { RaceBackend } from './backend.ts'
-import { thrownValueText } from './error-report.ts'
 import { type Footprint, footprintsOf } from './footprint.ts'
 import { type IdPlaces, markIdPlaces } from './id-places.ts'
 import type { Snapshot } from './noise.ts'
 import type { Tables } from './outcome.ts'
-import { isAddition, type Race, type RaceDatabase, type ResolvedOptions } from './race.ts'
+import type { Relations } from './pg-catalog.ts'
+import { toPlainValue } from './plain-value.ts'
+import { isAddedSetup, type Race, type RaceDatabase, type ResolvedOptions } from './race.ts'
 import { seeded } from './random.ts'
-import type { Relations } from './relations.ts'
-import { plain } from './returned.ts'
 import { type Choose, RaceScheduler, type Run } from './scheduler.ts'
-import { beat, watchSpinning } from './spin-watch.ts'
-import { stayAwake, turn } from './virtual.ts'
+import { thrownValueText } from './serialize-error.ts'
+import { eventLoopTurn, stayAwake } from './virtual-globals.ts'
+import { watchdogHeartbeat, watchSpinning } from './watchdog.ts'
 
 /** The result of running one schedule. */
-export interface Executed {
+export interface ExecutedSchedule {
   readonly run: Run
   readonly snapshot: Snapshot
   /** A description of the failure, if the user's invariant does not hold. */
@@ -36,7 +36,7 @@ export interface ScheduleRunOptions {
 }
 
 /** The seed offset per draw. It is large to avoid the seeds that users typically choose. */
-const OTHER_DRAW = 7_919
+const SEED_STEP_PER_DRAW = 7_919
 
 /** Runs one schedule at a time: calls `setup`, runs the tasks, reads the rows and checks the invariant. */
 export class Execution {
@@ -51,21 +51,21 @@ export class Execution {
   readonly #race: Race
   readonly #options: ExecutionOptions
   readonly #names: readonly string[]
-  readonly #ground: RaceBackend
+  readonly #backend: RaceBackend
   /** A task's behavior may depend on the date even if no compared value contains a date. */
   #tasksReadDate = false
   #tables: Tables | undefined
   #relations: Relations | undefined
 
-  constructor(race: Race, options: ExecutionOptions, ground: RaceBackend) {
+  constructor(race: Race, options: ExecutionOptions, backend: RaceBackend) {
     this.#race = race
     this.#names = Object.keys(race.definition.tasks)
     this.#options = options
-    this.#ground = ground
+    this.#backend = backend
   }
 
-  async run(choose: Choose, options: ScheduleRunOptions = {}): Promise<Executed> {
-    const rest = stayAwake(beat)
+  async run(choose: Choose, options: ScheduleRunOptions = {}): Promise<ExecutedSchedule> {
+    const allowSleep = stayAwake(watchdogHeartbeat)
     const unwatch = watchSpinning({
       race: this.#race.name,
       names: this.#names,
@@ -75,50 +75,50 @@ export class Execution {
       return await this.#run(choose, options)
     } finally {
       unwatch()
-      rest()
+      allowSleep()
     }
   }
 
   async #run(
     choose: Choose,
     { only, draw = 0, pauseMs = 0, shiftsIds = false }: ScheduleRunOptions,
-  ): Promise<Executed> {
+  ): Promise<ExecutedSchedule> {
     const { tasks, invariant } = this.#race.definition
     const { stallMs } = this.#options
-    const seed = this.#options.seed + draw * OTHER_DRAW
-    const ground = this.#ground
+    const seed = this.#options.seed + draw * SEED_STEP_PER_DRAW
+    const backend = this.#backend
     this.aheadMs = this.#race.aheadMs?.() ?? this.aheadMs + this.stepMs
-    const fromMs = ground.nowMs()
-    await ground.beforeSetup?.()
+    const fromMs = backend.nowMs()
+    await backend.beforeSetup?.()
     await this.#setUp()
     if (this.#tables === undefined) {
-      this.#tables = await ground.findTables()
-      this.#relations = await ground.readRelations?.()
+      this.#tables = await backend.findTables()
+      this.#relations = await backend.readRelations?.()
     }
-    await ground.beforeTasks?.(this.#tables)
+    await backend.beforeTasks?.(this.#tables)
     if (this.readsClock || this.#tasksReadDate) await this.#nextMillisecond()
     const scheduler = new RaceScheduler({
       names: this.#names,
       bodies: Object.values(tasks).map((task, index) =>
         only === undefined || only.includes(index)
-          ? ground.body(index, task, seed, shiftsIds)
+          ? backend.body(index, task, seed, shiftsIds)
           : () => undefined,
       ),
       random: (index) => seeded(seed * 31 + index),
-      nowMs: () => ground.nowMs() + this.aheadMs,
+      nowMs: () => backend.nowMs() + this.aheadMs,
       statementMs: 1 + Math.ceil(pauseMs),
-      waits: ground.waits(this.blockedAfterMs),
+      waits: backend.waits(this.blockedAfterMs),
       stallMs,
     })
     const run = await scheduler.run(slowly(choose, pauseMs))
     this.#tasksReadDate ||= run.hasReadDate
-    await ground.settle()
-    const toMs = Math.max(ground.nowMs(), run.endMs - this.aheadMs)
-    const marked = await ground.read(this.#tables)
+    await backend.settle()
+    const toMs = Math.max(backend.nowMs(), run.endMs - this.aheadMs)
+    const marked = await backend.read(this.#tables)
     const snapshot: Snapshot = {
       rows: this.#race.compared === undefined ? marked.rows : marked.rows.map(this.#race.compared),
       returned: run.results.map((result) =>
-        'value' in result ? { value: marked.value(plain(result.value)) } : undefined,
+        'value' in result ? { value: marked.value(toPlainValue(result.value)) } : undefined,
       ),
       errors: run.results.map((result) =>
         'error' in result ? (marked.value(errorText(result.error)) as string) : undefined,
@@ -129,7 +129,7 @@ export class Execution {
     return {
       run,
       snapshot: shiftsIds ? snapshot : markIdPlaces(snapshot, this.idPlaces),
-      violated: invariant === undefined ? undefined : await violation(invariant, ground.db),
+      violated: invariant === undefined ? undefined : await violation(invariant, backend.db),
     }
   }
 
@@ -137,16 +137,16 @@ export class Execution {
    * Waits until timestamps that `setup` wrote with `now()` are in the past, even at millisecond precision.
    */
   async #nextMillisecond(): Promise<void> {
-    const nextMs = Math.ceil(this.#ground.nowMs()) + 1
-    while (this.#ground.nowMs() < nextMs) await turn()
+    const nextMs = Math.ceil(this.#backend.nowMs()) + 1
+    while (this.#backend.nowMs() < nextMs) await eventLoopTurn()
   }
 
   async #setUp(): Promise<void> {
     const { name, definition } = this.#race
     const { setup } = definition
     try {
-      if (setup === undefined || isAddition(setup)) await this.#ground.restoreRows()
-      await setup?.(this.#ground.db)
+      if (setup === undefined || isAddedSetup(setup)) await this.#backend.restoreRows()
+      await setup?.(this.#backend.db)
     } catch (error) {
       throw new HoldfastError(
         'RACE_SETUP_FAILED',

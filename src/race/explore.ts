@@ -1,17 +1,17 @@
 import { Explorer } from './explorer.ts'
-import { openGround } from './open-backend.ts'
+import { afterEarlierSearches } from './one-search-at-a-time.ts'
+import { openRaceBackend } from './open-backend.ts'
 import { checkRace, type Race, type RaceOptions, type ResolvedOptions, resolveRaceOptions } from './race.ts'
+import { applyPgTrial, dropPgIndex, withIndex } from './remedy/apply-trial.ts'
 import { propose, type Trial } from './remedy/propose.ts'
 import type { RemedyResult } from './remedy/remedy.ts'
-import { dropPgIndex, treatPg, withIndex } from './remedy/treat.ts'
 import { type Exploration, tryRemedies } from './remedy/try-remedies.ts'
 import { type RaceReport, wantsRemedies, withRemedies } from './report.ts'
 import { ScheduleRunner } from './schedule-runner.ts'
 import { sqliteOf } from './sqlite/handle.ts'
 import { proposeSqlite } from './sqlite/propose-sqlite.ts'
-import { inTurn } from './turns.ts'
-import type { SerialOutcome } from './unit.ts'
-import { realNow } from './virtual.ts'
+import { realNow } from './virtual-globals.ts'
+import type { SerialOutcome } from './work-unit.ts'
 import { exploreWithWorkers } from './workers/explore-with-workers.ts'
 
 /**
@@ -52,16 +52,28 @@ export async function remediesOf(
   options: ResolvedOptions,
 ): Promise<RemedyResult[]> {
   return sqliteOf(race) === undefined
-    ? tryRemedies({ race, propose, treat: treatPg, clean: dropPgIndex }, report, serial, options, exploreOnce)
-    : tryRemedies({ race, propose: proposeSqlite, treat: withIndex }, report, serial, options, exploreOnce)
+    ? tryRemedies(
+        { race, propose, applyTrial: applyPgTrial, clean: dropPgIndex },
+        report,
+        serial,
+        options,
+        exploreOnce,
+      )
+    : tryRemedies(
+        { race, propose: proposeSqlite, applyTrial: withIndex },
+        report,
+        serial,
+        options,
+        exploreOnce,
+      )
 }
 
 export async function exploreOnce(race: Race, given: RaceOptions, trial?: Trial): Promise<Exploration> {
   const options = resolveRaceOptions(given)
-  return inTurn(race.name, options.seconds * 1_000, async () => {
-    const ground = await openGround(race, options, trial)
+  return afterEarlierSearches(race.name, options.seconds * 1_000, async () => {
+    const backend = await openRaceBackend(race, options, trial)
     try {
-      const runner = new ScheduleRunner(race, options, ground)
+      const runner = new ScheduleRunner(race, options, backend)
       return await new Explorer(
         race.name,
         Object.keys(race.definition.tasks),
@@ -70,7 +82,7 @@ export async function exploreOnce(race: Race, given: RaceOptions, trial?: Trial)
         race.windows,
       ).run()
     } finally {
-      await ground.end()
+      await backend.end()
     }
   })
 }

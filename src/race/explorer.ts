@@ -13,25 +13,33 @@
  * Results are processed in the order in which the schedules were planned, not in the order in which they
  * finish. Otherwise the report would depend on the number and speed of the workers.
  */
+
+import { learnDurations } from './detect-durations.ts'
 import { differenceOf } from './difference.ts'
-import { learnDurations } from './durations.ts'
 import { Findings, findingKindOf } from './findings.ts'
 import { type IdPlaces, learnIdPlaces, markIdPlaces } from './id-places.ts'
-import { inOrder } from './in-order.ts'
-import { interruptionsOf, type StepStatement } from './interruptions.ts'
 import { Noise, outcomeOf, type Snapshot } from './noise.ts'
-import { permutations } from './oracle.ts'
 import type { RunOutcome } from './outcome.ts'
-import { PrioritySearch } from './priorities.ts'
+import { interleavings, PreemptionSearch, type Prefix } from './preemption-search.ts'
+import { PrioritySearch } from './priority-search.ts'
 import type { Race, ResolvedOptions } from './race.ts'
 import { seedOf } from './random.ts'
 import type { Exploration } from './remedy/try-remedies.ts'
 import type { JudgedFinding, RaceFinding, RaceReport } from './report.ts'
-import { decodeSchedule, isSerialOrder } from './schedule.ts'
-import { interleavings, PreemptionSearch, type Prefix } from './search.ts'
+import { inOrder } from './run-in-order.ts'
+import { decodeSchedule, isSerialOrder } from './schedule-encoding.ts'
+import { permutations } from './serial-oracle.ts'
 import { learnSerialRuns, type SerialRuns } from './serial-runs.ts'
-import type { Ran, Refused, SerialOutcome, TaskActivity, Unit, UnitRunner } from './unit.ts'
-import { realNow } from './virtual.ts'
+import { type StepStatement, suggestPreemptions } from './suggest-preemptions.ts'
+import { realNow } from './virtual-globals.ts'
+import type {
+  RefusedTask,
+  SerialOutcome,
+  TaskActivity,
+  UnitResult,
+  UnitRunner,
+  WorkUnit,
+} from './work-unit.ts'
 
 /** The maximum number of schedules to run while shrinking a finding. */
 const SHRINK_TRIES = 300
@@ -39,7 +47,7 @@ const SHRINK_TRIES = 300
 const SLOWED_ORDERS = 2
 
 interface Planned {
-  readonly unit: Unit
+  readonly unit: WorkUnit
   /** Set if the unit belongs to the systematic search. */
   readonly prefix?: Prefix
 }
@@ -58,9 +66,9 @@ export class Explorer {
   readonly #statements = new Map<readonly number[], readonly StepStatement[]>()
   readonly #findings = new Findings()
   /** The runs of suggested schedules, by their choices. */
-  readonly #suggestions = new Map<string, Promise<Ran>>()
+  readonly #suggestions = new Map<string, Promise<UnitResult>>()
   readonly #blockedAfterMs: number[] = []
-  readonly #refused = new Map<string, Refused>()
+  readonly #refused = new Map<string, RefusedTask>()
   /** The activity of the tasks in each serial order. */
   readonly #activity = new Map<string, readonly TaskActivity[]>()
   /** The reasons why the report cannot claim "no race found". */
@@ -88,12 +96,12 @@ export class Explorer {
   }
 
   async run(): Promise<Exploration> {
-    const alone = await this.#runSerially()
+    const failsSerially = await this.#runSerially()
     const { replay } = this.#options
-    if (!alone && replay === undefined) await this.#explore()
-    else if (!alone && replay !== undefined) await this.#replay(replay)
+    if (!failsSerially && replay === undefined) await this.#explore()
+    else if (!failsSerially && replay !== undefined) await this.#replay(replay)
     const [worst, ...others] = this.#findings.sorted()
-    const finding = worst && !alone && replay === undefined ? await this.#narrow(worst) : worst
+    const finding = worst && !failsSerially && replay === undefined ? await this.#narrow(worst) : worst
     return { report: this.#report(finding, others), serial: this.#serialRuns }
   }
 
@@ -111,7 +119,7 @@ export class Explorer {
       .flatMap((one, at) => (at === 0 ? [0, 0, 1] : [0, 1]).map((draw) => ({ one, draw })))
       .values()
     let isWrong = false
-    await inOrder<{ one: (typeof all)[0]; draw: number }, Ran>({
+    await inOrder<{ one: (typeof all)[0]; draw: number }, UnitResult>({
       width: this.#runner.width,
       next: () => units.next().value,
       run: ({ one, draw }) => this.#run({ kind: 'serial', order: one.order, draw }),
@@ -181,12 +189,12 @@ export class Explorer {
     }
   }
 
-  #run(unit: Unit): Promise<Ran> {
+  #run(unit: WorkUnit): Promise<UnitResult> {
     this.#options.signal?.throwIfAborted()
     return this.#runner.run(unit)
   }
 
-  #note({ blockedAfterMs, refused, unrepeated, activity }: Ran): void {
+  #note({ blockedAfterMs, refused, unrepeated, activity }: UnitResult): void {
     this.#noteActivity(activity)
     this.#blockedAfterMs.push(...blockedAfterMs)
     for (const one of refused) this.#refused.set(JSON.stringify(one), one)
@@ -202,15 +210,15 @@ export class Explorer {
     const priorities = new PrioritySearch({ tasks: this.#names.length, steps: this.#steps })
     this.#priorities = priorities
     const suggested = this.#suggested()
-    await this.#until(
-      (ahead) => (this.#isLeft(ahead) ? (suggested.shift() ?? this.#next(priorities)) : undefined),
+    await this.#runUntil(
+      (ahead) => (this.#hasBudget(ahead) ? (suggested.shift() ?? this.#next(priorities)) : undefined),
       () => this.#findings.isEnough(this.#now()),
     )
     const [worst] = this.#findings.sorted()
     if (worst !== undefined) await this.#shrink(worst)
   }
 
-  #isLeft(ahead: number): boolean {
+  #hasBudget(ahead: number): boolean {
     const { schedules, seconds } = this.#options
     return this.#schedules + ahead < schedules && this.#seconds() < seconds
   }
@@ -218,7 +226,7 @@ export class Explorer {
   /** Returns promising schedules with one preemption each, based on the statements of the serial orders. */
   #suggested(): Planned[] {
     const runs = [...this.#statements].map(([order, steps]) => ({ first: order[0] as number, steps }))
-    const own = interruptionsOf(this.#names, runs)
+    const own = suggestPreemptions(this.#names, runs)
     const further = runs
       .flatMap(({ first, steps }) =>
         (this.#windows?.(steps.filter(({ task }) => task === this.#names[first])) ?? []).map((length) => ({
@@ -243,10 +251,10 @@ export class Explorer {
   async #shrink(found: RaceFinding): Promise<void> {
     const kind = findingKindOf(found)
     let tries = 0
-    await this.#until(
+    await this.#runUntil(
       () => {
-        const isLeft = tries < SHRINK_TRIES && this.#isLeft(0)
-        const prefix = isLeft ? this.#search.takeBelow(found.preemptions) : undefined
+        const hasBudget = tries < SHRINK_TRIES && this.#hasBudget(0)
+        const prefix = hasBudget ? this.#search.takeBelow(found.preemptions) : undefined
         if (prefix === undefined) return undefined
         tries += 1
         return planOf(prefix)
@@ -268,8 +276,8 @@ export class Explorer {
     const kind = findingKindOf(found)
     let [nearest, serial, racing] = [found, 0, end]
     // A suggested preemption directly follows the critical read, so try one step earlier first.
-    for (let at = end - 1; racing - serial > 1 && this.#isLeft(0); at = (serial + racing) >> 1) {
-      const unit: Unit = { kind: 'guess', choices: [...Array.from({ length: at }, () => first), next] }
+    for (let at = end - 1; racing - serial > 1 && this.#hasBudget(0); at = (serial + racing) >> 1) {
+      const unit: WorkUnit = { kind: 'guess', choices: [...Array.from({ length: at }, () => first), next] }
       const finding = this.#learn({ unit }, await this.#run(unit))
       if (finding === undefined || findingKindOf(finding) !== kind) serial = at
       else [nearest, racing] = [finding, at]
@@ -280,25 +288,25 @@ export class Explorer {
   }
 
   /** Runs the schedules that `next` returns and processes their results, until `isOver` returns true. */
-  async #until(
+  async #runUntil(
     next: (ahead: number) => Planned | undefined,
     isOver: (finding: RaceFinding | undefined) => boolean,
   ): Promise<void> {
-    await inOrder<Planned, Ran>({
+    await inOrder<Planned, UnitResult>({
       width: this.#runner.width,
       next,
       run: (planned) => this.#runOnce(planned),
       learn: (planned, ran, rest) => {
         const finding = this.#learn(planned, ran)
         if (!isOver(finding)) return false
-        this.#search.giveBack(rest.flatMap(({ prefix }) => prefix ?? []))
+        this.#search.requeue(rest.flatMap(({ prefix }) => prefix ?? []))
         return true
       },
     })
   }
 
   /** Runs a unit. If the systematic search reaches a suggested schedule, the earlier result is reused. */
-  #runOnce({ unit }: Planned): Promise<Ran> {
+  #runOnce({ unit }: Planned): Promise<UnitResult> {
     if (unit.kind !== 'prefix' && unit.kind !== 'guess') return this.#run(unit)
     const key = unit.choices.join()
     const known = this.#suggestions.get(key)
@@ -308,7 +316,7 @@ export class Explorer {
     return ran
   }
 
-  #learn({ unit, prefix }: Planned, ran: Ran): RaceFinding | undefined {
+  #learn({ unit, prefix }: Planned, ran: UnitResult): RaceFinding | undefined {
     if (prefix !== undefined) {
       this.#space = Math.max(this.#space, interleavings(ran.choices))
       this.#search.learn(prefix, ran, ran.footprints)
@@ -347,9 +355,7 @@ export class Explorer {
       this.#search.extent === 'bounded' &&
       this.#options.replay === undefined
     )
-      this.#untested.add(
-        'the search ended after only serial orders had run: increase seconds or schedules',
-      )
+      this.#untested.add('the search ended after only serial orders had run: increase seconds or schedules')
     for (const [index, task] of this.#names.entries())
       if (activities.every((all) => all[index]?.steps === 0) && !failing.some((one) => one.task === task))
         this.#untested.add(

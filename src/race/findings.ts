@@ -12,18 +12,18 @@ const FURTHER_SECONDS = 10
 const HARMLESS_RUNS = 300
 const HARMLESS_SECONDS = 30
 
-interface Found {
+interface SearchProgress {
   readonly runs: number
   readonly seconds: number
 }
 
 export class Findings {
   readonly #kinds = new Map<string, RaceFinding>()
-  #first: Found | undefined
-  #costly: Found | undefined
+  #first: SearchProgress | undefined
+  #costly: SearchProgress | undefined
 
   /** Adds a finding. For each kind, only the finding with the fewest preemptions is kept. */
-  add(finding: RaceFinding, at: Found): void {
+  add(finding: RaceFinding, at: SearchProgress): void {
     this.#first ??= at
     if (finding.difference?.costly !== false) this.#costly ??= at
     const kind = findingKindOf(finding)
@@ -43,11 +43,11 @@ export class Findings {
         (b.difference?.changes.length ?? 0) - (a.difference?.changes.length ?? 0) ||
         a.run - b.run,
     )
-    return all.filter((finding, at) => at === 0 || !isSum(finding, all))
+    return all.filter((finding, at) => at === 0 || !isCombination(finding, all))
   }
 
   /** True if the search has continued long enough after a finding. */
-  isEnough(now: Found): boolean {
+  isEnough(now: SearchProgress): boolean {
     if (this.#first === undefined) return false
     const [from, runs, seconds] =
       this.#costly === undefined
@@ -58,7 +58,7 @@ export class Findings {
 }
 
 /** True if each difference of this finding also appears in a simpler finding. */
-function isSum(finding: RaceFinding, all: readonly RaceFinding[]): boolean {
+function isCombination(finding: RaceFinding, all: readonly RaceFinding[]): boolean {
   const partsOf = (one: RaceFinding): string[] => findingKindOf(one).split('; ')
   const parts = partsOf(finding)
   return parts.every((part) =>

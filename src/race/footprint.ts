@@ -3,8 +3,8 @@
  * steps whose footprints do not conflict can be swapped without changing the outcome. The search uses this to
  * postpone equivalent schedules. See docs/design/0016-sleep-sets.md.
  */
-import { type Meaning, meaningOf } from './meaning.ts'
-import type { Relations } from './relations.ts'
+import { classifyStatement, type StatementEffect } from './classify-statement.ts'
+import type { Relations } from './pg-catalog.ts'
 import type { Transition } from './scheduler.ts'
 import type { DriverClient, Op } from './task.ts'
 
@@ -28,28 +28,33 @@ interface Touched {
  */
 export function independent(a: Footprint, b: Footprint): boolean {
   if (a === 'everything' || b === 'everything' || (a.waits && b.waits)) return false
-  return !(meet(a.locks, b.locks) || meet(a.publishes, b.publishes) || seen(a, b) || seen(b, a))
+  return !(
+    overlap(a.locks, b.locks) ||
+    overlap(a.publishes, b.publishes) ||
+    dependsOnCommit(a, b) ||
+    dependsOnCommit(b, a)
+  )
 }
 
-function seen(by: Touched, of: Touched): boolean {
-  return meet(of.publishes, by.reads) || meet(of.publishes, by.locks)
+function dependsOnCommit(by: Touched, of: Touched): boolean {
+  return overlap(of.publishes, by.reads) || overlap(of.publishes, by.locks)
 }
 
-function meet(a: ReadonlySet<string>, b: ReadonlySet<string>): boolean {
+function overlap(a: ReadonlySet<string>, b: ReadonlySet<string>): boolean {
   for (const name of a) if (b.has(name)) return true
   return false
 }
 
 /** The state of a connection between two statements. */
-interface Session {
+interface ConnectionState {
   open: boolean
   /** True after a statement that could not be analyzed. The state of the connection is then unknown. */
-  strange: boolean
+  opaque: boolean
   /** Tables in which the open transaction has locked or changed rows. */
   readonly held: Set<string>
 }
 
-interface Mutable {
+interface FootprintDraft {
   reads: Set<string>
   locks: Set<string>
   publishes: Set<string>
@@ -65,16 +70,16 @@ export function footprintsOf(
   transitions: readonly Transition[],
   relations: Relations,
 ): readonly Footprint[] | undefined {
-  const sessions = new Map<DriverClient, Session>()
-  const waiting: { readonly op: Op; readonly touched: Mutable }[] = []
+  const sessions = new Map<DriverClient, ConnectionState>()
+  const waiting: { readonly op: Op; readonly touched: FootprintDraft }[] = []
   const footprints: Footprint[] = []
   const shared = sharedClients(transitions)
-  for (const { op, shook } of transitions) {
+  for (const { op, affectedOthers } of transitions) {
     if (op === undefined || op.kind !== 'statement' || op.client === undefined) {
       footprints.push('everything')
       continue
     }
-    const session = sessions.get(op.client) ?? { open: false, strange: false, held: new Set<string>() }
+    const session = sessions.get(op.client) ?? { open: false, opaque: false, held: new Set<string>() }
     sessions.set(op.client, session)
     const touched = touch(op, session, relations)
     if (touched === undefined) return undefined
@@ -83,9 +88,9 @@ export function footprintsOf(
     const own = { ...touched }
     for (const other of waiting) if (waitsStill(other.op, op)) add(own, other.touched)
     if (touched.waits) waiting.push({ op, touched })
-    footprints.push(shook || !own.known ? 'everything' : own)
+    footprints.push(affectedOthers || !own.known ? 'everything' : own)
   }
-  const ended = [...sessions.values()].every(({ open, strange }) => strange || !open)
+  const ended = [...sessions.values()].every(({ open, opaque }) => opaque || !open)
   return ended ? footprints : undefined
 }
 
@@ -102,8 +107,8 @@ function sharedClients(transitions: readonly Transition[]): ReadonlySet<DriverCl
   return shared
 }
 
-function touch(op: Op, session: Session, relations: Relations): Mutable | undefined {
-  const touched: Mutable = {
+function touch(op: Op, session: ConnectionState, relations: Relations): FootprintDraft | undefined {
+  const touched: FootprintDraft = {
     reads: new Set(),
     locks: new Set(),
     publishes: new Set(),
@@ -113,9 +118,11 @@ function touch(op: Op, session: Session, relations: Relations): Mutable | undefi
   const { before = op.step?.autocommit && op.text !== 'commit' ? 'begin' : undefined, after } = op.with ?? {}
   for (const text of [before, op.text, after]) {
     if (text === undefined) continue
-    const meaning: Meaning = op.lazy ? { kind: 'opaque' } : meaningOf(text, op.values, relations)
-    if (meaning.kind === 'upsets') return undefined
-    act(meaning, session, touched)
+    const effect: StatementEffect = op.lazy
+      ? { kind: 'opaque' }
+      : classifyStatement(text, op.values, relations)
+    if (effect.kind === 'global') return undefined
+    applyEffect(effect, session, touched)
   }
   // A failed statement aborts its transaction, which releases the locks immediately.
   if (op.answer === undefined || 'error' in op.answer) {
@@ -125,12 +132,12 @@ function touch(op: Op, session: Session, relations: Relations): Mutable | undefi
       session.held.clear()
     }
   }
-  touched.known &&= !session.strange
+  touched.known &&= !session.opaque
   return touched
 }
 
-function act(meaning: Meaning, session: Session, touched: Mutable): void {
-  switch (meaning.kind) {
+function applyEffect(effect: StatementEffect, session: ConnectionState, touched: FootprintDraft): void {
+  switch (effect.kind) {
     case 'begin':
       session.open = true
       break
@@ -140,20 +147,20 @@ function act(meaning: Meaning, session: Session, touched: Mutable): void {
       session.open = false
       break
     case 'access':
-      for (const name of meaning.reads) touched.reads.add(name)
-      for (const name of meaning.locks) {
+      for (const name of effect.reads) touched.reads.add(name)
+      for (const name of effect.locks) {
         touched.locks.add(name)
         if (session.open) session.held.add(name)
         else touched.publishes.add(name)
       }
       break
     case 'opaque':
-      session.strange = true
+      session.opaque = true
       break
   }
 }
 
-function publish(held: ReadonlySet<string>, touched: Mutable): void {
+function publish(held: ReadonlySet<string>, touched: FootprintDraft): void {
   for (const name of held) touched.publishes.add(name)
 }
 
@@ -164,7 +171,7 @@ function waitsStill(op: Op, now: Op): boolean {
 }
 
 /** Adds the footprint of a waiting statement to a step, because that step may unblock the statement. */
-function add(to: Mutable, other: Mutable): void {
+function add(to: FootprintDraft, other: FootprintDraft): void {
   to.reads = new Set([...to.reads, ...other.reads])
   to.locks = new Set([...to.locks, ...other.locks])
   to.publishes = new Set([...to.publishes, ...other.publishes])

@@ -9,9 +9,10 @@
  * One place may hold ids of several tables as well as other numbers, like the value column of a settings
  * table. In that case, the number is treated like the one in the most similar row of the shifted runs.
  */
-import { jsonWithin } from './leaves.ts'
-import { isMarked, mark } from './marks.ts'
+
+import { isMarked, mark } from './generated-value-names.ts'
 import type { Snapshot } from './noise.ts'
+import { jsonWithin } from './value-tree.ts'
 
 /** The lowest shifted id. It is below 2^31, so that code that expects 32-bit ids still works. */
 export const SHIFTED_MIN = 1_100_000_000

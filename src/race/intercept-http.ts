@@ -7,7 +7,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { ClientRequest, IncomingMessage, ServerResponse } from 'node:http'
 import { createRequire, syncBuiltinESMExports } from 'node:module'
 import { Server as NetServer } from 'node:net'
-import { beginning } from './errors.ts'
+import { captureCallSite } from './call-site.ts'
 import { currentTask, type Task } from './task.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the patches wrap built-in functions with many overloads
@@ -15,9 +15,9 @@ type Any = any
 const require = createRequire(import.meta.url)
 
 /** The header that links a request to its task. It is removed before the handler runs. */
-const MARK = 'x-holdfast-race'
+const TASK_HEADER = 'x-holdfast-race'
 /** If a response has not ended after this many polls, we assume that the task will not read its body. */
-const UNREAD_LOOKS = 64
+const UNREAD_POLLS_MAX = 64
 
 /** One HTTP request of a task, from its creation until the response has been read. */
 class Exchange {
@@ -25,7 +25,7 @@ class Exchange {
   /** The call site, which is reported if the request never ends. */
   readonly began: Error
   #handled: { readonly request: IncomingMessage; readonly response: ServerResponse } | undefined
-  #looks = 0
+  #polls = 0
   answered = false
 
   constructor(task: Task, began: Error) {
@@ -43,10 +43,10 @@ class Exchange {
   }
 
   /** True while the request or response is being transferred. False while the handler is working on it. */
-  isMoving(): boolean {
+  isInTransit(): boolean {
     if (this.answered) {
-      this.#looks += 1
-      return this.#looks < UNREAD_LOOKS
+      this.#polls += 1
+      return this.#polls < UNREAD_POLLS_MAX
     }
     if (this.#handled === undefined) return true
     const { request, response } = this.#handled
@@ -58,10 +58,10 @@ class Exchange {
 const fetchCall = new AsyncLocalStorage<Error>()
 
 /** The `node:http` requests that go to a server in this process. */
-const governed = new WeakSet<object>()
+const controlledRequests = new WeakSet<object>()
 
-export function isGoverned(request: object): boolean {
-  return governed.has(request)
+export function isControlledRequest(request: object): boolean {
+  return controlledRequests.has(request)
 }
 
 /** True if a server in this process listens on the port. */
@@ -81,7 +81,7 @@ export function interceptHttp(): () => void {
     url: { readonly hostname: string; readonly port: number },
   ): string | undefined => {
     const where = `${url.hostname}:${url.port}`
-    const began = fetchCall.getStore() ?? beginning(`a request started by task ${task.name}`)
+    const began = fetchCall.getStore() ?? captureCallSite(`a request started by task ${task.name}`)
     began.message = `a request to ${where} started by task ${task.name}`
     if (!isLoopback(url.hostname) || !listensHere(url.port)) {
       task.uncontrolled ??= began
@@ -116,7 +116,7 @@ function interceptFetch(begin: Begin, find: Find): () => void {
       const mark = begin(task, { hostname, port: Number(port) || (protocol === 'https:' ? 443 : 80) })
       if (mark === undefined) return
       marks.set(request, mark)
-      request.addHeader(MARK, mark)
+      request.addHeader(TASK_HEADER, mark)
     },
     'undici:request:headers': (message) => {
       const exchange = exchangeOf(message)
@@ -130,7 +130,7 @@ function interceptFetch(begin: Begin, find: Find): () => void {
   globalThis.fetch = (...args) =>
     currentTask.getStore() === undefined
       ? fetch(...args)
-      : fetchCall.run(beginning('fetch'), () => fetch(...args))
+      : fetchCall.run(captureCallSite('fetch'), () => fetch(...args))
   return () => {
     globalThis.fetch = fetch
     for (const [name, listener] of Object.entries(subscriptions)) unsubscribe(name, listener)
@@ -145,8 +145,8 @@ function interceptRequests(http: Any, begin: Begin, find: Find): () => void {
     const made = request.apply(http, args) as ClientRequest
     const exchange = mark === undefined ? undefined : find(mark)
     if (mark !== undefined && exchange !== undefined) {
-      governed.add(made)
-      made.setHeader(MARK, mark)
+      controlledRequests.add(made)
+      made.setHeader(TASK_HEADER, mark)
       observe(made, exchange)
     }
     return made
@@ -187,10 +187,10 @@ function interceptServers(http: Any, find: Find): () => void {
   const { emit } = prototype
   prototype.emit = function patchedEmit(this: Any, event: string, ...args: Any[]) {
     const [request, response] = args
-    const mark = event === 'request' ? request?.headers?.[MARK] : undefined
+    const mark = event === 'request' ? request?.headers?.[TASK_HEADER] : undefined
     const exchange = mark === undefined ? undefined : find(mark)
     if (exchange === undefined) return emit.call(this, event, ...args)
-    delete request.headers[MARK]
+    delete request.headers[TASK_HEADER]
     exchange.handledBy(request, response)
     for (const end of [request, response]) {
       const { emit: own } = end

@@ -2,10 +2,14 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { PIPELINED_CONTROL, type PipelinedControl } from '../core/index.ts'
 import { hasSqlState } from './refusal.ts'
-import { nested, strays, wholeClient } from './remedy/one-transaction.ts'
-import type { TaskStatement, Treatment } from './remedy/treatment.ts'
-import { commitsItself, withoutComments } from './statement.ts'
-import { asNobody, currentTask, type DriverClient, type Step, type Task } from './task.ts'
+import {
+  bypassesOuterTransaction,
+  outerTransactionClient,
+  toSavepointCommand,
+} from './remedy/one-transaction.ts'
+import type { StatementRewriter, TaskStatement } from './remedy/statement-rewriters.ts'
+import { commitsItself, withoutComments } from './statement-writes.ts'
+import { currentTask, type DriverClient, outsideTask, type Step, type Task } from './task.ts'
 import { transactionStatus, watchTransactionStatus } from './transaction-status.ts'
 import { type Ordering, sortUnordered } from './unordered-rows.ts'
 
@@ -33,7 +37,7 @@ export interface Interception extends Ordering {
   used(client: DriverClient): void
   /** The lowercase names of user-defined SQL functions that may write. */
   readonly volatileFunctions: ReadonlySet<string>
-  readonly treatment: Treatment | undefined
+  readonly rewriter: StatementRewriter | undefined
 }
 
 /**
@@ -48,12 +52,12 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
   const pools = poolPrototype(pool)
   const { query, connect, end: endClient } = client
   const { connect: take, end: endPool } = pools
-  const hurried = new Set<Any>()
-  const checkout = function hurriedCheckout(this: Any, callback?: Any): unknown {
+  const asyncCommitClients = new Set<Any>()
+  const checkout = function asyncCommitCheckout(this: Any, callback?: Any): unknown {
     const taken = Promise.resolve(take.call(this)).then(async (taken: Any) => {
-      if (!hurried.has(taken)) {
-        hurried.add(taken)
-        await query.call(taken, HURRY)
+      if (!asyncCommitClients.has(taken)) {
+        asyncCommitClients.add(taken)
+        await query.call(taken, DISABLE_SYNC_COMMIT)
       }
       watchRelease(taken)
       return taken
@@ -70,7 +74,7 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
     const task = currentTask.getStore()
     return task === undefined
       ? query.apply(this, args)
-      : askQuery({ interception, task, client: this, query }, args)
+      : enqueueQuery({ interception, task, client: this, query }, args)
   }
   client.connect = function patchedConnect(this: Any, callback?: Any) {
     const task = currentTask.getStore()
@@ -79,14 +83,14 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
   pools.connect = function patchedCheckout(this: Any, callback?: Any) {
     const task = currentTask.getStore()
     if (task === undefined) return checkout.call(this, callback)
-    const whole = wholeClient(
+    const outer = outerTransactionClient(
       task,
       this,
-      () => askCheckout(task, this, checkout, undefined, taskCount) as Promise<Any>,
+      () => enqueueCheckout(task, this, checkout, undefined, taskCount) as Promise<Any>,
     )
-    return whole === undefined
-      ? askCheckout(task, this, checkout, callback, taskCount)
-      : deliver(task, whole, callback, withRelease)
+    return outer === undefined
+      ? enqueueCheckout(task, this, checkout, callback, taskCount)
+      : deliver(task, outer, callback, withRelease)
   }
   // Closing a connection is not a step, but the scheduler must wait for it.
   const ending = (end: Any) =>
@@ -99,7 +103,7 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
   return async () => {
     Object.assign(client, { query, connect, end: endClient })
     Object.assign(pools, { connect: take, end: endPool })
-    const open = [...hurried].filter((one) => one._ended !== true && one._ending !== true)
+    const open = [...asyncCommitClients].filter((one) => one._ended !== true && one._ending !== true)
     const reset = Promise.allSettled(open.map((one) => query.call(one, 'reset synchronous_commit')))
     // A connection that a failed schedule left busy may never reply.
     await Promise.race([reset, delay(RESET_MS, undefined, { ref: false })])
@@ -125,7 +129,7 @@ function watchRelease(client: Any): void {
   }
 }
 
-const HURRY = 'set synchronous_commit = off'
+const DISABLE_SYNC_COMMIT = 'set synchronous_commit = off'
 
 /** Returns the prototype that defines `connect`. The Pool classes of `pg` inherit it from `pg-pool`. */
 function poolPrototype(pool: object): Any {
@@ -196,7 +200,7 @@ class Autocommit {
 
   async #commit(result: unknown): Promise<unknown> {
     const { task, client, query } = this.#call
-    const committed = task.ask({
+    const committed = task.enqueue({
       kind: 'statement',
       text: 'commit',
       values: [],
@@ -205,14 +209,14 @@ class Autocommit {
       enabled: () => true,
       send: (step) => {
         step.autocommit = true
-        return asNobody(() => query.call(client, 'commit'))
+        return outsideTask(() => query.call(client, 'commit'))
       },
     })
     try {
       await committed
     } catch (error) {
       // The schedule may have been aborted before the COMMIT was sent.
-      await asNobody(() => query.call(client, 'rollback')).catch(() => {})
+      await outsideTask(() => query.call(client, 'rollback')).catch(() => {})
       throw error
     }
     return result
@@ -228,13 +232,13 @@ function promiseOf(perform: () => Promise<unknown>): Promise<unknown> {
   }
 }
 
-function askQuery(call: Call, args: Any[]): unknown {
+function enqueueQuery(call: Call, args: Any[]): unknown {
   const { task, client, query, interception } = call
-  const { treatment } = interception
+  const { rewriter } = interception
   const [config] = args
   interception.used(client)
-  if (treatment !== undefined && strays(task, client)) treatment.strayed = true
-  if (typeof config?.submit === 'function') return askSubmittable(call, args)
+  if (rewriter !== undefined && bypassesOuterTransaction(task, client)) rewriter.bypassed = true
+  if (typeof config?.submit === 'function') return enqueueSubmittable(call, args)
   const last = args.at(-1)
   const callback = typeof last === 'function' ? last : config?.callback
   const passed = typeof last === 'function' ? args.slice(0, -1) : args
@@ -242,17 +246,17 @@ function askQuery(call: Call, args: Any[]): unknown {
     text: withoutComments(typeof config === 'string' ? config : (config?.text ?? '')).trim(),
     values: (Array.isArray(passed[1]) ? passed[1] : config?.values) ?? [],
   }
-  const text = nested(task, treatment?.rewrite(task, given) ?? given.text)
+  const text = toSavepointCommand(task, rewriter?.rewrite(task, given) ?? given.text)
   const sent = text === given.text ? passed : [rewritten(config, text), ...passed.slice(1)]
   const autocommit = new Autocommit(call, text)
-  const answer = task.ask({
+  const answer = task.enqueue({
     kind: 'statement',
     text,
     values: given.values,
     client,
     own: takenBy.get(client) === task,
     enabled: () => true,
-    send: (step) => asNobody(() => autocommit.send(step, () => query.apply(client, sent))),
+    send: (step) => outsideTask(() => autocommit.send(step, () => query.apply(client, sent))),
   })
   return deliver(task, answered(call, { ...given, text }, autocommit.answer(answer)), callback)
 }
@@ -265,13 +269,13 @@ function rewritten(config: Any, text: string): unknown {
 }
 
 function answered(
-  { task, interception: { treatment } }: Call,
+  { task, interception: { rewriter } }: Call,
   sent: TaskStatement,
   answer: Promise<Any>,
 ): Promise<unknown> {
-  if (treatment === undefined) return answer
+  if (rewriter === undefined) return answer
   return answer.then((result) =>
-    Array.isArray(result) || result === undefined ? result : treatment.answered(task, sent, result),
+    Array.isArray(result) || result === undefined ? result : rewriter.answered(task, sent, result),
   )
 }
 
@@ -279,19 +283,19 @@ function answered(
  * Schedules a cursor or a Query object. The step is complete when the server is ready for the next query. The
  * callback of a Query is delayed until the scheduler resumes the task. A cursor delivers its rows directly.
  */
-function askSubmittable(call: Call, args: Any[]): unknown {
+function enqueueSubmittable(call: Call, args: Any[]): unknown {
   const { task, client, query } = call
   const [submittable] = args
   const { callback } = submittable
   const holds = typeof callback === 'function' && submittable.cursor === undefined
-  if (holds) treatSubmittable(call, submittable)
-  const { [PIPELINED_CONTROL]: companions } = submittable as { [PIPELINED_CONTROL]?: PipelinedControl }
+  if (holds) rewriteSubmittable(call, submittable)
+  const { [PIPELINED_CONTROL]: pipelined } = submittable as { [PIPELINED_CONTROL]?: PipelinedControl }
   const sent = {
     text: withoutComments(submittable.text ?? submittable.cursor?.text ?? 'cursor'),
     values: submittable.values ?? [],
   }
   // Do not add a transaction to a cursor, or to a Holdfast query that carries its own BEGIN or COMMIT.
-  const autocommit = new Autocommit(call, holds && companions === undefined ? sent.text : '')
+  const autocommit = new Autocommit(call, holds && pipelined === undefined ? sent.text : '')
   const perform = (): Promise<unknown> =>
     new Promise((resolve, reject) => {
       let result: unknown
@@ -304,31 +308,31 @@ function askSubmittable(call: Call, args: Any[]): unknown {
       after(submittable, 'handleReadyForQuery', () => resolve(result))
       query.apply(client, args)
     })
-  const answer = task.ask({
+  const answer = task.enqueue({
     kind: 'statement',
     ...sent,
     client,
     own: takenBy.get(client) === task,
-    ...(companions && { with: companions }),
+    ...(pipelined && { with: pipelined }),
     lazy: !holds,
     enabled: () => true,
-    send: (step) => asNobody(() => autocommit.send(step, perform)),
+    send: (step) => outsideTask(() => autocommit.send(step, perform)),
   })
   if (holds) deliver(task, answered(call, sent, autocommit.answer(answer)), callback)
   else answer.catch(() => {})
   return submittable
 }
 
-function treatSubmittable({ task, interception: { treatment } }: Call, query: Any): void {
-  if (treatment === undefined) return
+function rewriteSubmittable({ task, interception: { rewriter } }: Call, query: Any): void {
+  if (rewriter === undefined) return
   const [text, values] = [withoutComments(query.text ?? ''), query.values ?? []]
-  const treated = treatment.rewrite(task, { text, values })
+  const treated = rewriter.rewrite(task, { text, values })
   if (treated !== text) Object.assign(query, { text: treated, name: undefined })
   const { before, after } = (query[PIPELINED_CONTROL] as PipelinedControl | undefined) ?? {}
   if (before === undefined && after === undefined) return
   query[PIPELINED_CONTROL] = {
-    before: before && nested(task, treatment.rewrite(task, { text: before, values: [] })),
-    after: after && nested(task, after),
+    before: before && toSavepointCommand(task, rewriter.rewrite(task, { text: before, values: [] })),
+    after: after && toSavepointCommand(task, after),
   }
 }
 
@@ -346,15 +350,15 @@ function after(of: Any, method: string, then: (given: unknown) => void): void {
  * Schedules a pool checkout, because tasks can wait for a pool as they wait for a lock. If the pool is large
  * enough for all tasks, the order of checkouts does not matter, and the checkout is not a step.
  */
-function askCheckout(task: Task, pool: Any, checkout: Any, callback: Any, taskCount: number): unknown {
+function enqueueCheckout(task: Task, pool: Any, checkout: Any, callback: Any, taskCount: number): unknown {
   const free = (): boolean => pool.idleCount > 0 || pool.totalCount < pool.options.max
   const take = async (): Promise<Any> => {
-    const client = await asNobody(() => checkout.call(pool))
+    const client = await outsideTask(() => checkout.call(pool))
     takenBy.set(client, task)
     return client
   }
   if (pool.options.max >= 2 * taskCount && free()) return driverWork(task, pool, checkout, callback)
-  const answer = task.ask({
+  const answer = task.enqueue({
     kind: 'checkout',
     text: 'take a connection from the pool',
     values: [],
@@ -378,7 +382,7 @@ function driverWork(task: Task, self: Any, method: Any, callback: Any): unknown 
     task.driverWork -= 1
   }
   const work = new Promise((resolve, reject) => {
-    asNobody(() =>
+    outsideTask(() =>
       method.call(self, (error: unknown, ...values: Any[]) => {
         if (error) return reject(error)
         takenBy.set(values[0] ?? self, task)

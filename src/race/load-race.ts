@@ -2,8 +2,8 @@ import { fileURLToPath } from 'node:url'
 import { HoldfastError } from '../core/index.ts'
 import { registerTsx } from '../core/register-tsx.ts'
 import { messageOf, toInspectable } from '../core/thrown.ts'
+import { exportedRaces } from './exported-races.ts'
 import type { Race } from './race.ts'
-import { exportedRaces } from './races-of.ts'
 
 /**
  * Imports a race from the file that exports it. Worker threads and worker processes call this.

@@ -15,11 +15,11 @@
  * not reset.
  */
 
+import { isMarked, mark, nameMarks } from './generated-value-names.ts'
 import type { CreatedIds } from './id-places.ts'
-import { distanceText, isSameDistance, type Period } from './instants.ts'
-import { fieldPath, jsonWithin, type Leaf, mapLeaves } from './leaves.ts'
-import { isMarked, mark, nameMarks } from './marks.ts'
 import type { RunOutcome, SnapshotRow } from './outcome.ts'
+import { distanceText, isSameDistance, type Period } from './timestamps.ts'
+import { fieldPath, jsonWithin, type Leaf, mapLeaves } from './value-tree.ts'
 
 /** The rows and task results after one run. Generated ids are marked, but noise is not yet normalized. */
 export interface Snapshot {
@@ -86,7 +86,7 @@ const WHOLE = 'all'
 /**
  * The minimum length of a random value that is also replaced in other places. Short values match by accident.
  */
-const TELLING = 6
+const DISTINCTIVE_LENGTH = 6
 
 /** Returns the outcome of a run with its noise normalized. */
 export function outcomeOf(snapshot: Snapshot, noise: Noise): RunOutcome {
@@ -102,26 +102,28 @@ interface Comparable {
 }
 
 function comparable({ rows, returned, errors, period }: Snapshot, noise: Noise): Comparable {
-  const drawn = new Set<string>()
-  const quiet = (leaf: Leaf, path: string): unknown => quieted(leaf, path, noise, period, drawn)
+  const randomWords = new Set<string>()
+  const normalize = (leaf: Leaf, path: string): unknown =>
+    normalizeLeaf(leaf, path, noise, period, randomWords)
   let trees = [
-    ...rows.map(({ t, r }) => mapLeaves(r, t, quiet)),
-    ...returned.map((one, task) => one && mapLeaves(one.value, returnedBy(task), quiet)),
-    ...errors.map((error, task) => error && quiet(error, errorOf(task))),
+    ...rows.map(({ t, r }) => mapLeaves(r, t, normalize)),
+    ...returned.map((one, task) => one && mapLeaves(one.value, returnedBy(task), normalize)),
+    ...errors.map((error, task) => error && normalize(error, errorOf(task))),
   ]
   // Also mark the copies of random values that appear in other places.
-  if (drawn.size > 0) trees = trees.map((tree) => mapLeaves(tree, '', (leaf) => marked(leaf, drawn)))
+  if (randomWords.size > 0)
+    trees = trees.map((tree) => mapLeaves(tree, '', (leaf) => marked(leaf, randomWords)))
   const lines = nameMarks(
     trees.map((tree, at) =>
       at < rows.length ? `${rows[at]?.t} ${JSON.stringify(tree)}` : (JSON.stringify(tree) ?? 'undefined'),
     ),
   )
-  const told = lines.slice(rows.length)
+  const resultLines = lines.slice(rows.length)
   return {
     rows: lines.slice(0, rows.length),
-    values: returned.map((one, task) => (one === undefined ? undefined : told[task])),
+    values: returned.map((one, task) => (one === undefined ? undefined : resultLines[task])),
     errors: errors.map((error, task) =>
-      error === undefined ? undefined : (JSON.parse(told[returned.length + task] as string) as string),
+      error === undefined ? undefined : (JSON.parse(resultLines[returned.length + task] as string) as string),
     ),
   }
 }
@@ -129,7 +131,13 @@ function comparable({ rows, returned, errors, period }: Snapshot, noise: Noise):
 const returnedBy = (task: number): string => `returned by task ${task}`
 const errorOf = (task: number): string => `error of task ${task}`
 
-function quieted(leaf: Leaf, path: string, noise: Noise, period: Period, drawn: Set<string>): unknown {
+function normalizeLeaf(
+  leaf: Leaf,
+  path: string,
+  noise: Noise,
+  period: Period,
+  randomWords: Set<string>,
+): unknown {
   if (!noise.at(path) || leaf === null || leaf === undefined || typeof leaf === 'boolean') return leaf
   const text = String(leaf)
   const replace = (word: string, place: string): string => {
@@ -138,7 +146,7 @@ function quieted(leaf: Leaf, path: string, noise: Noise, period: Period, drawn: 
     if (kind === undefined || isMarked(word) || noise.constants.has(`${path}\n${place}\n${word}`)) return word
     const distance = kind === 'time' ? distanceText(word, period) : undefined
     if (distance !== undefined) return `<${distance}>`
-    if (word.length >= TELLING) drawn.add(word)
+    if (word.length >= DISTINCTIVE_LENGTH) randomWords.add(word)
     return mark(word)
   }
   if (noise.kinds.has(`${path}\n${WHOLE}`)) return replace(text, WHOLE)
@@ -148,10 +156,10 @@ function quieted(leaf: Leaf, path: string, noise: Noise, period: Period, drawn: 
   return changed === text ? leaf : changed
 }
 
-function marked(leaf: Leaf, drawn: ReadonlySet<string>): unknown {
-  if (typeof leaf !== 'string') return drawn.has(String(leaf)) ? mark(String(leaf)) : leaf
-  if (drawn.has(leaf)) return mark(leaf)
-  return leaf.replace(WORD, (word) => (drawn.has(word) ? mark(word) : word))
+function marked(leaf: Leaf, randomWords: ReadonlySet<string>): unknown {
+  if (typeof leaf !== 'string') return randomWords.has(String(leaf)) ? mark(String(leaf)) : leaf
+  if (randomWords.has(leaf)) return mark(leaf)
+  return leaf.replace(WORD, (word) => (randomWords.has(word) ? mark(word) : word))
 }
 
 /** One word that differed between two runs. */
@@ -284,9 +292,9 @@ function compare(
       return `${placeText(table, names)} has ${rowsText(before)}, then ${rowsText(after)}`
     }
     for (const row of ours) {
-      const [twin] = theirs.sort((x, y) => likeness(y, row) - likeness(x, row))
+      const [counterpart] = theirs.sort((x, y) => likeness(y, row) - likeness(x, row))
       theirs.shift()
-      pairs.push([table, row.r, twin?.r])
+      pairs.push([table, row.r, counterpart?.r])
     }
   }
   for (const task of names.keys()) {
@@ -343,7 +351,7 @@ function differ(
   one: unknown,
   other: unknown,
   path: string,
-  tell: (path: string, one: string, other: string) => void,
+  onDifference: (path: string, one: string, other: string) => void,
 ): string | undefined {
   const [a, b] = [one, other].map((value) =>
     typeof value === 'string' ? (jsonWithin(value) ?? value) : value,
@@ -353,16 +361,22 @@ function differ(
     if (a === null || b === null || a === undefined || b === undefined) return path
     if (typeof a === 'object' || typeof b === 'object' || typeof a === 'boolean' || typeof b === 'boolean')
       return path
-    tell(path, String(a), String(b))
+    onDifference(path, String(a), String(b))
     return undefined
   }
   const [names, others] = [Object.keys(a), Object.keys(b)]
   if (names.length !== others.length || Array.isArray(a) !== Array.isArray(b)) return path
   for (const [at, name] of names.entries()) {
-    const twin = others[at] as string
-    if (name !== twin && !(isMarked(name) && isMarked(twin))) tell(`${path} keys`, name, twin)
+    const counterpart = others[at] as string
+    if (name !== counterpart && !(isMarked(name) && isMarked(counterpart)))
+      onDifference(`${path} keys`, name, counterpart)
     const place = Array.isArray(a) ? `${path}[]` : fieldPath(path, name)
-    const shape = differ((a as SnapshotRow['r'])[name], (b as SnapshotRow['r'])[twin], place, tell)
+    const shape = differ(
+      (a as SnapshotRow['r'])[name],
+      (b as SnapshotRow['r'])[counterpart],
+      place,
+      onDifference,
+    )
     if (shape !== undefined) return shape
   }
   return undefined
@@ -375,9 +389,17 @@ function wordsOf(path: string, one: string, other: string, at: Snapshot, then: S
   const isAligned = words.length === others.length && one.replace(WORD, '') === other.replace(WORD, '')
   if (!isAligned) return [{ path, word: WHOLE, kind: 'chance', one, other }]
   return words.flatMap((word, index) => {
-    const twin = others[index] as string
-    if (word === twin || (isMarked(word) && isMarked(twin))) return []
-    return [{ path, word: `${words.length}.${index}`, kind: kindOf(word, twin), one: word, other: twin }]
+    const counterpart = others[index] as string
+    if (word === counterpart || (isMarked(word) && isMarked(counterpart))) return []
+    return [
+      {
+        path,
+        word: `${words.length}.${index}`,
+        kind: kindOf(word, counterpart),
+        one: word,
+        other: counterpart,
+      },
+    ]
   })
 }
 
@@ -389,7 +411,7 @@ function wordsOf(path: string, one: string, other: string, at: Snapshot, then: S
  * Returns a description of a value that `setup` does not reset, if there is one. Adds small numbers that vary
  * irregularly to `noise` as measurements.
  */
-export function traceOf(
+export function findLeftoverState(
   noise: Noise,
   first: readonly WordDifference[],
   second: readonly WordDifference[],

@@ -4,10 +4,10 @@
  * reply, and the report names the server as untested.
  */
 import { Socket } from 'node:net'
-import { beginning } from './errors.ts'
+import { captureCallSite } from './call-site.ts'
 import { listensHere } from './intercept-http.ts'
 import { currentTask, type Task } from './task.ts'
-import { realNow } from './virtual.ts'
+import { realNow } from './virtual-globals.ts'
 
 /** If no reply arrives within this time, we assume that none is expected, as for a metric. */
 const ANSWER_MS = 100
@@ -17,7 +17,7 @@ export function watchOutsideTraffic(): () => void {
   const { write } = Socket.prototype
   Socket.prototype.write = function watchedWrite(this: Socket, ...args: unknown[]) {
     const task = currentTask.getStore()
-    if (task !== undefined && !isGoverned(this)) note(task, this)
+    if (task !== undefined && !isExempt(this)) note(task, this)
     return Reflect.apply(write, this, args)
   } as typeof write
   // Socket inherits `write`, so `delete` would also restore it. But `delete` makes V8 deoptimize the driver.
@@ -27,7 +27,7 @@ export function watchOutsideTraffic(): () => void {
 }
 
 /** True for standard streams, sockets that are still connecting, and connections within this process. */
-function isGoverned(socket: Socket): boolean {
+function isExempt(socket: Socket): boolean {
   const { _type: type, localPort, remotePort, connecting } = socket as Socket & { readonly _type?: string }
   if (type !== undefined || connecting) return true
   return [localPort, remotePort].some((port) => port !== undefined && listensHere(port))
@@ -39,7 +39,7 @@ function note(task: Task, socket: Socket): void {
   task.outside.add(server)
   const sentAt = realNow()
   task.exchanges.add({
-    began: beginning(`data for ${server} sent by task ${task.name}`),
-    isMoving: () => socket.bytesRead === bytesRead && !socket.destroyed && realNow() - sentAt < ANSWER_MS,
+    began: captureCallSite(`data for ${server} sent by task ${task.name}`),
+    isInTransit: () => socket.bytesRead === bytesRead && !socket.destroyed && realNow() - sentAt < ANSWER_MS,
   })
 }

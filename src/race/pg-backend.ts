@@ -2,26 +2,26 @@ import { HoldfastError } from '../core/index.ts'
 import type { RaceBackend } from './backend.ts'
 import { interceptHttp } from './intercept-http.ts'
 import { interceptPg, type RawClient } from './intercept-pg.ts'
-import { Pace } from './lock-watch.ts'
+import { LockCheckTiming, PgLockWaitDetector } from './lock-wait-detection.ts'
+import { claimDatabase } from './one-search-at-a-time.ts'
 import { watchOutsideTraffic } from './outside-traffic.ts'
-import { findTables, readSnapshotRows } from './pg-rows.ts'
+import { readRelations } from './pg-catalog.ts'
+import { openControl, poolOf } from './pg-control-connection.ts'
+import { findTables, readSnapshotRows } from './pg-read-rows.ts'
+import { currentTransaction, PgRowRestorer } from './pg-restore-rows.ts'
 import { PgSequences } from './pg-sequences.ts'
-import { currentTransaction, PgState } from './pg-state.ts'
-import { PgWaits } from './pg-waits.ts'
-import { openControl, poolOf, type Race, type ResolvedOptions } from './race.ts'
-import { readRelations } from './relations.ts'
-import type { Treatment } from './remedy/treatment.ts'
+import { withBody } from './plain-value.ts'
+import type { Race, ResolvedOptions } from './race.ts'
+import type { StatementRewriter } from './remedy/statement-rewriters.ts'
 import { dropIndex } from './remedy/unique-index.ts'
-import { withBody } from './returned.ts'
 import type { DriverClient } from './task.ts'
-import { claimDatabase } from './turns.ts'
-import { virtualise, wallClock } from './virtual.ts'
+import { virtualise, wallClock } from './virtual-globals.ts'
 
 /** Opens the backend for PostgreSQL. The tasks run in this thread and use the patched `pg` driver. */
-export async function openPgGround(
+export async function openPgBackend(
   race: Race,
   { stallMs, seconds }: Pick<ResolvedOptions, 'stallMs' | 'seconds'>,
-  treatment?: Treatment,
+  rewriter?: StatementRewriter,
 ): Promise<RaceBackend> {
   const pool = poolOf(race)
   const control = await openControl(pool, { stallMs })
@@ -42,15 +42,15 @@ export async function openPgGround(
       volatileFunctions,
       sortedViews,
       isGeneratedId: (value) => sequences.isId(value),
-      treatment,
+      rewriter,
     }),
     interceptHttp(),
     virtualise(),
     watchOutsideTraffic(),
   ]
-  const pace = new Pace()
-  const state = new PgState(control)
-  let waits: PgWaits | undefined
+  const timing = new LockCheckTiming()
+  const state = new PgRowRestorer(control)
+  let waits: PgLockWaitDetector | undefined
   let aheadMs = 0
   let mark = '0'
   const end = async (): Promise<void> => {
@@ -75,13 +75,13 @@ export async function openPgGround(
     nowMs: () => wallClock() + aheadMs,
     beforeSetup: () => sequences.restore(),
     async beforeTasks({ large }) {
-      await sequences.lift()
+      await sequences.moveToHighRanges()
       if (large) mark = await currentTransaction(control)
     },
-    serialOrdersRan: () => sequences.rest(),
+    serialOrdersRan: () => sequences.skipUnused(),
     restoreRows: () => state.restore(),
     async findTables() {
-      for (const { name, kind } of await findOwn(control))
+      for (const { name, kind } of await findFunctionsAndViews(control))
         (kind === 'view' ? sortedViews : volatileFunctions).add(name)
       return findTables(control)
     },
@@ -95,11 +95,11 @@ export async function openPgGround(
       }
     },
     waits(blockedAfterMs) {
-      waits = new PgWaits({ control, stallMs, blockedAfterMs, pace })
+      waits = new PgLockWaitDetector({ control, stallMs, blockedAfterMs, timing })
       return waits
     },
     body: (_, task) => () => withBody(task),
-    settle: async () => waits?.rollBackLeft(),
+    settle: async () => waits?.rollBackOpenTransactions(),
     end,
   }
 }
@@ -149,7 +149,9 @@ async function databaseClock(control: RawClient): Promise<number> {
  * Finds the user-defined functions that may write and the views that sort their rows. The CASE stops the
  * server from printing the definitions of all system views, which takes as long as 30 schedules.
  */
-async function findOwn(control: RawClient): Promise<{ name: string; kind: 'function' | 'view' }[]> {
+async function findFunctionsAndViews(
+  control: RawClient,
+): Promise<{ name: string; kind: 'function' | 'view' }[]> {
   const { rows } = await control.query(`
     select lower(proname) as name, 'function' as kind from pg_catalog.pg_proc
     where oid >= 16384 and provolatile = 'v' and prorettype <> 'trigger'::regtype

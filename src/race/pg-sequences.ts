@@ -6,10 +6,11 @@
  * generated id in any column, text or returned value. Before `setup` runs, the sequences are reset to their
  * original values, so that `setup` always creates the same ids.
  */
+
+import { mark } from './generated-value-names.ts'
 import type { RawClient } from './intercept-pg.ts'
-import { mapLeaves } from './leaves.ts'
-import { mark } from './marks.ts'
-import { wallClock } from './virtual.ts'
+import { mapLeaves } from './value-tree.ts'
+import { wallClock } from './virtual-globals.ts'
 
 /** The start of the first range. It is below 2^31, because most ids are stored as `int`. */
 const FIRST = 1_100_000_000
@@ -54,7 +55,7 @@ export class PgSequences {
   }
 
   /** Moves each sequence to its high range. Called between `setup` and the tasks. */
-  async lift(): Promise<void> {
+  async moveToHighRanges(): Promise<void> {
     // List the sequences again, because the first `setup` may have created new ones.
     if (this.#sequences === undefined) {
       this.#sequences = (await this.#find()).map((found) => ({
@@ -70,7 +71,7 @@ export class PgSequences {
   }
 
   /** Stops setting the sequences that the serial orders did not use. */
-  rest(): void {
+  skipUnused(): void {
     this.#used ??= this.#sequences?.filter(({ used }) => used)
   }
 
@@ -108,10 +109,10 @@ export class PgSequences {
         and not pg_catalog.pg_is_other_temp_schema(n.oid) order by 1`)
     for (const row of rows) if (row.before === null && row.readable) row.first = await this.#nextOf(row.name)
     // Vary the range with the time, so that new ids do not collide with rows left by an earlier search.
-    const unlikely = (Math.floor(wallClock() / 1_000) % 900) * 1_000
+    const offset = (Math.floor(wallClock() / 1_000) % 900) * 1_000
     return rows.map(({ name, first, max, before }, at) => {
       const isSmall = Number(max) < FIRST + (at + 1) * SPACE
-      const start = isSmall ? Math.floor(Number(max) * 0.6) + at * SMALL_SPACE : FIRST + at * SPACE + unlikely
+      const start = isSmall ? Math.floor(Number(max) * 0.6) + at * SMALL_SPACE : FIRST + at * SPACE + offset
       return { name, first, before, start, left: before, used: false }
     })
   }

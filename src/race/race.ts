@@ -1,13 +1,21 @@
 import * as v from 'valibot'
 import { checkArguments, isName, isObject, show } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { abortSignal, count, durationMs, type EntriesOf, flag, functionOf, resolveOptions, TIMER_MAX_MS, text, valueThat } from '../core/option-schemas.ts'
+import {
+  abortSignal,
+  count,
+  durationMs,
+  type EntriesOf,
+  flag,
+  functionOf,
+  resolveOptions,
+  TIMER_MAX_MS,
+  text,
+  valueThat,
+} from '../core/option-schemas.ts'
 import type { Store } from '../store/index.ts'
-import { poolOfStore } from '../store/pool-of.ts'
-import type { PoolLike, RawClient } from './intercept-pg.ts'
-import type { StepStatement } from './interruptions.ts'
 import type { SnapshotRow } from './outcome.ts'
-import { SPIN_MS } from './spin-watch.ts'
+import type { StepStatement } from './suggest-preemptions.ts'
+import { SPIN_MS } from './watchdog.ts'
 
 /** The connection that `setup` and `invariant` receive. Tasks do not use it. */
 export interface RaceDatabase {
@@ -96,7 +104,13 @@ const RaceOptionsSchema = v.pipe(
   v.object({
     seed: v.optional(count(0, 4_294_967_295), 1),
     schedules: v.optional(count(1, 10_000_000), 1_000),
-    seconds: v.optional(valueThat<number>(`a number above 0 and at most ${TIMER_MAX_MS}`, (value) => typeof value === 'number' && value > 0 && value <= TIMER_MAX_MS), 60),
+    seconds: v.optional(
+      valueThat<number>(
+        `a number above 0 and at most ${TIMER_MAX_MS}`,
+        (value) => typeof value === 'number' && value > 0 && value <= TIMER_MAX_MS,
+      ),
+      60,
+    ),
     replay: v.optional(text),
     stallMs: v.optional(durationMs(), RACE_STALL_MS),
     spinMs: v.optional(durationMs(), SPIN_MS),
@@ -105,20 +119,38 @@ const RaceOptionsSchema = v.pipe(
     workers: v.optional(count(1, WORKERS_MAX)),
     signal: v.optional(abortSignal),
   } satisfies EntriesOf<RaceOptions>),
-  v.partialCheck([['workers'], ['replay']], ({ workers, replay }) => workers === undefined || replay === undefined, 'replay runs a single schedule and cannot be combined with workers'),
+  v.partialCheck(
+    [['workers'], ['replay']],
+    ({ workers, replay }) => workers === undefined || replay === undefined,
+    'replay runs a single schedule and cannot be combined with workers',
+  ),
 )
 
 const RaceDefinitionSchema = v.object({
   store: v.optional(
     v.pipe(
-      valueThat('a store, a pool or an SQLite handle', (store) => ['string', 'object', 'function'].includes(typeof store)),
+      valueThat('a store, a pool or an SQLite handle', (store) =>
+        ['string', 'object', 'function'].includes(typeof store),
+      ),
       // This message omits the value, because a database URL may contain a password.
-      v.check((store) => typeof store !== 'string' || (/^sqlite:./.test(store) && store !== 'sqlite::memory:'), 'must be sqlite:PATH if it is a string, and must not be an in-memory database'),
+      v.check(
+        (store) => typeof store !== 'string' || (/^sqlite:./.test(store) && store !== 'sqlite::memory:'),
+        'must be sqlite:PATH if it is a string, and must not be an in-memory database',
+      ),
     ),
   ),
-  module: v.optional(valueThat('the URL of the file that exports the race (import.meta.url)', (url) => typeof url === 'string' || url instanceof URL)),
+  module: v.optional(
+    valueThat(
+      'the URL of the file that exports the race (import.meta.url)',
+      (url) => typeof url === 'string' || url instanceof URL,
+    ),
+  ),
   setup: v.optional(functionOf()),
-  tasks: v.pipe(v.record(v.string(), functionOf()), v.minEntries(2, taskCountProblem), v.maxEntries(5, taskCountProblem)),
+  tasks: v.pipe(
+    v.record(v.string(), functionOf()),
+    v.minEntries(2, taskCountProblem),
+    v.maxEntries(5, taskCountProblem),
+  ),
   invariant: v.optional(functionOf()),
   refused: v.optional(functionOf()),
   options: v.optional(valueThat('an object', (options) => isObject('options', options) === true)),
@@ -132,15 +164,15 @@ function taskCountProblem({ received }: { readonly received: string }): string {
  * The `setup` functions that a remedy added to races without a `setup`. Such races still need their rows
  * restored.
  */
-const additions = new WeakSet<object>()
+const addedSetups = new WeakSet<object>()
 
-export function addition<Setup extends object>(setup: Setup): Setup {
-  additions.add(setup)
+export function markAddedSetup<Setup extends object>(setup: Setup): Setup {
+  addedSetups.add(setup)
   return setup
 }
 
-export function isAddition(setup: object): boolean {
-  return additions.has(setup)
+export function isAddedSetup(setup: object): boolean {
+  return addedSetups.has(setup)
 }
 
 export interface Race {
@@ -191,53 +223,4 @@ export type ResolvedOptions = Required<Omit<RaceOptions, 'replay' | 'workers' | 
 /** @throws CONFIG_INVALID with a list of all problems */
 export function resolveRaceOptions(given: RaceOptions): ResolvedOptions {
   return resolveOptions('race options', RaceOptionsSchema, given) as ResolvedOptions
-}
-
-/**
- * Returns the race's `pg` pool.
- * @throws CONFIG_INVALID if the store is not supported
- */
-export function poolOf({ name, definition: { store } }: Race): PoolLike & { readonly options: object } {
-  const pool = (poolOfStore.get(store as Store) ?? store) as Partial<PoolLike>
-  if (typeof pool?.Client !== 'function' || pool.options === undefined) {
-    throw new HoldfastError('CONFIG_INVALID', {
-      subject: `race "${name}"`,
-      problems: [
-        'store must be a pg.Pool, postgres(pool), a SQLite handle, sqlite({ open }) or sqlite:PATH: other stores cannot be explored',
-      ],
-    })
-  }
-  return pool as PoolLike & { options: object }
-}
-
-/**
- * Opens a control connection with the pool's settings, optionally to another `database` on the same server.
- * It has a lock timeout, so that `setup` fails instead of hanging if an earlier task still holds a lock.
- */
-export async function openControl(
-  pool: PoolLike & { readonly options: object },
-  { stallMs = RACE_STALL_MS, database }: { readonly stallMs?: number; readonly database?: string } = {},
-): Promise<RawClient> {
-  // The pool makes `password` non-enumerable, so spreading the options does not copy it.
-  const { password } = pool.options as { password?: unknown }
-  const client = new pool.Client({ ...pool.options, ...(password === undefined ? {} : { password }) })
-  if (database !== undefined) leadTo(client, database)
-  try {
-    await client.connect()
-  } catch (cause) {
-    throw new HoldfastError(
-      'STORE_UNAVAILABLE',
-      { reason: 'the database of the race could not be reached' },
-      { outcome: 'not-applied', cause },
-    )
-  }
-  await client.query(`set synchronous_commit = off; set lock_timeout = ${Math.ceil(stallMs)}`)
-  return client
-}
-
-/** Points a `pg` client at another database on the same server. Call this before the client connects. */
-export function leadTo(client: object, database: string): void {
-  const { connectionParameters } = client as { connectionParameters: object }
-  Object.assign(connectionParameters, { database })
-  Object.assign(client, { database })
 }

@@ -40,7 +40,7 @@ export function isRefusal(error: unknown, depth = 0): boolean {
   if (deadlock === true) return false
   if (outcome === 'not-applied' && typeof code === 'string') return code !== 'DEADLOCK'
   if (isDatabaseRefusal(error)) return true
-  return within(error).some((inner) => isRefusal(inner, depth + 1))
+  return wrappedErrors(error).some((inner) => isRefusal(inner, depth + 1))
 }
 
 /**
@@ -66,11 +66,11 @@ export function hasSqlState(error: unknown, states: readonly string[], depth = 0
   if (typeof error !== 'object' || error === null || depth > DEPTH_MAX) return false
   const { code } = error as { code?: unknown }
   if (typeof code === 'string' && states.includes(code)) return true
-  return within(error).some((inner) => hasSqlState(inner, states, depth + 1))
+  return wrappedErrors(error).some((inner) => hasSqlState(inner, states, depth + 1))
 }
 
 /** Returns the fields in which libraries store the original error. */
-function within(error: object): unknown[] {
+function wrappedErrors(error: object): unknown[] {
   const { cause, driverError, original } = error as Record<string, unknown>
   return [cause, driverError, original]
 }

@@ -28,9 +28,21 @@ export interface RaceHtmlOptions {
 const RaceHtmlOptionsSchema = v.object({ title: text } satisfies EntriesOf<RaceHtmlOptions>)
 
 const VERDICTS = {
-  found: { word: 'race found', meaning: 'At least one interleaving has an outcome that no serial order produces.', colour: '#b91c1c' },
-  clean: { word: 'no race found', meaning: 'Every tested interleaving has the outcome of a serial order.', colour: '#15803d' },
-  untested: { word: 'no verdict', meaning: 'No race was found, but the test was incomplete. See the notes below.', colour: '#a16207' },
+  found: {
+    word: 'race found',
+    meaning: 'At least one interleaving has an outcome that no serial order produces.',
+    colour: '#b91c1c',
+  },
+  clean: {
+    word: 'no race found',
+    meaning: 'Every tested interleaving has the outcome of a serial order.',
+    colour: '#15803d',
+  },
+  untested: {
+    word: 'no verdict',
+    meaning: 'No race was found, but the test was incomplete. See the notes below.',
+    colour: '#a16207',
+  },
 }
 
 /**

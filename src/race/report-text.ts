@@ -158,10 +158,10 @@ function extentText(coverage: RaceReport['coverage']): string {
  * Describes the probability that the random schedules missed a race. Omits bounds of 0.5 or more as useless.
  */
 function missed({ priorities, prioritySteps }: RaceReport['coverage']): string {
-  const said = priorities
+  const bounds = priorities
     .filter(({ missedAtMost }) => missedAtMost < 0.5)
     .map(({ depth, missedAtMost }) => `${missedAtMost.toPrecision(2)} at depth ${depth}`)
-  return said.length === 0
+  return bounds.length === 0
     ? ''
-    : `; among runs of ${prioritySteps} steps, the chance of missing a race is at most ${said.join(' and ')}`
+    : `; among runs of ${prioritySteps} steps, the chance of missing a race is at most ${bounds.join(' and ')}`
 }

@@ -2,12 +2,12 @@ import { type Check, show } from '../core/arguments.ts'
 import type { RaceAnomaly } from './anomaly.ts'
 import type { Difference } from './difference.ts'
 import type { RunOutcome } from './outcome.ts'
-import type { PriorityBound } from './priorities.ts'
+import type { PriorityBound } from './priority-search.ts'
 import type { RaceOptions } from './race.ts'
 import { type RemedyResult, recommended } from './remedy/remedy.ts'
 import type { WaitEdge } from './scheduler.ts'
 import type { Step } from './task.ts'
-import type { Refused, TaskActivity } from './unit.ts'
+import type { RefusedTask, TaskActivity } from './work-unit.ts'
 
 /** A finding as `ScheduleRunner` reports it, before the explorer adds its analysis. */
 export interface JudgedFinding {
@@ -52,7 +52,7 @@ export interface RaceReport {
   /** Describes each thing that the search could not test. */
   readonly untested: readonly string[]
   /** Tasks that were refused in some schedule but in no serial order. The data stayed consistent. */
-  readonly refused: readonly Refused[]
+  readonly refused: readonly RefusedTask[]
   /** A summary of each task's work in a serial order. */
   readonly activity: readonly TaskActivity[]
   readonly coverage: {

@@ -2,31 +2,31 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError, isHoldfastError } from '../core/index.ts'
 import { diagnose } from './anomaly.ts'
 import type { RaceBackend } from './backend.ts'
-import { learnDurations } from './durations.ts'
-import { type Executed, Execution, type ExecutionOptions } from './execution.ts'
+import { learnDurations } from './detect-durations.ts'
+import { type ExecutedSchedule, Execution, type ExecutionOptions } from './execution.ts'
 import { markIdPlaces } from './id-places.ts'
-import type { StepStatement } from './interruptions.ts'
 import { learnNoise, Noise, outcomeOf, placeText, type Snapshot } from './noise.ts'
-import { SerialOracle } from './oracle.ts'
 import { type RunOutcome, sameOutcome } from './outcome.ts'
+import { toPlainValue } from './plain-value.ts'
+import { follow, serially } from './preemption-search.ts'
 import type { Race } from './race.ts'
 import { httpStatusOf } from './refusal.ts'
 import type { JudgedFinding } from './report.ts'
-import { plain } from './returned.ts'
-import { encodeSchedule, isSerialOrder, preemptions } from './schedule.ts'
+import { encodeSchedule, isSerialOrder, preemptions } from './schedule-encoding.ts'
 import type { Run } from './scheduler.ts'
-import { follow, serially } from './search.ts'
-import { writesOrCommits } from './statement.ts'
+import { SerialOracle } from './serial-oracle.ts'
+import { writesOrCommits } from './statement-writes.ts'
+import type { StepStatement } from './suggest-preemptions.ts'
 import type { Step } from './task.ts'
 import {
+  type ComparisonBaseline,
   chooseOf,
-  type Known,
-  type Ran,
   type SerialOutcome,
   type TaskActivity,
-  type Unit,
+  type UnitResult,
   type UnitRunner,
-} from './unit.ts'
+  type WorkUnit,
+} from './work-unit.ts'
 
 /** The maximum number of serial orders to rerun for a finding. More could take longer than the search. */
 const CHECKED_ORDERS = 6
@@ -53,7 +53,7 @@ const MEANINGFUL = /^(-?\d{1,6}(\.\d+)?|\p{L}{1,16})$|\s/u
 export class ScheduleRunner implements UnitRunner {
   readonly width = 1
   readonly #race: Race
-  readonly #ground: RaceBackend
+  readonly #backend: RaceBackend
   readonly #execution: Execution
   readonly #names: readonly string[]
   readonly #oracle: SerialOracle
@@ -61,17 +61,17 @@ export class ScheduleRunner implements UnitRunner {
   /** The serial runs with which all other runs are compared. */
   serial: readonly SerialOutcome[] = []
   /** The very first run of this process. */
-  #first: Executed | undefined
+  #first: ExecutedSchedule | undefined
   /** The database time at which the last rerun of the serial orders started. */
   #checkedMs = 0
   /** The findings that were reproduced. Another schedule with the same outcome needs no confirmation. */
   readonly #confirmed = new Set<string>()
   #noted = 0
 
-  constructor(race: Race, options: ExecutionOptions, ground: RaceBackend) {
+  constructor(race: Race, options: ExecutionOptions, backend: RaceBackend) {
     this.#race = race
-    this.#ground = ground
-    this.#execution = new Execution(race, options, ground)
+    this.#backend = backend
+    this.#execution = new Execution(race, options, backend)
     this.#names = Object.keys(race.definition.tasks)
     this.#oracle = new SerialOracle({
       names: this.#names,
@@ -81,29 +81,29 @@ export class ScheduleRunner implements UnitRunner {
     })
   }
 
-  know({ noise, serial, idPlaces }: Known): void {
+  know({ noise, serial, idPlaces }: ComparisonBaseline): void {
     this.#execution.idPlaces = idPlaces
     this.#first &&= { ...this.#first, snapshot: markIdPlaces(this.#first.snapshot, idPlaces) }
     this.#noise = new Noise(noise)
     this.serial = serial
     this.#execution.readsClock = this.#noise.hasTime
-    this.#ground.serialOrdersRan?.()
-    this.#compareAnew()
+    this.#backend.serialOrdersRan?.()
+    this.#refreshOracle()
   }
 
   /**
    * Recomputes the serial outcomes with the current noise. The oracle reruns subsets of the tasks on demand.
    */
-  #compareAnew(): void {
+  #refreshOracle(): void {
     this.#oracle.forget()
     for (const { order, snapshot } of this.serial) this.#oracle.know(order, outcomeOf(snapshot, this.#noise))
   }
 
-  #outcomeOf({ snapshot }: Executed): RunOutcome {
+  #outcomeOf({ snapshot }: ExecutedSchedule): RunOutcome {
     return outcomeOf(snapshot, this.#noise)
   }
 
-  async run(unit: Unit): Promise<Ran> {
+  async run(unit: WorkUnit): Promise<UnitResult> {
     const isSerial = unit.kind === 'serial'
     const executed = await this.#execution.run(chooseOf(unit, this.#names), {
       draw: isSerial ? unit.draw : 0,
@@ -114,7 +114,9 @@ export class ScheduleRunner implements UnitRunner {
     const { run, snapshot } = executed
     const footprints =
       unit.kind === 'prefix' || unit.kind === 'guess' ? this.#execution.footprints(run) : undefined
-    const judged = isSerial ? { finding: this.#findingAlone(executed) } : await this.#judge(executed)
+    const judged = isSerial
+      ? { finding: this.#findingWithoutConcurrency(executed) }
+      : await this.#judge(executed)
     const { blockedAfterMs } = this.#execution
     const noted = this.#noted
     this.#noted = blockedAfterMs.length
@@ -136,8 +138,8 @@ export class ScheduleRunner implements UnitRunner {
     }
   }
 
-  async #judge(executed: Executed): Promise<Judged> {
-    const alone = this.#findingAlone(executed)
+  async #judge(executed: ExecutedSchedule): Promise<Judged> {
+    const alone = this.#findingWithoutConcurrency(executed)
     if (alone !== undefined) return { finding: alone }
     const first = await this.#compare(executed)
     // A deadlock was observed directly and needs no confirmation. A rerun could also block on an exhausted
@@ -172,14 +174,14 @@ export class ScheduleRunner implements UnitRunner {
    *
    * @throws RACE_SCHEDULE_DIVERGED if an outcome changed for another reason
    */
-  async #serialOrdersChanged({ run: { choices }, snapshot: { period } }: Executed): Promise<boolean> {
+  async #serialOrdersChanged({ run: { choices }, snapshot: { period } }: ExecutedSchedule): Promise<boolean> {
     // One check per half second is enough: truncated seconds change at .0 and rounded seconds at .5.
     if (Math.floor(this.#checkedMs / 500) === Math.floor(period.toMs / 500)) return false
     // Skipped pauses may have moved a task's clock into the next second. Wait for the real clock to get
     // there.
     const nextSecondMs = Math.ceil((this.serial.at(-1)?.snapshot.period.toMs ?? 0) / 1_000) * 1_000
-    while (period.toMs >= nextSecondMs && this.#ground.nowMs() < nextSecondMs) await delay(10)
-    const beganMs = this.#ground.nowMs()
+    while (period.toMs >= nextSecondMs && this.#backend.nowMs() < nextSecondMs) await delay(10)
+    const beganMs = this.#backend.nowMs()
     let changed = false
     for (const { order, snapshot } of this.serial.slice(0, CHECKED_ORDERS)) {
       const run = async (pauseMs: number): Promise<Snapshot> =>
@@ -198,7 +200,7 @@ export class ScheduleRunner implements UnitRunner {
     this.#checkedMs = beganMs
     if (changed) {
       this.#execution.readsClock = this.#noise.hasTime
-      this.#compareAnew()
+      this.#refreshOracle()
     }
     return changed
   }
@@ -216,7 +218,7 @@ export class ScheduleRunner implements UnitRunner {
     )
   }
 
-  async #compare(executed: Executed): Promise<Judged> {
+  async #compare(executed: ExecutedSchedule): Promise<Judged> {
     const { run, violated } = executed
     const outcome = this.#outcomeOf(executed)
     // A schedule that runs the tasks one after another cannot be a race, regardless of its outcome.
@@ -231,7 +233,7 @@ export class ScheduleRunner implements UnitRunner {
       if (violated !== undefined) anomaly = 'invariant violated'
       else if (/ failed with /.test(explanation)) anomaly = 'error'
     }
-    const remedy = this.#ground.remedyFor?.(anomaly) ?? diagnosis.remedy
+    const remedy = this.#backend.remedyFor?.(anomaly) ?? diagnosis.remedy
     return { finding: this.#findingOf(executed, { ...diagnosis, anomaly, remedy, explanation }) }
   }
 
@@ -259,7 +261,7 @@ export class ScheduleRunner implements UnitRunner {
    * Finds bugs that need no concurrency: a transaction left open, or an invariant that fails in a serial
    * order.
    */
-  #findingAlone(executed: Executed): JudgedFinding | undefined {
+  #findingWithoutConcurrency(executed: ExecutedSchedule): JudgedFinding | undefined {
     const { run, violated } = executed
     const index = run.leftOpen.findIndex((status) => status !== undefined)
     if (index >= 0) {
@@ -286,17 +288,17 @@ export class ScheduleRunner implements UnitRunner {
   }
 
   #findingOf(
-    executed: Executed,
-    said: Pick<JudgedFinding, 'anomaly' | 'explanation' | 'responsible' | 'remedy'>,
+    executed: ExecutedSchedule,
+    diagnosis: Pick<JudgedFinding, 'anomaly' | 'explanation' | 'responsible' | 'remedy'>,
   ): JudgedFinding {
     const { run } = executed
     return {
-      ...said,
+      ...diagnosis,
       violated: executed.violated !== undefined,
       remedies: [],
       schedule: encodeSchedule(run.choices),
       preemptions: preemptions(run.choices, run.ready),
-      steps: run.steps.map((step) => ({ ...step, values: step.values.map(tellable) })),
+      steps: run.steps.map((step) => ({ ...step, values: step.values.map(reportableValue) })),
       deadlock: run.deadlock,
       outcome: this.#outcomeOf(executed),
       serial: this.#oracle.seen(),
@@ -327,7 +329,7 @@ function activityOf(names: readonly string[], { steps, results, outside, refusal
       task,
       steps: own.filter(({ kind }) => kind === 'statement' || kind === 'yield').length,
       rowsWritten: written.reduce((sum, { result: answer }) => sum + (answer?.rowCount ?? 0), 0),
-      returned: 'value' in result ? (JSON.stringify(plain(result.value)) ?? 'nothing') : undefined,
+      returned: 'value' in result ? (JSON.stringify(toPlainValue(result.value)) ?? 'nothing') : undefined,
       error: 'error' in result ? errorText(result.error) : undefined,
       caught: 'value' in result ? caughtBy(own, result.value, refusals[index]) : undefined,
       outside: outside[index] ?? [],
@@ -342,7 +344,7 @@ function activityOf(names: readonly string[], { steps, results, outside, refusal
 function caughtBy(steps: readonly Step[], value: unknown, refusal: unknown): string | undefined {
   const last = steps.findLast(({ kind, text }) => kind === 'statement' && !/^\s*rollback\b/i.test(text))
   if (last?.error !== undefined && refusal === undefined) return last.error
-  const status = httpStatusOf(plain(value)) ?? 0
+  const status = httpStatusOf(toPlainValue(value)) ?? 0
   return status >= 400 ? `it returned status ${status}` : undefined
 }
 
@@ -350,11 +352,11 @@ function errorText(error: unknown): string | undefined {
   return error instanceof Error ? error.message : undefined
 }
 
-function statementOf({ task, text, values, with: companions }: Step): StepStatement {
-  return { task, text, values: values.map(tellable), ...(companions && { with: companions }) }
+function statementOf({ task, text, values, with: pipelined }: Step): StepStatement {
+  return { task, text, values: values.map(reportableValue), ...(pipelined && { with: pipelined }) }
 }
 
 /** Converts a parameter for the report. Drivers accept objects that JSON cannot represent. */
-function tellable(value: unknown): unknown {
-  return typeof value === 'object' ? plain(value) : value
+function reportableValue(value: unknown): unknown {
+  return typeof value === 'object' ? toPlainValue(value) : value
 }

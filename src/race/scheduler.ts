@@ -38,16 +38,17 @@
  * If no task is ready, the scheduler fires the earliest timeout. Without a timeout, it waits for idle tasks.
  * If they do not continue either, it records a deadlock and fails the statement that was blocked last.
  */
+
 import { isHoldfastError } from '../core/errors.ts'
 import { HoldfastError } from '../core/index.ts'
 import { messageOf, toInspectable } from '../core/thrown.ts'
-import { placeOf } from './errors.ts'
+import { deadlockError, type LockWaitDetector } from './backend.ts'
+import { callSiteText } from './call-site.ts'
 import { isDatabaseRefusal } from './refusal.ts'
-import { runs } from './spin-watch.ts'
-import { writesOrCommits } from './statement.ts'
-import { asNobody, type DriverClient, type Op, type Step, stepOf, Task } from './task.ts'
-import { realNow, turn } from './virtual.ts'
-import { deadlockError, type Waits } from './waits.ts'
+import { writesOrCommits } from './statement-writes.ts'
+import { type DriverClient, type Op, outsideTask, type Step, stepOf, Task } from './task.ts'
+import { eventLoopTurn, realNow } from './virtual-globals.ts'
+import { setRunningTask } from './watchdog.ts'
 
 /**
  * Returns the task that takes the next step, or undefined if the wanted task is not ready.
@@ -73,7 +74,7 @@ export interface Transition {
   /** Undefined if the choice started a task that then requested no operation or reached a yield point. */
   readonly op: Op | undefined
   /** True if the choice was followed by the end of a lock wait, a timeout or a deadlock. */
-  readonly shook: boolean
+  readonly affectedOthers: boolean
 }
 
 /** The record of one executed schedule. */
@@ -104,7 +105,7 @@ export interface SchedulePlan {
   readonly random: (index: number) => () => number
   /** Returns the tasks' current time in milliseconds since 1970, not counting skipped pauses. */
   readonly nowMs: () => number
-  readonly waits: Waits
+  readonly waits: LockWaitDetector
   /** How long to wait, in real time, for a task's next step before the run fails. */
   readonly stallMs: number
   /** How far each statement advances its task's `performance.now()`. Default 1. */
@@ -121,20 +122,20 @@ const STEPS_MAX = 2_000
 /**
  * The maximum number of timeouts that fire in one schedule. After that, waiting tasks count as deadlocked.
  */
-const LIMITS_MAX = 50
+const TIMEOUTS_MAX = 50
 
 /** How long to wait for the tasks of an aborted schedule to release their connections. */
-const GIVE_UP_MS = 500
+const ABORT_WAIT_MS = 500
 
 /** Runs one schedule. An instance cannot be reused. */
 export class RaceScheduler {
   readonly #plan: SchedulePlan
   readonly #tasks: Task[]
-  readonly #waits: Waits
+  readonly #waits: LockWaitDetector
   readonly #steps: Step[] = []
   readonly #connections = new Map<DriverClient, number>()
   #deadlock: WaitEdge[] | undefined
-  #limitsFired = 0
+  #timeoutsFired = 0
   /** The task whose JavaScript is running or ran last. */
   #running: Task | undefined
   readonly #choices: number[] = []
@@ -151,9 +152,9 @@ export class RaceScheduler {
   async run(choose: Choose): Promise<Run> {
     const choices = this.#choices
     const ready: number[][] = []
-    const transitions: { op: Op | undefined; shook: boolean }[] = []
+    const transitions: { op: Op | undefined; affectedOthers: boolean }[] = []
     const started = this.#started
-    const listenAgain = this.#listenForEscapes()
+    const restoreListeners = this.#catchUncaughtErrors()
     try {
       for (;;) {
         if (this.#steps.length > STEPS_MAX) {
@@ -161,15 +162,19 @@ export class RaceScheduler {
             reason: `the schedule did not end after ${STEPS_MAX} steps: check whether a task retries forever`,
           })
         }
-        const can = this.#tasks.filter((task) => !started.has(task) || this.#nextOp(task) !== undefined)
-        const unended = this.#tasks.filter((task) => task.ended === undefined || can.includes(task))
+        const readyTasks = this.#tasks.filter(
+          (task) => !started.has(task) || this.#nextOp(task) !== undefined,
+        )
+        const unended = this.#tasks.filter((task) => task.ended === undefined || readyTasks.includes(task))
         if (unended.length === 0) break
-        const indices = can.map(indexOf)
+        const indices = readyTasks.map(indexOf)
         const index =
-          can.length === 0 ? undefined : choose(indices, choices.at(-1), choices.length, unended.map(indexOf))
+          readyTasks.length === 0
+            ? undefined
+            : choose(indices, choices.at(-1), choices.length, unended.map(indexOf))
         if (index === undefined) {
-          for (const last of transitions.slice(-1)) last.shook = true
-          if ((await this.#fireLimit()) || (await this.#outwait())) continue
+          for (const last of transitions.slice(-1)) last.affectedOthers = true
+          if ((await this.#fireTimeout()) || (await this.#waitForIdleTasks())) continue
           await this.#breakDeadlock()
           continue
         }
@@ -179,20 +184,20 @@ export class RaceScheduler {
         let op: Op | undefined
         if (started.has(task)) {
           op = this.#nextOp(task) as Op
-          await this.#take(task, op)
+          await this.#send(task, op)
         } else {
           started.add(task)
           this.#begin(task)
-          await this.#settle(task)
+          await this.#runUntilWaiting(task)
           // A task shares no state before its first statement, so starting it is not a separate step. The
           // exception is a yield point, which signals that the task has already used shared state.
           const first = this.#nextOp(task)
           if (first !== undefined && first.kind !== 'yield') {
             op = first
-            await this.#take(task, op)
+            await this.#send(task, op)
           }
         }
-        transitions.push({ op, shook: await this.#wakeOthers() })
+        transitions.push({ op, affectedOthers: await this.#resumeUnblocked() })
       }
       return {
         choices,
@@ -210,16 +215,16 @@ export class RaceScheduler {
         outside: this.#tasks.map(({ outside }) => [...outside]),
       }
     } catch (error) {
-      await this.#giveUp()
+      await this.#abort()
       throw error
     } finally {
-      listenAgain()
+      restoreListeners()
       for (const task of this.#tasks) task.closed = true
     }
   }
 
   /** Rejects all operations of a failed schedule, so that the tasks end and release their connections. */
-  async #giveUp(): Promise<void> {
+  async #abort(): Promise<void> {
     const sent = this.#tasks.flatMap((task) => task.sent)
     await this.#waits.cancel(sent.filter(({ answer }) => answer === undefined))
     for (const task of this.#tasks) {
@@ -229,8 +234,8 @@ export class RaceScheduler {
       }
     }
     const began = realNow()
-    while (this.#tasks.some((task) => task.ended === undefined) && realNow() - began < GIVE_UP_MS)
-      await turn()
+    while (this.#tasks.some((task) => task.ended === undefined) && realNow() - began < ABORT_WAIT_MS)
+      await eventLoopTurn()
   }
 
   /**
@@ -238,24 +243,24 @@ export class RaceScheduler {
    * they would crash the process. The returned function restores the previous listeners, such as a test
    * runner's.
    */
-  #listenForEscapes(): () => void {
+  #catchUncaughtErrors(): () => void {
     const note = (error: unknown): void => {
       if (this.#running !== undefined) this.#running.escaped ??= { error: toInspectable(error) }
     }
-    const undo = ESCAPES.map((event) => listenAlone(event, note))
+    const undo = UNCAUGHT_EVENTS.map((event) => listenAlone(event, note))
     return () => {
       for (const step of undo) step()
     }
   }
 
   #begin(task: Task): void {
-    this.#runs(task)
+    this.#setRunning(task)
     task.run(this.#plan.bodies[task.index] as () => unknown)
   }
 
-  #runs(task: Task): void {
+  #setRunning(task: Task): void {
     this.#running = task
-    runs(task.index)
+    setRunningTask(task.index)
   }
 
   /**
@@ -277,7 +282,7 @@ export class RaceScheduler {
     return op.client !== undefined && task.sent.some((sent) => sent.client === op.client)
   }
 
-  async #take(task: Task, op: Op): Promise<void> {
+  async #send(task: Task, op: Op): Promise<void> {
     task.pending.splice(task.pending.indexOf(op), 1)
     const step = stepOf(op, this.#steps.length + 1, task.name, this.#connectionOf(op))
     op.step = step
@@ -285,7 +290,7 @@ export class RaceScheduler {
     task.sent.push(op)
     const sentAt = realNow()
     this.#waits.sent(task, op)
-    op.settled = asNobody(() => op.send(step)).then(
+    op.settled = outsideTask(() => op.send(step)).then(
       (value) => {
         op.answer = { value }
       },
@@ -295,7 +300,7 @@ export class RaceScheduler {
       },
     )
     const blockers = await this.#waits.untilAnsweredOrBlocked(op, sentAt)
-    if (blockers === undefined) await this.#hand(task, op)
+    if (blockers === undefined) await this.#deliver(task, op)
     else step.waitedFor = blockers
   }
 
@@ -307,10 +312,10 @@ export class RaceScheduler {
   }
 
   /** Delivers the reply to the task, and lets the task run until it requests an operation, waits or ends. */
-  async #hand(task: Task, op: Op): Promise<void> {
+  async #deliver(task: Task, op: Op): Promise<void> {
     const { answer, step } = op
     if (answer === undefined || step === undefined) return
-    this.#runs(task)
+    this.#setRunning(task)
     this.#waits.answered(op)
     task.sent.splice(task.sent.indexOf(op), 1)
     task.virtualMs += op.kind === 'statement' ? (this.#plan.statementMs ?? 1) : 0
@@ -328,14 +333,14 @@ export class RaceScheduler {
       }
       op.resolve(answer.value)
     }
-    await this.#settle(task)
+    await this.#runUntilWaiting(task)
   }
 
   /**
    * Rechecks the blocked statements after a step and delivers the replies of those that have finished.
    * Repeats until all remaining statements are blocked. Returns true if it delivered a reply.
    */
-  async #wakeOthers(): Promise<boolean> {
+  async #resumeUnblocked(): Promise<boolean> {
     let woke = false
     for (let again = true; again; ) {
       again = false
@@ -344,14 +349,14 @@ export class RaceScheduler {
           const blockers = await this.#waits.untilAnsweredOrBlocked(op, 0)
           if (blockers !== undefined) continue
           ;(op.step as Step).wokenAfter = this.#steps.length
-          await this.#hand(task, op)
+          await this.#deliver(task, op)
           again = true
           woke = true
         }
       }
     }
     // Another task's code may have resumed an idle task. Give that task time to run.
-    for (const task of this.#tasks) if (this.#isIdle(task)) await turn()
+    for (const task of this.#tasks) if (this.#isIdle(task)) await eventLoopTurn()
     return woke
   }
 
@@ -359,39 +364,39 @@ export class RaceScheduler {
     return task.ended === undefined && task.pending.length === 0 && task.sent.length === 0
   }
 
-  async #settle(task: Task): Promise<void> {
+  async #runUntilWaiting(task: Task): Promise<void> {
     const began = realNow()
-    await turn()
+    await eventLoopTurn()
     for (let turns = 0; ; turns += 1) {
-      const stray = task.strayed()
-      if (stray !== undefined) throw uncontrolled(task, stray)
-      const moving = [...task.exchanges].find((exchange) => exchange.isMoving())
-      const busy = task.driverWork > 0 || task.working() !== undefined || moving !== undefined
+      const callSite = task.uncontrolledCall()
+      if (callSite !== undefined) throw uncontrolled(task, callSite)
+      const moving = [...task.exchanges].find((exchange) => exchange.isInTransit())
+      const busy = task.driverWork > 0 || task.workInFlight() !== undefined || moving !== undefined
       // A timer does not prove that the task is waiting. It may be a timeout for code that is still running.
       const hasAsked = task.sent.length > 0 || task.pending.some((op) => op.kind !== 'timer')
       if (!busy && (task.ended !== undefined || hasAsked)) return
       if (busy) turns = 0
       if (turns > IDLE_TURNS) return
       if (realNow() - began > this.#plan.stallMs) {
-        const work = task.working()?.began ?? moving?.began
+        const work = task.workInFlight()?.began ?? moving?.began
         throw uncontrolled(task, work ?? new Error('the driver did not answer'))
       }
-      await turn()
+      await eventLoopTurn()
     }
   }
 
   /** Fires the earliest timer of any task. Called when no task is ready. Returns false if no timer fired. */
-  async #fireLimit(): Promise<boolean> {
-    if (this.#limitsFired >= LIMITS_MAX) return false
-    this.#limitsFired += 1
+  async #fireTimeout(): Promise<boolean> {
+    if (this.#timeoutsFired >= TIMEOUTS_MAX) return false
+    this.#timeoutsFired += 1
     const timers = this.#tasks.flatMap((task) => {
       const timer = earliest(task)
       return timer === undefined ? [] : [{ task, timer, inMs: (timer.dueMs ?? 0) - task.virtualMs }]
     })
     const [next] = timers.sort((a, b) => a.inMs - b.inMs)
     if (next === undefined) return false
-    await this.#take(next.task, next.timer)
-    await this.#wakeOthers()
+    await this.#send(next.task, next.timer)
+    await this.#resumeUnblocked()
     return true
   }
 
@@ -401,15 +406,15 @@ export class RaceScheduler {
    *
    * @throws RACE_UNCONTROLLED_AWAIT if an idle task uses a real timer, which a schedule cannot control
    */
-  async #outwait(): Promise<boolean> {
+  async #waitForIdleTasks(): Promise<boolean> {
     const idle = [...this.#started].filter((task) => this.#isIdle(task))
     for (const task of idle) if (task.realTimer !== undefined) throw uncontrolled(task, task.realTimer)
     const began = realNow()
     while (idle.every((task) => this.#isIdle(task))) {
       if (idle.length === 0 || realNow() - began > this.#plan.stallMs) return false
-      await turn()
+      await eventLoopTurn()
     }
-    for (const task of idle) if (!this.#isIdle(task)) await this.#settle(task)
+    for (const task of idle) if (!this.#isIdle(task)) await this.#runUntilWaiting(task)
     return true
   }
 
@@ -430,7 +435,8 @@ export class RaceScheduler {
       )
       const names = stuck.map((task) => task.name).join(', ')
       if (waiting.length === 0) {
-        for (const task of stuck) if (task.lasting !== undefined) throw uncontrolled(task, task.lasting)
+        for (const task of stuck)
+          if (task.eventSource !== undefined) throw uncontrolled(task, task.eventSource)
         throw new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
           reason: `task ${names} awaits a promise that no task or statement will resolve`,
         })
@@ -439,7 +445,7 @@ export class RaceScheduler {
       for (const task of stuck) {
         for (const op of task.pending.splice(0))
           op.reject(deadlockError('the pool is exhausted: the tasks hold all connections and wait for more'))
-        await this.#settle(task)
+        await this.#runUntilWaiting(task)
       }
       return
     }
@@ -460,14 +466,17 @@ export class RaceScheduler {
     const victim = blocked.sort((a, b) => (b.op.step?.number ?? 0) - (a.op.step?.number ?? 0))[0]
     if (victim === undefined) return
     await this.#waits.breakDeadlock(victim.op)
-    await this.#hand(victim.task, victim.op)
-    await this.#wakeOthers()
+    await this.#deliver(victim.task, victim.op)
+    await this.#resumeUnblocked()
   }
 }
 
-const ESCAPES = ['unhandledRejection', 'uncaughtException'] as const
+const UNCAUGHT_EVENTS = ['unhandledRejection', 'uncaughtException'] as const
 
-function listenAlone(event: (typeof ESCAPES)[number], listener: (error: unknown) => void): () => void {
+function listenAlone(
+  event: (typeof UNCAUGHT_EVENTS)[number],
+  listener: (error: unknown) => void,
+): () => void {
   const others = process.rawListeners(event) as (typeof listener)[]
   process.removeAllListeners(event)
   process.on(event as 'uncaughtException', listener)
@@ -491,7 +500,7 @@ function uncontrolled(task: Task, began: Error): Error {
   return new HoldfastError(
     'RACE_UNCONTROLLED_AWAIT',
     {
-      reason: `task ${task.name} waits for something that the search does not control (${began.message}${placeOf(began)}): move the call out of the task, or replace it with a stub`,
+      reason: `task ${task.name} waits for something that the search does not control (${began.message}${callSiteText(began)}): move the call out of the task, or replace it with a stub`,
     },
     { cause: began },
   )

@@ -1,8 +1,15 @@
 /** Learns which values are noise by comparing repeated runs of the serial orders. */
 import { HoldfastError } from '../core/index.ts'
-import { describeDifference, learnNoise, Noise, outcomeOf, type Snapshot, traceOf } from './noise.ts'
+import {
+  describeDifference,
+  findLeftoverState,
+  learnNoise,
+  Noise,
+  outcomeOf,
+  type Snapshot,
+} from './noise.ts'
 import { sameOutcome } from './outcome.ts'
-import type { Known } from './unit.ts'
+import type { ComparisonBaseline } from './work-unit.ts'
 
 /**
  * Two runs of one serial order, with different random numbers. The first order has three runs, of which the
@@ -13,7 +20,7 @@ export interface SerialRuns {
   readonly runs: readonly Snapshot[]
 }
 
-export interface SerialBaseline extends Omit<Known, 'idPlaces'> {
+export interface SerialBaseline extends Omit<ComparisonBaseline, 'idPlaces'> {
   /** How the very first run differed from all later ones; undefined if it did not. */
   readonly firstRun: string | undefined
 }
@@ -41,7 +48,7 @@ export function learnSerialRuns(
     if (runs.length < 3) continue
     const first = runs[0] as Snapshot
     const early = learnNoise(new Noise(durations), first, again, names)
-    const trace = traceOf(noise, early.differences, learned.differences, names)
+    const trace = findLeftoverState(noise, early.differences, learned.differences, names)
     if (trace !== undefined) fail(trace)
     if (sameOutcome(outcomeOf(first, noise), outcomeOf(again, noise))) continue
     // The clock may have reached a new second between the two runs.

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { PipelinedControl } from '../core/index.ts'
 import { toInspectable } from '../core/thrown.ts'
-import type { ForeignWork } from './foreign-work.ts'
+import type { NodeAsyncWork } from './node-async-work.ts'
 
 /**
  * The task to which the running code belongs. It is set when a task starts and restored in driver callbacks.
@@ -9,7 +9,7 @@ import type { ForeignWork } from './foreign-work.ts'
 export const currentTask = new AsyncLocalStorage<Task>()
 
 /** Runs `use` outside any task, so that the driver's internal calls do not become steps. */
-export function asNobody<T>(use: () => T): T {
+export function outsideTask<T>(use: () => T): T {
   return currentTask.exit(use)
 }
 
@@ -106,7 +106,7 @@ export class Task {
   /** The number of driver calls in flight that are not steps, such as opening a connection. */
   driverWork = 0
   /** Asynchronous work that the task started in Node, such as file I/O, keyed by async id. */
-  readonly foreign = new Map<number, ForeignWork>()
+  readonly asyncWork = new Map<number, NodeAsyncWork>()
   uncontrolled: Error | undefined
   /**
    * The call site of the task's last real timer. Code gets one if it saved `setTimeout` before the search.
@@ -115,11 +115,11 @@ export class Task {
   /**
    * The call site of the last long-lived event source that the task created, such as a Worker or `fs.watch`.
    */
-  lasting: Error | undefined
+  eventSource: Error | undefined
   /** New connections whose destination has not been checked yet. */
   readonly connecting: { readonly began: Error; isHere(): boolean }[] = []
   /** Network requests in flight. The scheduler waits while their data is in transit. */
-  readonly exchanges = new Set<{ readonly began: Error; isMoving(): boolean }>()
+  readonly exchanges = new Set<{ readonly began: Error; isInTransit(): boolean }>()
   ended: { readonly value: unknown } | { readonly error: unknown } | undefined
   /** The task's first unhandled rejection or uncaught exception. In production it would crash the process. */
   escaped: { readonly error: unknown } | undefined
@@ -161,10 +161,10 @@ export class Task {
   }
 
   /** Queues an operation for the scheduler. Resolves when the scheduler delivers the reply. */
-  ask(op: Omit<Op, 'resolve' | 'reject'>): Promise<unknown> {
+  enqueue(op: Omit<Op, 'resolve' | 'reject'>): Promise<unknown> {
     return new Promise((resolve, reject) => {
       if (this.closed) {
-        this.#askClosed(op, resolve, reject)
+        this.#handleAfterClose(op, resolve, reject)
         return
       }
       this.pending.push({ ...op, resolve, reject })
@@ -176,7 +176,7 @@ export class Task {
    * clean when it returns to its pool. Other operations are rejected. After 100 operations they stay pending
    * instead, which stops an endless retry loop.
    */
-  #askClosed(
+  #handleAfterClose(
     op: Omit<Op, 'resolve' | 'reject'>,
     resolve: (value: unknown) => void,
     reject: (error: unknown) => void,
@@ -189,14 +189,14 @@ export class Task {
   /**
    * Returns the call site of an operation that the scheduler cannot control, such as an external connection.
    */
-  strayed(): Error | undefined {
+  uncontrolledCall(): Error | undefined {
     for (const { began, isHere } of this.connecting.splice(0)) if (!isHere()) this.uncontrolled ??= began
     return this.uncontrolled
   }
 
   /** Returns the first of the task's asynchronous Node operations that is still in flight. */
-  working(): ForeignWork | undefined {
-    for (const work of this.foreign.values()) if (work.isUnderWay()) return work
+  workInFlight(): NodeAsyncWork | undefined {
+    for (const work of this.asyncWork.values()) if (work.isInFlight()) return work
     return undefined
   }
 

@@ -2,8 +2,8 @@
  * Sorts the results of queries without ORDER BY, so that a schedule always has the same outcome. PostgreSQL
  * usually returns such rows in their physical order, which depends on the updates of all earlier schedules.
  */
-import { covered } from './remedy/plain-select.ts'
-import { wallClock } from './virtual.ts'
+import { maskLiterals } from './sql-text.ts'
+import { wallClock } from './virtual-globals.ts'
 
 export interface Ordering {
   /** Views that sort their rows, in lower case and without their schemas. */
@@ -23,7 +23,7 @@ const FIRST_ROW = /\border\s+by\b[^()]*\blimit\s+1\s*\)/gi
 
 /** True if the statement does not define the order of its rows. */
 export function isUnordered(text: string, { sortedViews }: Ordering): boolean {
-  const bare = covered(text)
+  const bare = maskLiterals(text)
   if (/\border\s+by\b/i.test(bare.replace(FIRST_ROW, ')'))) return false
   if (/^\s*(update|delete)\b[\s\S]*\breturning\b/i.test(bare)) return true
   if (!/^\s*(select|with)\b[\s\S]*\bfrom\b/i.test(bare) || SET_FUNCTION.test(bare) || LISTED.test(bare))
@@ -41,7 +41,7 @@ export function sortUnordered(text: string, answer: unknown, ordering: Ordering)
   if (!Array.isArray(rows) || rows.length === 0 || rows.length > ROWS_MAX) return
   const aggregates = /\b(array|json|jsonb)_agg\s*\(/i.test(text)
   if ((rows.length < 2 && !aggregates) || !isUnordered(text, ordering)) return
-  for (const at of aggregates ? aggregatedColumns(covered(text), fields.length) : []) {
+  for (const at of aggregates ? aggregatedColumns(maskLiterals(text), fields.length) : []) {
     for (const row of rows) {
       const list = row[Array.isArray(row) ? at : (fields[at]?.name ?? '')]
       if (Array.isArray(list)) sort(list, ordering)
@@ -74,7 +74,7 @@ function aggregatedColumns(bare: string, count: number): number[] {
 }
 
 function sort(items: unknown[], { isGeneratedId }: Ordering): void {
-  const tellsNothing = (value: unknown): boolean =>
+  const variesBetweenRuns = (value: unknown): boolean =>
     (typeof value === 'number' && isGeneratedId(value)) ||
     (value instanceof Date && Math.abs(value.getTime() - wallClock()) < DAY_MS) ||
     (typeof value === 'string' &&
@@ -83,8 +83,11 @@ function sort(items: unknown[], { isGeneratedId }: Ordering): void {
     items.map((item) => {
       const values =
         typeof item === 'object' && item !== null && !(item instanceof Date) ? Object.values(item) : [item]
-      const [telling, others] = [values.filter((one) => !tellsNothing(one)), values.filter(tellsNothing)]
-      return [item, [...telling, ...others].map(keyOf)]
+      const [significant, others] = [
+        values.filter((one) => !variesBetweenRuns(one)),
+        values.filter(variesBetweenRuns),
+      ]
+      return [item, [...significant, ...others].map(keyOf)]
     }),
   )
   items.sort((a, b) => compare(keys.get(a) ?? [], keys.get(b) ?? []))

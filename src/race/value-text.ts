@@ -1,4 +1,4 @@
-import { plain } from './returned.ts'
+import { toPlainValue } from './plain-value.ts'
 
 /** Formats a parameter or column value for a report: strings in single quotes, other values as JSON. */
 export function valueText(value: unknown): string {
@@ -6,6 +6,6 @@ export function valueText(value: unknown): string {
   try {
     return JSON.stringify(value, (_, item) => (typeof item === 'bigint' ? item.toString() : item)) ?? 'null'
   } catch {
-    return JSON.stringify(plain(value)) ?? 'null'
+    return JSON.stringify(toPlainValue(value)) ?? 'null'
   }
 }

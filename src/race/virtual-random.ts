@@ -1,7 +1,7 @@
 /** Provides each task with seeded random numbers, so that a schedule behaves the same in every run. */
 import { createRequire } from 'node:module'
 import { currentTask } from './task.ts'
-import type { Replace } from './virtual.ts'
+import type { Replace } from './virtual-globals.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the patches wrap built-in functions with many overloads
 type Any = any
@@ -25,7 +25,7 @@ export function virtualRandom(replace: Replace): void {
     orReal(real, crypto, (random, size: Any, callback?: Any) => {
       // Let the real function handle an invalid size.
       if (!Number.isInteger(size) || size < 0) return real(size, callback)
-      return told(callback, fill(random, Buffer.alloc(size)))
+      return returnOrCallBack(callback, fill(random, Buffer.alloc(size)))
     }),
   )
   replace(crypto, 'randomFillSync', (real) =>
@@ -38,7 +38,7 @@ export function virtualRandom(replace: Replace): void {
     orReal(real, crypto, (random, view: Any, ...rest: Any[]) => {
       const callback = rest.pop()
       fill(random, part(view, ...rest))
-      return told(callback, view)
+      return returnOrCallBack(callback, view)
     }),
   )
   replace(crypto, 'randomInt', (real) =>
@@ -46,13 +46,13 @@ export function virtualRandom(replace: Replace): void {
       const callback = typeof given.at(-1) === 'function' ? given.pop() : undefined
       const [min, max] = given.length === 1 ? [0, given[0]] : given
       if (!Number.isSafeInteger(min) || !Number.isSafeInteger(max) || max <= min) return real(...given)
-      return told(callback, min + Math.floor(random() * (max - min)))
+      return returnOrCallBack(callback, min + Math.floor(random() * (max - min)))
     }),
   )
 }
 
 /** Passes the value to the callback on the next tick, or returns the value if there is no callback. */
-function told(callback: Any, value: unknown): unknown {
+function returnOrCallBack(callback: Any, value: unknown): unknown {
   if (typeof callback !== 'function') return value
   process.nextTick(callback, null, value)
   return undefined

@@ -9,7 +9,7 @@ import { currentTask } from './task.ts'
  */
 export async function yieldPoint(what: string): Promise<void> {
   checkArguments('yieldPoint', isText('what', what))
-  await currentTask.getStore()?.ask({
+  await currentTask.getStore()?.enqueue({
     kind: 'yield',
     text: what,
     values: [],

@@ -86,8 +86,8 @@ it.each(['reference/tables.md', 'reference/rights.md', 'how-to/retire-holdfast.m
 
 it('race.md lists what a race and its options may name', () => {
   const source = readFileSync(join(root, 'src/race/race.ts'), 'utf8')
-  const lists = source.matchAll(/^ {4}\[\s*('\w+'(?:,\s*'\w+')*),?\s*\],$/gm)
-  const allowed = [...lists].map(([list]) => [...list.matchAll(/'(\w+)'/g)].map(([, name]) => name))
+  const lists = source.matchAll(/v\.object\(\{.*?\} satisfies/gs)
+  const allowed = [...lists].map(([list]) => [...list.matchAll(/^ +(\w+): v\./gm)].map(([, name]) => name))
   expect(allowed).toHaveLength(2)
   const [options = ''] = page('reference/race.md').split('## Running it')
   const listed = [...options.matchAll(/^\| `(\w+)` \|/gm)].map(([, name]) => name)

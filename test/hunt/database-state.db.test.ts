@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { readDatabaseState, scriptOf, writeDatabaseState } from '../../src/hunt/database-state.ts'
-import { openControl } from '../../src/race/race.ts'
+import { openControl } from '../../src/race/pg-control-connection.ts'
 import { freshPool } from '../support/postgres.ts'
 
 it.each(['writeDatabaseState', 'the backup script'])(

@@ -63,7 +63,7 @@ it('prints the race as a table, exits with 1, and replays the race', async () =>
   const found = await run(file('lost.mjs', 'select balance from account'))
   expect(found.exitCode).toBe(1)
   expect(found.text).toMatch(
-    /^two withdrawals: account: balance is 70 instead of 20\n {2}LOST UPDATE: alice decides/,
+    /^two withdrawals: account: balance is 70 instead of 20\n {2}LOST UPDATE: alice acts on/,
   )
   expect(found.text).toMatch(/replay: {3}holdfast race \S+lost.mjs --replay r1:a2b4a2/)
   expect(found.text).toMatch(/row lock +removes it: \d+ clean runs/)

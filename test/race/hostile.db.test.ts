@@ -1,7 +1,7 @@
 /** Hostile names, errors and return values must not break the search or its report. */
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { errorOf, reportError } from '../../src/race/error-report.ts'
 import { decodeSchedule, explore, race, raceHtml, renderReport } from '../../src/race/index.ts'
+import { deserializeRaceError, serializeRaceError } from '../../src/race/serialize-error.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'
 
 let db: FreshPool
@@ -62,10 +62,10 @@ it('serializes any thrown value for other threads and processes', () => {
   const circular = Object.assign(new Error('a'), { code: () => 1, problems: [1n, Symbol('s')] })
   circular.cause = circular
   for (const thrown of [hostile(), circular, undefined, { a: 1 }, Symbol('s')]) {
-    const report = structuredClone(reportError(thrown))
-    expect(errorOf(report)).toBeInstanceOf(Error)
+    const report = structuredClone(serializeRaceError(thrown))
+    expect(deserializeRaceError(report)).toBeInstanceOf(Error)
   }
-  expect(reportError({ a: 1 }).message).toBe('{"a":1}')
+  expect(serializeRaceError({ a: 1 }).message).toBe('{"a":1}')
 })
 
 it('escapes control characters and HTML in names, statements and values', async () => {

@@ -2,13 +2,13 @@
  * Tests the detection of noise: random or time-dependent values that differ between runs of the same order.
  */
 import { describe, expect, it } from 'vitest'
-import { learnDurations } from '../../src/race/durations.ts'
-import { distanceText } from '../../src/race/instants.ts'
-import { mark } from '../../src/race/marks.ts'
+import { learnDurations } from '../../src/race/detect-durations.ts'
+import { mark } from '../../src/race/generated-value-names.ts'
 import { learnNoise, Noise, outcomeOf, type Snapshot } from '../../src/race/noise.ts'
 import type { SnapshotRow } from '../../src/race/outcome.ts'
 import { learnSerialRuns } from '../../src/race/serial-runs.ts'
 import { markIds } from '../../src/race/sqlite/generated-ids.ts'
+import { distanceText } from '../../src/race/timestamps.ts'
 
 const NOON = Date.parse('2026-05-04T12:00:00Z')
 const DAY = 86_400_000

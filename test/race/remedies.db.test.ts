@@ -129,7 +129,9 @@ describe('remedies', () => {
     const { of } = await runSearch({ first: book, second: book })
     expect(of('row lock')).toMatchObject({ ...CLEAN, how: 'FOR UPDATE at steps 2 and 5' })
     expect(of('serializable')).toMatchObject({ result: 'removes' })
-    expect(of('unique constraint')).toMatchObject({ reason: expect.stringContaining('how many') })
+    expect(of('unique constraint')).toMatchObject({
+      reason: expect.stringContaining('cannot limit the number of rows'),
+    })
   })
 
   it('fix a deadlock with a retry but not with SERIALIZABLE, and suggest a lock order', async () => {

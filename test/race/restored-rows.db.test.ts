@@ -2,8 +2,8 @@
 import LibSql from 'libsql'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { explore, race } from '../../src/race/index.ts'
-import { PgState } from '../../src/race/pg-state.ts'
-import { openControl } from '../../src/race/race.ts'
+import { openControl } from '../../src/race/pg-control-connection.ts'
+import { PgRowRestorer } from '../../src/race/pg-restore-rows.ts'
 import { SqliteState } from '../../src/race/sqlite/sqlite-state.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'
 
@@ -41,7 +41,7 @@ describe('on PostgreSQL', () => {
     ['an empty table', 'truncate member'],
   ])('undoes %s', async (_, change) => {
     const control = await openControl(db.pool as unknown as Parameters<typeof openControl>[0])
-    const state = new PgState(control)
+    const state = new PgRowRestorer(control)
     const before = await everything()
     await state.restore()
     await db.pool.query(change)

@@ -2,14 +2,14 @@
 import type pg from 'pg'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { diagnose } from '../../src/race/anomaly.ts'
+import { classifyStatement } from '../../src/race/classify-statement.ts'
 import { Execution } from '../../src/race/execution.ts'
 import { explore, type RaceDatabase, type RaceDefinition, race } from '../../src/race/index.ts'
-import { meaningOf } from '../../src/race/meaning.ts'
 import { Noise, outcomeOf } from '../../src/race/noise.ts'
-import { openPgGround } from '../../src/race/pg-backend.ts'
+import { openPgBackend } from '../../src/race/pg-backend.ts'
+import { type Relations, readRelations } from '../../src/race/pg-catalog.ts'
+import { follow, PreemptionSearch } from '../../src/race/preemption-search.ts'
 import { seeded } from '../../src/race/random.ts'
-import { type Relations, readRelations } from '../../src/race/relations.ts'
-import { follow, PreemptionSearch } from '../../src/race/search.ts'
 import { type FreshPool, freshPool, inTransaction } from '../support/postgres.ts'
 
 let db: FreshPool
@@ -94,7 +94,7 @@ interface Found {
 /** Runs every schedule of the systematic search. */
 async function search(tasks: RaceDefinition['tasks'], skipEquivalent: boolean): Promise<Found> {
   const definition = race('generated', { store: db.pool, setup, tasks })
-  const ground = await openPgGround(definition, { stallMs: 5_000, seconds: 60 })
+  const ground = await openPgBackend(definition, { stallMs: 5_000, seconds: 60 })
   try {
     const execution = new Execution(definition, { seed: 1, stallMs: 5_000, spinMs: 30_000 }, ground)
     const systematic = new PreemptionSearch({ skipEquivalent })
@@ -131,7 +131,7 @@ it(`${RACES} generated races have the same outcomes without their equivalent sch
 
 it('treats a statement as opaque if it cascades to a table with a trigger or reads a sequence', async () => {
   const relations = (await readRelations(db.pool)) as Relations
-  const kind = (text: string) => meaningOf(text, [], relations).kind
+  const kind = (text: string) => classifyStatement(text, [], relations).kind
   expect(kind('delete from parent where id = 1')).toBe('opaque')
   expect(kind('delete from child where id = 1')).toBe('opaque')
   expect(kind('select n from owner, part_id_seq')).toBe('opaque')

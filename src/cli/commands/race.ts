@@ -2,7 +2,7 @@ import { basename } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { isRecordedRace } from '../../hunt/race-file.ts'
 import { decodeSchedule, explore, type Race, type RaceOptions, raceHtml } from '../../race/index.ts'
-import { endWhereItSpins } from '../../race/spin-watch.ts'
+import { exitIfEventLoopBlocks } from '../../race/watchdog.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, type Given, hasFlag, type OptionSpec, textValue } from '../command.ts'
 import { describeCommandError } from '../describe-error.ts'
@@ -87,7 +87,7 @@ export const raceCommand: Command = {
     }
     if (given.positionals.length === 0) throw usageError('FILE is missing: run "holdfast race --help"')
     const files = raceFiles(given.positionals)
-    endWhereItSpins((error) => formatSearchFailure(error, given))
+    exitIfEventLoopBlocks((error) => formatSearchFailure(error, given))
     const { searched, databases } = await withExitGuard(given, () => searchAll(files, given))
     const reports = searched.flatMap((one) => (isFailure(one) ? [] : one.report))
     const failures = searched.filter(isFailure)

@@ -2,7 +2,7 @@
 import { resolve } from 'node:path'
 import type { Race } from '../../race/index.ts'
 import type { RawClient } from '../../race/intercept-pg.ts'
-import { openControl } from '../../race/race.ts'
+import { openControl } from '../../race/pg-control-connection.ts'
 import { fileOf, type SqliteHandle, sqliteOf } from '../../race/sqlite/handle.ts'
 import { SqliteState } from '../../race/sqlite/sqlite-state.ts'
 import { CliError } from '../cli-error.ts'

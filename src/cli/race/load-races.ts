@@ -1,8 +1,8 @@
 import { pathToFileURL } from 'node:url'
+import { exportedRaces } from '../../race/exported-races.ts'
 import type { Race } from '../../race/index.ts'
-import { exportedRaces } from '../../race/races-of.ts'
-import { watchLoading } from '../../race/spin-watch.ts'
-import { standIn } from '../../race/virtual.ts'
+import { installVirtualGlobals } from '../../race/virtual-globals.ts'
+import { watchLoading } from '../../race/watchdog.ts'
 import { usageError } from '../cli-error.ts'
 import { importModule } from '../import-module.ts'
 
@@ -10,7 +10,7 @@ import { importModule } from '../import-module.ts'
 export async function loadRaces(path: string, spinMs?: number): Promise<Race[]> {
   // The file may keep references to timers, clocks or random functions, so they are patched before it loads.
   // The patches stay until the process exits.
-  standIn()
+  installVirtualGlobals()
   const races = exportedRaces(await watchLoading(path, () => importModule(path), spinMs))
   if (races.length === 0) {
     throw usageError(

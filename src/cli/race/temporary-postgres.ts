@@ -16,7 +16,7 @@ import {
 import { createRequire } from 'node:module'
 import { constants, tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { endsWithThisProcess } from '../../race/spin-watch.ts'
+import { endsWithThisProcess } from '../../race/watchdog.ts'
 import { CliError } from '../cli-error.ts'
 import { EXIT } from '../command.ts'
 import { exitAsCommand } from './exit-guard.ts'

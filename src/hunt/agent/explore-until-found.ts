@@ -1,10 +1,10 @@
 import { differenceOf } from '../../race/difference.ts'
 import { Explorer } from '../../race/explorer.ts'
-import { openPgGround } from '../../race/pg-backend.ts'
+import { openPgBackend } from '../../race/pg-backend.ts'
 import type { Race, ResolvedOptions } from '../../race/race.ts'
 import type { Exploration } from '../../race/remedy/try-remedies.ts'
 import { ScheduleRunner } from '../../race/schedule-runner.ts'
-import type { Ran, Unit } from '../../race/unit.ts'
+import type { UnitResult, WorkUnit } from '../../race/work-unit.ts'
 
 /**
  * Searches until the first confirmed difference in rows or errors, to leave time for other pairs. Running the
@@ -14,13 +14,13 @@ export async function exploreUntilFound(race: Race, options: ResolvedOptions): P
   const names = Object.keys(race.definition.tasks)
   const limits = { ...options }
   class StoppingRunner extends ScheduleRunner {
-    override async run(unit: Unit): Promise<Ran> {
+    override async run(unit: WorkUnit): Promise<UnitResult> {
       const ran = await super.run(unit)
       if (ran.finding !== undefined && differenceOf(names, ran.finding)?.costly) limits.schedules = 0
       return ran
     }
   }
-  const backend = await openPgGround(race, options)
+  const backend = await openPgBackend(race, options)
   try {
     return await new Explorer(
       race.name,

@@ -13,17 +13,18 @@ import { Execution } from '../../race/execution.ts'
 import { exploreOnce, remediesOf } from '../../race/explore.ts'
 import type { PoolLike } from '../../race/intercept-pg.ts'
 import type { SnapshotRow } from '../../race/outcome.ts'
-import { openPgGround } from '../../race/pg-backend.ts'
-import { openControl, type Race, resolveRaceOptions } from '../../race/race.ts'
+import { openPgBackend } from '../../race/pg-backend.ts'
+import { openControl } from '../../race/pg-control-connection.ts'
+import { serially } from '../../race/preemption-search.ts'
+import { type Race, resolveRaceOptions } from '../../race/race.ts'
+import { applyPgTrial, dropPgIndex } from '../../race/remedy/apply-trial.ts'
 import { propose } from '../../race/remedy/propose.ts'
 import { type RemedyResult, recommended } from '../../race/remedy/remedy.ts'
-import { dropPgIndex, treatPg } from '../../race/remedy/treat.ts'
 import { type Exploration, tryRemedies } from '../../race/remedy/try-remedies.ts'
 import { wantsRemedies, withRemedies } from '../../race/report.ts'
 import type { Run } from '../../race/scheduler.ts'
-import { serially } from '../../race/search.ts'
 import type { Step } from '../../race/task.ts'
-import { realNow, wallClock } from '../../race/virtual.ts'
+import { realNow, wallClock } from '../../race/virtual-globals.ts'
 import { issuedBy, withRenewedCredentials } from '../credentials.ts'
 import { type DatabaseState, type TableCache, writeDatabaseState } from '../database-state.ts'
 import {
@@ -138,7 +139,7 @@ export class Searcher {
         seconds: coverage.seconds + (endMs - realNow()) / 1_000,
         stallMs: STALL_MS,
       }
-      const trials = { race, propose: () => [proposal], treat: treatPg, clean: dropPgIndex }
+      const trials = { race, propose: () => [proposal], applyTrial: applyPgTrial, clean: dropPgIndex }
       const tried = await tryRemedies(trials, report, serial, limits, (treated, options, trial) =>
         exploreOnce(treated, { ...options, schedules }, trial),
       )
@@ -262,7 +263,7 @@ async function rehearse(
   const stepsOf = (run: Run, task: number): Step[] => run.steps.filter((step) => step.task === names[task])
   const deviation = (run: Run, task: 0 | 1): string | undefined =>
     deviationOf(scenario.actions[task], run.results[task], stepsOf(run, task))
-  const backend = await openPgGround(race, options)
+  const backend = await openPgBackend(race, options)
   try {
     const execution = new Execution(race, options, backend)
     const { run } = await execution.run(serially([0, 1]))

@@ -17,7 +17,7 @@ import { join } from 'node:path'
 import timers from 'node:timers'
 import promises from 'node:timers/promises'
 import { currentTask } from '../../race/task.ts'
-import { standIn } from '../../race/virtual.ts'
+import { installVirtualGlobals } from '../../race/virtual-globals.ts'
 import type { DatabaseState } from '../database-state.ts'
 import { databaseName, OWN_SESSION, requestShape, type Search, type StopCondition } from '../model.ts'
 import { hooks, OPERATION } from '../operation.ts'
@@ -170,7 +170,7 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
     return continues() ? context.run('call', run) : forever()
   }
   gateTimers(() => phase === 'running' || context.getStore() === 'search')
-  standIn()
+  installVirtualGlobals()
 }
 
 /** Lets timers fire only if `fires` returns true. `fires` runs in the async context that set the timer. */

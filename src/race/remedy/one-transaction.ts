@@ -10,7 +10,7 @@ import { currentTask, type Task } from '../task.ts'
 type Any = any
 
 /** The transaction around a task. */
-interface Whole {
+interface OuterTransaction {
   readonly begin: string
   /** The driver's own client; undefined until the task takes a connection. */
   client: Any
@@ -22,28 +22,34 @@ interface Whole {
   savepoints: number
 }
 
-const wholes = new WeakMap<Task, Whole>()
+const outerTransactions = new WeakMap<Task, OuterTransaction>()
 
 /** Wraps a task so that all its statements run in one transaction, which commits when the task returns. */
 export function inOneTransaction(body: () => unknown, begin: string): () => Promise<unknown> {
   return async () => {
     const task = currentTask.getStore()
     if (task === undefined) return body()
-    const whole: Whole = { begin, client: undefined, address: '', shared: undefined, savepoints: 0 }
-    wholes.set(task, whole)
+    const outer: OuterTransaction = {
+      begin,
+      client: undefined,
+      address: '',
+      shared: undefined,
+      savepoints: 0,
+    }
+    outerTransactions.set(task, outer)
     const end = async (command: string): Promise<void> => {
-      wholes.delete(task)
-      await whole.client?.query(command)
+      outerTransactions.delete(task)
+      await outer.client?.query(command)
     }
     try {
       const value = await body()
       await end('commit')
       return value
     } catch (error) {
-      if (wholes.has(task)) await end('rollback').catch(() => {}) // keep the original error
+      if (outerTransactions.has(task)) await end('rollback').catch(() => {}) // keep the original error
       throw error
     } finally {
-      whole.client?.release()
+      outer.client?.release()
     }
   }
 }
@@ -52,20 +58,24 @@ export function inOneTransaction(body: () => unknown, begin: string): () => Prom
  * Returns the connection of the task's outer transaction. Returns undefined if the task is not wrapped, or if
  * the pool connects to another database.
  */
-export function wholeClient(task: Task, pool: Any, take: () => Promise<Any>): Promise<Any> | undefined {
-  const whole = wholes.get(task)
-  if (whole === undefined) return undefined
+export function outerTransactionClient(
+  task: Task,
+  pool: Any,
+  take: () => Promise<Any>,
+): Promise<Any> | undefined {
+  const outer = outerTransactions.get(task)
+  if (outer === undefined) return undefined
   const address = addressOf(pool)
-  if (whole.client !== undefined) return whole.address === address ? Promise.resolve(whole.shared) : undefined
-  whole.address = address
+  if (outer.client !== undefined) return outer.address === address ? Promise.resolve(outer.shared) : undefined
+  outer.address = address
   return take().then(async (client) => {
-    whole.client = client
-    whole.shared = withoutRelease(client, whole)
-    const { savepoints } = whole
-    whole.savepoints = Number.NaN // prevents this BEGIN from becoming a savepoint
-    await client.query(whole.begin)
-    whole.savepoints = savepoints
-    return whole.shared
+    outer.client = client
+    outer.shared = withoutRelease(client, outer)
+    const { savepoints } = outer
+    outer.savepoints = Number.NaN // prevents this BEGIN from becoming a savepoint
+    await client.query(outer.begin)
+    outer.savepoints = savepoints
+    return outer.shared
   })
 }
 
@@ -75,35 +85,35 @@ function addressOf({ options }: Any): string {
 }
 
 /** True if a wrapped task uses a connection other than that of its outer transaction. */
-export function strays(task: Task, client: object): boolean {
-  const whole = wholes.get(task)
-  return whole !== undefined && whole.client !== undefined && whole.client !== client
+export function bypassesOuterTransaction(task: Task, client: object): boolean {
+  const outer = outerTransactions.get(task)
+  return outer !== undefined && outer.client !== undefined && outer.client !== client
 }
 
 const SAVEPOINT = 'holdfast_race'
 
 /** In a wrapped task, translates BEGIN, COMMIT and ROLLBACK into savepoint commands. */
-export function nested(task: Task, text: string): string {
-  const whole = wholes.get(task)
-  if (whole === undefined || Number.isNaN(whole.savepoints)) return text
+export function toSavepointCommand(task: Task, text: string): string {
+  const outer = outerTransactions.get(task)
+  if (outer === undefined || Number.isNaN(outer.savepoints)) return text
   if (/^\s*(begin|start\s+transaction)\b/i.test(text)) {
-    whole.savepoints += 1
-    return `savepoint ${SAVEPOINT}_${whole.savepoints}`
+    outer.savepoints += 1
+    return `savepoint ${SAVEPOINT}_${outer.savepoints}`
   }
   // Ignore SET TRANSACTION, because the outer transaction determines the isolation level.
   if (/^\s*set\s+(local\s+)?transaction\b/i.test(text)) return 'select 1'
   const [, word = ''] = /^\s*(commit|end|rollback|abort)\b(?!\s+(to|prepared)\b)/i.exec(text) ?? []
-  if (word === '' || whole.savepoints === 0) return text
-  const name = `${SAVEPOINT}_${whole.savepoints}`
-  whole.savepoints -= 1
+  if (word === '' || outer.savepoints === 0) return text
+  const name = `${SAVEPOINT}_${outer.savepoints}`
+  outer.savepoints -= 1
   return /commit|end/i.test(word) ? `release savepoint ${name}` : `rollback to savepoint ${name}`
 }
 
-function withoutRelease(client: Any, whole: Whole): Any {
+function withoutRelease(client: Any, outer: OuterTransaction): Any {
   return new Proxy(client, {
     get(of, property) {
       if (property === 'release') return () => {}
-      if (property === 'getTransactionStatus') return () => (whole.savepoints > 0 ? 'T' : 'I')
+      if (property === 'getTransactionStatus') return () => (outer.savepoints > 0 ? 'T' : 'I')
       const value = Reflect.get(of, property, of)
       return typeof value === 'function' ? value.bind(of) : value
     },
@@ -116,9 +126,9 @@ const ATTEMPTS_MAX = 10
  * Wraps a task so that it restarts after a retryable error. `wasRefused` is checked when the task returns
  * normally, because an HTTP handler turns errors into responses.
  */
-export function runAgain(
+export function withTaskRetry(
   body: () => unknown,
-  fits: (error: unknown) => boolean,
+  isRetryable: (error: unknown) => boolean,
   wasRefused: () => boolean = () => false,
 ): () => Promise<unknown> {
   return async () => {
@@ -127,7 +137,7 @@ export function runAgain(
         const value = await body()
         if (attempt === ATTEMPTS_MAX || !wasRefused()) return value
       } catch (error) {
-        if (attempt === ATTEMPTS_MAX || !fits(error)) throw error
+        if (attempt === ATTEMPTS_MAX || !isRetryable(error)) throw error
       }
     }
   }

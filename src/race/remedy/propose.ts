@@ -1,6 +1,5 @@
 import { accessOf, type RowAccess } from '../anomaly.ts'
 import type { RaceFinding } from '../report.ts'
-import type { Step } from '../task.ts'
 import {
   bareColumn,
   checkedKey,
@@ -10,16 +9,22 @@ import {
   insertTarget,
   numberedColumn,
   whyNotPlain,
-} from './plain-select.ts'
+} from '../sql-text.ts'
+import type { Step } from '../task.ts'
 import type { RemedyName } from './remedy.ts'
-import { factsOf, type TaskFacts, writes } from './task-facts.ts'
-import { CheckedVersions, LockedReads, SerializableTransactions, type Treatment } from './treatment.ts'
+import {
+  CheckedVersions,
+  LockedReads,
+  SerializableTransactions,
+  type StatementRewriter,
+} from './statement-rewriters.ts'
+import { type TransactionUsage, transactionUsageOf, writes } from './transaction-usage.ts'
 import { keyText, type UniqueKey } from './unique-index.ts'
 
 /** One way to apply a remedy to the tasks. */
 export interface Trial {
   readonly how: string
-  readonly treatment?: Treatment
+  readonly rewriter?: StatementRewriter
   /** The tasks to wrap in one transaction each. `begin` is the statement that starts the transaction. */
   readonly wrapped: readonly string[]
   readonly begin: string
@@ -39,12 +44,12 @@ export type Proposal = { readonly remedy: RemedyName } & (
 
 export type FindingToRemedy = Pick<RaceFinding, 'anomaly' | 'steps' | 'responsible' | 'deadlock'>
 
-export const NOTHING: Trial = { how: '', wrapped: [], begin: 'begin', again: [], againOn: [] }
+export const EMPTY_TRIAL: Trial = { how: '', wrapped: [], begin: 'begin', again: [], againOn: [] }
 export const NO_DEADLOCK = 'the finding is not a deadlock'
 
 /** Works out how to apply each standard remedy without changing the user's code. */
 export function propose(finding: FindingToRemedy, tasks: readonly string[]): Proposal[] {
-  const facts = tasks.map((task) => factsOf(task, finding.steps))
+  const facts = tasks.map((task) => transactionUsageOf(task, finding.steps))
   return [
     rowLock(finding, facts),
     versionCheck(finding, facts),
@@ -55,7 +60,7 @@ export function propose(finding: FindingToRemedy, tasks: readonly string[]): Pro
   ]
 }
 
-function rowLock(finding: FindingToRemedy, facts: readonly TaskFacts[]): Proposal {
+function rowLock(finding: FindingToRemedy, facts: readonly TransactionUsage[]): Proposal {
   const remedy = 'row lock'
   const reads = finding.steps.filter((step) => accessOf(step)?.kind === 'read')
   const writing = reads.filter((read) =>
@@ -87,17 +92,17 @@ function rowLock(finding: FindingToRemedy, facts: readonly TaskFacts[]): Proposa
   }
 }
 
-function lockTrial(steps: readonly Step[], facts: readonly TaskFacts[]): Trial {
+function lockTrial(steps: readonly Step[], facts: readonly TransactionUsage[]): Trial {
   const wrapped = inSeveralTransactions(facts)
   return {
-    ...NOTHING,
+    ...EMPTY_TRIAL,
     how: `FOR UPDATE at ${stepsText(steps)}${wrappedText(wrapped)}`,
-    treatment: new LockedReads(new Set(steps.map((step) => step.text))),
+    rewriter: new LockedReads(new Set(steps.map((step) => step.text))),
     wrapped,
   }
 }
 
-function versionCheck(finding: FindingToRemedy, facts: readonly TaskFacts[]): Proposal {
+function versionCheck(finding: FindingToRemedy, facts: readonly TransactionUsage[]): Proposal {
   const remedy = 'version check'
   const updates = finding.steps.filter((step) => accessOf(step)?.kind === 'update')
   const reads = finding.steps.filter((step) => {
@@ -111,9 +116,9 @@ function versionCheck(finding: FindingToRemedy, facts: readonly TaskFacts[]): Pr
     remedy,
     trials: [
       {
-        ...NOTHING,
+        ...EMPTY_TRIAL,
         how: `the update after ${stepsText(reads)} checks the row version${againText(again)}`,
-        treatment: new CheckedVersions(new Set(reads.map((step) => step.text))),
+        rewriter: new CheckedVersions(new Set(reads.map((step) => step.text))),
         again,
         againOn: ['40001'],
       },
@@ -137,7 +142,7 @@ function isSameRow(read: Step, update: Step): boolean {
   return [...named].every(([column, value]) => known.get(column) === value)
 }
 
-function serializableTasks(facts: readonly TaskFacts[]): Proposal {
+function serializableTasks(facts: readonly TransactionUsage[]): Proposal {
   const wrapped = inSeveralTransactions(facts)
   const again = [...new Set([...wrapped, ...restartable(facts)])]
   return {
@@ -145,7 +150,7 @@ function serializableTasks(facts: readonly TaskFacts[]): Proposal {
     trials: [
       {
         how: `every transaction SERIALIZABLE${wrappedText(wrapped)}${againText(again)}`,
-        treatment: new SerializableTransactions(),
+        rewriter: new SerializableTransactions(),
         wrapped,
         begin: 'begin isolation level serializable',
         again,
@@ -184,7 +189,7 @@ export function uniqueConstraint(finding: FindingToRemedy): Proposal {
 }
 
 function uniqueTrial(index: UniqueKey): Trial {
-  return { ...NOTHING, how: `UNIQUE ${keyText(index)} on ${index.table}`, index }
+  return { ...EMPTY_TRIAL, how: `UNIQUE ${keyText(index)} on ${index.table}`, index }
 }
 
 /** Only suggests a lock order. It cannot be tried, because we cannot reorder the statements of a task. */
@@ -210,7 +215,7 @@ function orderedLocking(finding: FindingToRemedy): Proposal {
 }
 
 /** Proposes to retry deadlock victims. `on` is the error code that a victim receives. */
-export function retryRemedy(facts: readonly TaskFacts[], on: string): Proposal {
+export function retryRemedy(facts: readonly TransactionUsage[], on: string): Proposal {
   const again = restartable(facts)
   if (again.length === 0)
     return {
@@ -219,7 +224,7 @@ export function retryRemedy(facts: readonly TaskFacts[], on: string): Proposal {
     }
   return {
     remedy: 'retry',
-    trials: [{ ...NOTHING, how: `${again.join(', ')} run again on ${on}`, again, againOn: [on] }],
+    trials: [{ ...EMPTY_TRIAL, how: `${again.join(', ')} run again on ${on}`, again, againOn: [on] }],
   }
 }
 
@@ -232,15 +237,15 @@ function responsible(finding: FindingToRemedy): RowAccess[] {
 /**
  * Returns the tasks that use several transactions. A lock in one transaction does not protect the next one.
  */
-function inSeveralTransactions(facts: readonly TaskFacts[]): string[] {
+function inSeveralTransactions(facts: readonly TransactionUsage[]): string[] {
   return facts.flatMap(({ task, transactions, alone }) => (transactions + alone > 1 ? task : []))
 }
 
-export function withoutTransactions(facts: readonly TaskFacts[]): string[] {
+export function withoutTransactions(facts: readonly TransactionUsage[]): string[] {
   return facts.flatMap(({ task, transactions, alone }) => (transactions === 0 && alone > 1 ? task : []))
 }
 
-export function restartable(facts: readonly TaskFacts[]): string[] {
+export function restartable(facts: readonly TransactionUsage[]): string[] {
   return facts.flatMap((one) => (one.restartable ? one.task : []))
 }
 

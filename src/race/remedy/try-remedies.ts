@@ -2,7 +2,7 @@ import { messageOf } from '../../core/thrown.ts'
 import { learnNoise, Noise } from '../noise.ts'
 import type { Race, RaceOptions } from '../race.ts'
 import type { RaceReport } from '../report.ts'
-import type { SerialOutcome } from '../unit.ts'
+import type { SerialOutcome } from '../work-unit.ts'
 import type { Proposal, Trial } from './propose.ts'
 import type { RemedyResult } from './remedy.ts'
 
@@ -19,7 +19,7 @@ export interface Trials {
   readonly race: Race
   propose(finding: NonNullable<RaceReport['finding']>, tasks: readonly string[]): Proposal[]
   /** Returns a copy of the race with the trial applied to its tasks and `setup`. */
-  treat(race: Race, trial: Trial): Race
+  applyTrial(race: Race, trial: Trial): Race
   /** Drops the index that a trial created. */
   clean?(race: Race): Promise<void>
 }
@@ -68,7 +68,9 @@ export async function tryRemedies(
       result = { remedy, ...tried } as RemedyResult
       if (tried.result === 'removes') break
     }
-    results.push(result ?? { remedy, result: 'not tried', reason: 'the search has no time or schedules left' })
+    results.push(
+      result ?? { remedy, result: 'not tried', reason: 'the search has no time or schedules left' },
+    )
   }
   return results
 }
@@ -85,15 +87,15 @@ interface Before {
 }
 
 async function tryOne(
-  { race, treat, clean }: Trials,
+  { race, applyTrial, clean }: Trials,
   trial: Trial,
   options: RaceOptions,
   before: Before,
   explore: ExploreOnce,
 ): Promise<[Tried, { schedules: number; seconds: number }]> {
-  const { how, treatment } = trial
+  const { how, rewriter } = trial
   try {
-    const { report, serial: treated } = await explore(treat(race, trial), options, trial)
+    const { report, serial: treated } = await explore(applyTrial(race, trial), options, trial)
     const { schedules, seconds, exhaustive } = report.coverage
     const used = { schedules, seconds }
     const other = before.serial.find(({ order, snapshot }) => {
@@ -103,7 +105,7 @@ async function tryOne(
         learnNoise(new Noise(), snapshot, now.snapshot, before.tasks).unexplained !== undefined
       )
     })
-    if (treatment?.strayed === true)
+    if (rewriter?.bypassed === true)
       return [
         {
           result: 'not tried',
@@ -111,8 +113,11 @@ async function tryOne(
         },
         used,
       ]
-    if (treatment !== undefined && treatment.changed === 0 && trial.wrapped.length === 0)
-      return [{ result: 'not tried', reason: 'the remedy does not apply to any statement of the tasks' }, used]
+    if (rewriter !== undefined && rewriter.changed === 0 && trial.wrapped.length === 0)
+      return [
+        { result: 'not tried', reason: 'the remedy does not apply to any statement of the tasks' },
+        used,
+      ]
     // Accept a remedy that fixes the rows even if returned values still differ. A task may read them after
     // COMMIT.
     const isHarmless =
@@ -127,11 +132,13 @@ async function tryOne(
       const explanation = `it changes the outcome of the serial order ${orderText}`
       return [{ result: 'does not remove', how, schedules, anomaly: undefined, explanation }, used]
     }
-    const told = isHarmless ? `${how}; only returned values may still differ from every serial order` : how
+    const description = isHarmless
+      ? `${how}; only returned values may still differ from every serial order`
+      : how
     // The trial proves nothing if it had fewer runs than the search needed to find the race.
     if (!exhaustive && schedules < before.finding.run)
       return [{ result: 'not tried', reason: `the search reached its limit after ${schedules} runs` }, used]
-    return [{ result: 'removes', how: told, schedules, exhaustive }, used]
+    return [{ result: 'removes', how: description, schedules, exhaustive }, used]
   } catch (error) {
     const reason = `with ${how}: ${messageOf(error)}`
     return [

@@ -15,7 +15,7 @@
  */
 
 import { inTransaction, type SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
-import { reportError } from '../error-report.ts'
+import { serializeRaceError } from '../serialize-error.ts'
 import { currentTask } from '../task.ts'
 import { ABORT, CONTINUE, type FromSqliteThread, GO, isFileLocked, type TaskTreatment } from './protocol.ts'
 import { withShiftedRowids } from './shift-rowids.ts'
@@ -65,9 +65,9 @@ export class StatementGate {
   #aborted = false
   #shiftsIds = false
 
-  constructor(parts: GateParts, treatment: TaskTreatment) {
+  constructor(parts: GateParts, rewriter: TaskTreatment) {
     this.#parts = parts
-    this.#treatment = treatment
+    this.#treatment = rewriter
   }
 
   /**
@@ -164,7 +164,7 @@ export class StatementGate {
       this.#inject(call.db, whole)
     } else if (wrapper?.db !== undefined && wrapper.db !== call.db) {
       const error = new Error('statements on a second handle cannot be put into one transaction')
-      this.#parts.post({ kind: 'uncontrolled', error: reportError(error) })
+      this.#parts.post({ kind: 'uncontrolled', error: serializeRaceError(error) })
       throw error
     }
     if (!immediate || !DEFERRED.test(call.text)) return call
@@ -285,7 +285,7 @@ export class StatementGate {
       return {
         rows: [],
         rowCount: undefined,
-        error: reportError(attempt.error),
+        error: serializeRaceError(attempt.error),
         busy: attempt.busy,
         open,
         holds,

@@ -1,7 +1,7 @@
 /**
  * Marks generated ids in SQLite's primary and foreign key columns. `id-places.ts` finds ids in other places.
  */
-import type { Marked } from '../backend.ts'
+import type { MarkedRows } from '../backend.ts'
 import { markId } from '../id-places.ts'
 import type { SnapshotRow } from '../outcome.ts'
 
@@ -18,7 +18,7 @@ export function markIds(
   tables: readonly TableIds[],
   before: readonly SnapshotRow[],
   after: readonly SnapshotRow[],
-): Marked {
+): MarkedRows {
   const byName = new Map(tables.map((table) => [table.name, table]))
   const ownIds = (rows: readonly SnapshotRow[]): string[] =>
     rows.flatMap(({ t, r }) => (byName.get(t)?.own ?? []).map((column) => markId(t, r[column])))

@@ -1,8 +1,8 @@
 import {
   againText,
+  EMPTY_TRIAL,
   type FindingToRemedy,
   NO_DEADLOCK,
-  NOTHING,
   type Proposal,
   restartable,
   retryRemedy,
@@ -10,13 +10,13 @@ import {
   withoutTransactions,
   wrappedText,
 } from '../remedy/propose.ts'
-import { factsOf, type TaskFacts } from '../remedy/task-facts.ts'
+import { type TransactionUsage, transactionUsageOf } from '../remedy/transaction-usage.ts'
 
 const BUSY = 'SQLITE_BUSY'
 
 /** Proposes the SQLite form of each standard remedy, or the reason why it does not apply. Pure. */
 export function proposeSqlite(finding: FindingToRemedy, tasks: readonly string[]): Proposal[] {
-  const facts = tasks.map((task) => factsOf(task, finding.steps))
+  const facts = tasks.map((task) => transactionUsageOf(task, finding.steps))
   return [
     immediate(finding, facts),
     {
@@ -31,7 +31,7 @@ export function proposeSqlite(finding: FindingToRemedy, tasks: readonly string[]
 }
 
 /** SQLite has no row locks. BEGIN IMMEDIATE locks the whole file before the first read instead. */
-function immediate({ deadlock }: FindingToRemedy, facts: readonly TaskFacts[]): Proposal {
+function immediate({ deadlock }: FindingToRemedy, facts: readonly TransactionUsage[]): Proposal {
   const remedy = 'immediate transaction'
   if (deadlock !== undefined)
     return {
@@ -49,7 +49,7 @@ function immediate({ deadlock }: FindingToRemedy, facts: readonly TaskFacts[]): 
     remedy,
     trials: [
       {
-        ...NOTHING,
+        ...EMPTY_TRIAL,
         how: `every transaction IMMEDIATE${wrappedText(wrapped)}`,
         wrapped,
         begin: 'begin immediate',
@@ -59,7 +59,7 @@ function immediate({ deadlock }: FindingToRemedy, facts: readonly TaskFacts[]): 
 }
 
 /** SQLite transactions are always serializable, so this remedy only wraps tasks that have no transaction. */
-function serializable(facts: readonly TaskFacts[]): Proposal {
+function serializable(facts: readonly TransactionUsage[]): Proposal {
   const remedy = 'serializable'
   const wrapped = withoutTransactions(facts)
   if (wrapped.length === 0) return { remedy, reason: 'SQLite transactions are already serializable' }

@@ -1,6 +1,6 @@
 /** The messages and signals between the scheduler and a task's thread. `gate.ts` describes their order. */
 
-import type { ErrorReport } from '../error-report.ts'
+import type { SerializedRaceError } from '../serialize-error.ts'
 import type { SqliteRedirect } from '../workers/redirect-sqlite.ts'
 
 /** The changes that a remedy makes to one task. */
@@ -19,7 +19,7 @@ export interface SqliteThreadStart {
   readonly race: string
   readonly task: string
   readonly index: number
-  readonly treatment: TaskTreatment
+  readonly rewriter: TaskTreatment
   /** With `--workers`, redirects the race's database file to the copy of this worker process. */
   readonly redirect?: SqliteRedirect | undefined
   /** Shared memory. `signal[0]` is GO, CONTINUE or ABORT, or 0 while the thread must wait. */
@@ -51,13 +51,13 @@ export interface TimerReport {
 
 export type FromSqliteThread =
   | { readonly kind: 'ready' }
-  | { readonly kind: 'failed'; readonly error: ErrorReport }
+  | { readonly kind: 'failed'; readonly error: SerializedRaceError }
   | { readonly kind: 'ask'; readonly text: string; readonly values: readonly unknown[] }
   | {
       readonly kind: 'done'
       readonly rows: readonly unknown[]
       readonly rowCount: number | undefined
-      readonly error: ErrorReport | undefined
+      readonly error: SerializedRaceError | undefined
       /** True if the file is locked and SQLite would normally have waited for the lock. */
       readonly busy: boolean
       /** A transaction is open on the handle of the statement. */
@@ -71,11 +71,11 @@ export type FromSqliteThread =
       /**
        * The last event source that the task started and the scheduler cannot control, such as a file watcher.
        */
-      readonly lasting: ErrorReport | undefined
+      readonly eventSource: SerializedRaceError | undefined
     }
   | { readonly kind: 'ended'; readonly value: unknown }
-  | { readonly kind: 'threw'; readonly error: ErrorReport }
-  | { readonly kind: 'uncontrolled'; readonly error: ErrorReport }
+  | { readonly kind: 'threw'; readonly error: SerializedRaceError }
+  | { readonly kind: 'uncontrolled'; readonly error: SerializedRaceError }
   | { readonly kind: 'reset' }
 
 /**

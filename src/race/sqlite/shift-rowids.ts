@@ -8,7 +8,7 @@
  */
 import { inTransaction, type SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { SHIFTED_MIN } from '../id-places.ts'
-import { covered } from '../remedy/plain-select.ts'
+import { maskLiterals } from '../sql-text.ts'
 import { quoteSqliteName } from './rows.ts'
 
 /** The distance between the rowid ranges of two tables. */
@@ -24,7 +24,7 @@ interface Placeholder {
 
 /** Calls `perform`, which runs `text`. A table that refuses the placeholder keeps its usual rowids. */
 export function withShiftedRowids(db: SqliteDatabaseLike, text: string, perform: () => unknown): unknown {
-  const bare = covered(text)
+  const bare = maskLiterals(text)
   const placeholders = WRITES.test(bare) && !CONTROLS_TRANSACTION.test(bare) ? placeholdersFor(db, bare) : []
   if (placeholders.length === 0) return perform()
   db.exec('savepoint holdfast_shift')

@@ -7,7 +7,7 @@ import type { SnapshotRow } from '../outcome.ts'
 import type { Race, RaceDatabase } from '../race.ts'
 import type { Trial } from '../remedy/propose.ts'
 import { INDEX } from '../remedy/unique-index.ts'
-import { wallClock } from '../virtual.ts'
+import { wallClock } from '../virtual-globals.ts'
 import { currentSqliteRedirect } from '../workers/redirect-sqlite.ts'
 import { markIds } from './generated-ids.ts'
 import { fileOf, moduleOf, type SqliteHandle } from './handle.ts'
@@ -54,13 +54,13 @@ export async function openSqliteBackend(
     checkFile(race, handle)
     dropIndex() // A killed search may have left the index of a remedy.
     for (const [index, task] of names.entries()) {
-      const treatment = treatmentOf(task, trial)
+      const rewriter = treatmentOf(task, trial)
       const worker = new TaskWorker({
         module,
         race: race.name,
         task,
         index,
-        treatment,
+        rewriter,
         redirect: currentSqliteRedirect(),
       })
       workers.push(worker)

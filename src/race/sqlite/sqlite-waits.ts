@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../core/index.ts'
+import { type LockWaitDetector, noReplyError, settledWithin } from '../backend.ts'
 import type { Op, Step, Task } from '../task.ts'
-import { realNow } from '../virtual.ts'
-import { settledWithin, unanswered, type Waits } from '../waits.ts'
+import { realNow } from '../virtual-globals.ts'
 import { BUSY, type TaskWorker } from './task-worker.ts'
 
 export interface SqliteWaitsParts {
@@ -15,7 +15,7 @@ export interface SqliteWaitsParts {
  * Detects lock waits on SQLite. A statement that finds the file locked counts as blocked, and is retried
  * after a transaction has ended. No polling is needed, because SQLite returns SQLITE_BUSY immediately.
  */
-export class SqliteWaits implements Waits {
+export class SqliteWaits implements LockWaitDetector {
   readonly #parts: SqliteWaitsParts
   readonly #taskOf = new Map<Op, Task>()
   /** Counts the statements that left no transaction open, and so may have released a lock. */
@@ -54,7 +54,7 @@ export class SqliteWaits implements Waits {
       )
     }
     const { names, workers, stallMs } = this.#parts
-    if (!(await settledWithin(op, stallMs))) throw unanswered(op, stallMs)
+    if (!(await settledWithin(op, stallMs))) throw noReplyError(op, stallMs)
     if (op.answer === undefined || !('value' in op.answer) || op.answer.value !== BUSY) return undefined
     delete op.answer
     this.#busyAt.set(op, this.#releases)

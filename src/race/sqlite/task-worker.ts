@@ -1,5 +1,5 @@
 import { Worker } from 'node:worker_threads'
-import { type ErrorReport, errorOf } from '../error-report.ts'
+import { deserializeRaceError, type SerializedRaceError } from '../serialize-error.ts'
 import { currentTask, type Op, type Task } from '../task.ts'
 import {
   ABORT,
@@ -55,7 +55,7 @@ export class TaskWorker {
       }
       this.#worker.on('message', (message: FromSqliteThread) => {
         if (message.kind === 'ready') resolve()
-        else if (message.kind === 'failed') fail(errorOf(message.error))
+        else if (message.kind === 'failed') fail(deserializeRaceError(message.error))
         else this.#onMessage(message)
       })
       this.#worker.on('error', fail)
@@ -118,15 +118,15 @@ export class TaskWorker {
     if (message.kind === 'ask') this.#ask(task, message.text, message.values)
     else if (message.kind === 'ended') this.#end?.resolve(message.value)
     else if (message.kind === 'threw') this.#end?.reject(this.#errorOf(message.error))
-    else if (message.kind === 'uncontrolled') task.uncontrolled = errorOf(message.error)
+    else if (message.kind === 'uncontrolled') task.uncontrolled = deserializeRaceError(message.error)
     else {
-      task.lasting = message.lasting && errorOf(message.lasting)
+      task.eventSource = message.eventSource && deserializeRaceError(message.eventSource)
       this.#registerTimers(task, message.timers)
     }
   }
 
-  #errorOf(report: ErrorReport): Error {
-    const error = errorOf(report)
+  #errorOf(report: SerializedRaceError): Error {
+    const error = deserializeRaceError(report)
     return this.deadlocked && isFileLocked(error) ? Object.assign(error, { deadlock: true }) : error
   }
 
@@ -136,7 +136,7 @@ export class TaskWorker {
       new Promise((resolve, reject) => {
         this.#done = (done) => {
           if (done.busy) resolve(BUSY)
-          else if (done.error !== undefined) reject(errorOf(done.error))
+          else if (done.error !== undefined) reject(deserializeRaceError(done.error))
           else
             resolve({
               rows: done.rows,
@@ -147,7 +147,7 @@ export class TaskWorker {
         this.#signalTo(task, GO)
       })
     task
-      .ask({ kind: 'statement', text, values, enabled: () => true, send: go })
+      .enqueue({ kind: 'statement', text, values, enabled: () => true, send: go })
       // The thread keeps the original error, so a failed statement also needs only the CONTINUE signal.
       .then(
         () => this.#resume(task),

@@ -2,13 +2,13 @@
 import { parentPort, workerData } from 'node:worker_threads'
 import { toInspectable } from '../../core/thrown.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
-import { reportError } from '../error-report.ts'
 import { loadRace } from '../load-race.ts'
+import { isResponse, toPlainValue, withBody } from '../plain-value.ts'
 import { seeded } from '../random.ts'
-import { runAgain } from '../remedy/one-transaction.ts'
-import { isResponse, plain, withBody } from '../returned.ts'
+import { withTaskRetry } from '../remedy/one-transaction.ts'
+import { serializeRaceError } from '../serialize-error.ts'
 import { Task } from '../task.ts'
-import { turn, virtualise } from '../virtual.ts'
+import { eventLoopTurn, virtualise } from '../virtual-globals.ts'
 import { checkRedirected, redirectSqlite } from '../workers/redirect-sqlite.ts'
 import { DRIVERS, loadSqliteClass } from './detect-driver.ts'
 import { StatementGate } from './gate.ts'
@@ -31,12 +31,12 @@ let task = new Task(start.task, start.index, Math.random, Date.now())
 try {
   await serve()
 } catch (error) {
-  post({ kind: 'failed', error: reportError(error) })
+  post({ kind: 'failed', error: serializeRaceError(error) })
 }
 
 async function serve(): Promise<void> {
-  const { treatment, redirect, module } = start
-  const refuse = (error: unknown): void => post({ kind: 'uncontrolled', error: reportError(error) })
+  const { rewriter, redirect, module } = start
+  const refuse = (error: unknown): void => post({ kind: 'uncontrolled', error: serializeRaceError(error) })
   if (redirect !== undefined) redirectSqlite(redirect, module, refuse)
   const check =
     redirect &&
@@ -48,7 +48,7 @@ async function serve(): Promise<void> {
         throw error
       }
     })
-  const gate = new StatementGate({ post, wait, ...(check && { check }) }, treatment)
+  const gate = new StatementGate({ post, wait, ...(check && { check }) }, rewriter)
   patchDrivers(gate, module)
   virtualise()
   const race = await loadRace(module, start.race)
@@ -62,8 +62,8 @@ async function serve(): Promise<void> {
     }
     sqlite?.close()
   }
-  const whole = treatment.whole === undefined ? body : () => gate.inOneTransaction(body)
-  const treated = treatment.again ? runAgain(whole, isRefused) : whole
+  const whole = rewriter.whole === undefined ? body : () => gate.inOneTransaction(body)
+  const treated = rewriter.again ? withTaskRetry(whole, isRefused) : whole
   // An unhandled rejection fails the task, as it does on the main thread.
   process.on('unhandledRejection', (error) => {
     task.escaped ??= { error: toInspectable(error) }
@@ -83,7 +83,7 @@ async function serve(): Promise<void> {
       const [timer] = task.pending.splice(message.at, 1)
       timer?.resolve(undefined)
     }
-    report().catch((error: unknown) => post({ kind: 'uncontrolled', error: reportError(error) }))
+    report().catch((error: unknown) => post({ kind: 'uncontrolled', error: serializeRaceError(error) }))
   })
   post({ kind: 'ready' })
 }
@@ -116,23 +116,25 @@ async function report(): Promise<void> {
   const mine = reports
   let reportedAtStop: number | undefined
   for (let idle = 0; ; idle += 1) {
-    await turn()
+    await eventLoopTurn()
     if (reports !== mine) return
     const { pending } = task
-    const stray = task.strayed()
+    const stray = task.uncontrolledCall()
     if (stray !== undefined) throw stray
     if (task.ended !== undefined) {
       const ended = task.escaped ?? task.ended
-      post('error' in ended ? { kind: 'threw', error: reportError(ended.error) } : endedWith(ended.value))
+      post(
+        'error' in ended ? { kind: 'threw', error: serializeRaceError(ended.error) } : endedWith(ended.value),
+      )
       return
     }
-    if (task.working() !== undefined) idle = 0
+    if (task.workInFlight() !== undefined) idle = 0
     else if (pending.length > 0 || (idle > IDLE_TURNS && reportedAtStop !== stops)) {
       reportedAtStop = stops
       post({
         kind: 'idle',
         timers: pending.map(({ text, dueMs = 0, again = false }) => ({ text, dueMs, again })),
-        lasting: task.lasting && reportError(task.lasting),
+        eventSource: task.eventSource && serializeRaceError(task.eventSource),
       })
       if (pending.length > 0) return
     }
@@ -142,9 +144,9 @@ async function report(): Promise<void> {
 /** A value that cannot be cloned is sent in the plain form that is used to compare outcomes. */
 function endedWith(value: unknown): FromSqliteThread {
   try {
-    return { kind: 'ended', value: isResponse(value) ? plain(value) : structuredClone(value) }
+    return { kind: 'ended', value: isResponse(value) ? toPlainValue(value) : structuredClone(value) }
   } catch {
-    return { kind: 'ended', value: plain(value) }
+    return { kind: 'ended', value: toPlainValue(value) }
   }
 }
 

@@ -3,17 +3,18 @@
  */
 import { HoldfastError } from '../../core/index.ts'
 import type { RaceBackend } from '../backend.ts'
-import { reportError } from '../error-report.ts'
 import { remediesOf } from '../explore.ts'
 import { loadRace } from '../load-race.ts'
 import { learnNoise, Noise, type Snapshot } from '../noise.ts'
-import { openGround } from '../open-backend.ts'
-import { poolOf, type Race, type ResolvedOptions, resolveRaceOptions } from '../race.ts'
+import { openRaceBackend } from '../open-backend.ts'
+import { poolOf } from '../pg-control-connection.ts'
+import { type Race, type ResolvedOptions, resolveRaceOptions } from '../race.ts'
 import { ScheduleRunner } from '../schedule-runner.ts'
-import { endWhereItSpins, watchLoading } from '../spin-watch.ts'
+import { serializeRaceError } from '../serialize-error.ts'
 import { sqliteOf } from '../sqlite/handle.ts'
-import type { Known } from '../unit.ts'
-import { standIn } from '../virtual.ts'
+import { installVirtualGlobals } from '../virtual-globals.ts'
+import { exitIfEventLoopBlocks, watchLoading } from '../watchdog.ts'
+import type { ComparisonBaseline } from '../work-unit.ts'
 import type { FromWorker, Redirect, ToWorker, WorkerStart } from './protocol.ts'
 import { type PgClientClass, redirectPg, redirectPgOf, refusedConnection } from './redirect-pg.ts'
 import { checkRedirected, redirectSqlite } from './redirect-sqlite.ts'
@@ -26,7 +27,7 @@ interface Open {
 }
 
 // If a task blocks the event loop, this process kills itself. The parent reports that as RACE_SPINNING.
-endWhereItSpins(({ message }) => ({ error: `holdfast: ${message}\n`, output: '' }))
+exitIfEventLoopBlocks(({ message }) => ({ error: `holdfast: ${message}\n`, output: '' }))
 
 let open: Open | undefined
 let failed: unknown
@@ -40,7 +41,7 @@ process.on('message', (message: ToWorker) => {
   turn = turn.then(async () => {
     const answer = await handle(message).catch((error: unknown): FromWorker => {
       failed ??= error
-      return { kind: 'failed', error: reportError(error) }
+      return { kind: 'failed', error: serializeRaceError(error) }
     })
     if (answer !== undefined) reply(answer)
   })
@@ -72,7 +73,7 @@ async function handle(message: ToWorker): Promise<FromWorker | undefined> {
 
 async function begin({ module, race: name, options: given, redirect }: WorkerStart): Promise<Open> {
   // The file may keep references to timers, clocks or random functions, so they are patched before it loads.
-  standIn()
+  installVirtualGlobals()
   if (redirect.kind === 'pg') redirectPgOf(module, redirect)
   // No callback is needed: a refused file makes `setup` throw, and tasks open files in their own threads.
   else redirectSqlite(redirect, module, () => {})
@@ -82,7 +83,7 @@ async function begin({ module, race: name, options: given, redirect }: WorkerSta
     redirect,
   )
   const options = resolveRaceOptions({ ...race.definition.options, ...given })
-  const backend = await unlessRefused(openGround(race, options))
+  const backend = await unlessRefused(openRaceBackend(race, options))
   const runner = new ScheduleRunner(race, options, backend)
   // A warm-up run opens connections and prepares statements, so that all later runs take the same steps.
   await unlessRefused(
@@ -141,7 +142,7 @@ function withClonedStore(race: Race, module: string, redirect: Redirect): Race {
  */
 async function checkSerialOutcome(
   runner: ScheduleRunner,
-  { noise, serial: [first] }: Known,
+  { noise, serial: [first] }: ComparisonBaseline,
   names: readonly string[],
 ): Promise<void> {
   if (first === undefined) return

@@ -1,6 +1,7 @@
 import { orAbort } from '../../core/abort.ts'
 import { Explorer } from '../explorer.ts'
-import { poolOf, type Race, type ResolvedOptions } from '../race.ts'
+import { poolOf } from '../pg-control-connection.ts'
+import type { Race, ResolvedOptions } from '../race.ts'
 import { type RaceReport, wantsRemedies, withRemedies } from '../report.ts'
 import { moduleOf, sqliteOf } from '../sqlite/handle.ts'
 import { type Clones, clonePg } from './pg-clones.ts'

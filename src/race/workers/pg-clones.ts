@@ -3,8 +3,8 @@
 import { randomBytes } from 'node:crypto'
 import { HoldfastError } from '../../core/index.ts'
 import type { PoolLike, RawClient } from '../intercept-pg.ts'
-import { openControl } from '../race.ts'
-import { realNow } from '../virtual.ts'
+import { openControl } from '../pg-control-connection.ts'
+import { realNow } from '../virtual-globals.ts'
 import { type PgClientClass, type PgRedirect, pgAddressOf } from './redirect-pg.ts'
 
 /** One database for each worker, until `drop`. */

@@ -1,9 +1,10 @@
 /** The messages between the parent process and a worker process. */
-import type { ErrorReport } from '../error-report.ts'
+
 import type { RaceOptions } from '../race.ts'
 import type { RemedyResult } from '../remedy/remedy.ts'
 import type { RaceReport } from '../report.ts'
-import type { Known, Ran, Unit } from '../unit.ts'
+import type { SerializedRaceError } from '../serialize-error.ts'
+import type { ComparisonBaseline, UnitResult, WorkUnit } from '../work-unit.ts'
 import type { PgRedirect } from './redirect-pg.ts'
 import type { SqliteRedirect } from './redirect-sqlite.ts'
 
@@ -21,13 +22,13 @@ export interface WorkerStart {
 
 export type ToWorker =
   | { readonly kind: 'start'; readonly start: WorkerStart }
-  | { readonly kind: 'run'; readonly unit: Unit }
-  | { readonly kind: 'know'; readonly known: Known }
+  | { readonly kind: 'run'; readonly unit: WorkUnit }
+  | { readonly kind: 'know'; readonly known: ComparisonBaseline }
   | { readonly kind: 'remedies'; readonly report: RaceReport }
 
 /** A worker replies to every message except `know`, in the order of the messages. */
 export type FromWorker =
   | { readonly kind: 'ready' }
-  | { readonly kind: 'ran'; readonly ran: Ran }
+  | { readonly kind: 'ran'; readonly ran: UnitResult }
   | { readonly kind: 'remedies'; readonly remedies: readonly RemedyResult[] }
-  | { readonly kind: 'failed'; readonly error: ErrorReport }
+  | { readonly kind: 'failed'; readonly error: SerializedRaceError }

@@ -5,7 +5,7 @@
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
 import { HoldfastError } from '../../core/index.ts'
-import { leadTo } from '../race.ts'
+import { redirectToDatabase } from '../pg-control-connection.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the arguments of driver methods are passed on unchanged
 type Any = any
@@ -66,7 +66,8 @@ export function redirectPg({ prototype }: PgClientClass, { from, to }: PgRedirec
   }
   client.connect = function connectToClone(this: Any, callback?: Any) {
     const { host, port, database } = this
-    if (database === from.database && host === from.host && Number(port) === from.port) leadTo(this, to)
+    if (database === from.database && host === from.host && Number(port) === from.port)
+      redirectToDatabase(this, to)
     if (this.database !== to) {
       const target = `${host}:${port}/${database}`
       return refuse(

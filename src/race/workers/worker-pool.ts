@@ -1,6 +1,6 @@
 import type { RemedyResult } from '../remedy/remedy.ts'
 import type { RaceReport } from '../report.ts'
-import type { Known, Ran, Unit, UnitRunner } from '../unit.ts'
+import type { ComparisonBaseline, UnitResult, UnitRunner, WorkUnit } from '../work-unit.ts'
 import type { FromWorker, WorkerStart } from './protocol.ts'
 import { Worker } from './worker.ts'
 
@@ -12,8 +12,8 @@ const SENT_PER_WORKER = 2
 const IN_FLIGHT_PER_WORKER = 4
 
 interface Job {
-  readonly unit: Unit
-  resolve(ran: Ran): void
+  readonly unit: WorkUnit
+  resolve(ran: UnitResult): void
   reject(error: unknown): void
 }
 
@@ -33,7 +33,7 @@ export class WorkerPool implements UnitRunner {
     await Promise.all(this.#workers.map((worker, index) => worker.start(starts[index] as WorkerStart)))
   }
 
-  run(unit: Unit): Promise<Ran> {
+  run(unit: WorkUnit): Promise<UnitResult> {
     return new Promise((resolve, reject) => {
       this.#queue.push({ unit, resolve, reject })
       this.#dispatch()
@@ -53,7 +53,7 @@ export class WorkerPool implements UnitRunner {
     }
   }
 
-  know({ noise: { kinds, constants }, serial, idPlaces }: Known): void {
+  know({ noise: { kinds, constants }, serial, idPlaces }: ComparisonBaseline): void {
     // Send plain data, because private fields are lost in serialization.
     for (const worker of this.#workers)
       worker.send({ kind: 'know', known: { noise: { kinds, constants }, serial, idPlaces } })

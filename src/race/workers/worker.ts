@@ -1,8 +1,8 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { HoldfastError } from '../../core/index.ts'
-import { errorOf } from '../error-report.ts'
-import { SPIN_SIGNAL } from '../spin-cells.ts'
+import { deserializeRaceError } from '../serialize-error.ts'
+import { SPIN_SIGNAL } from '../watchdog-protocol.ts'
 import type { FromWorker, ToWorker, WorkerStart } from './protocol.ts'
 
 /** The Node flags that a worker inherits, so that it can load the same files as the parent. */
@@ -55,7 +55,7 @@ export class Worker {
     })
     this.#child.on('message', (reply: FromWorker) => {
       const waiting = this.#waiting.shift()
-      if (reply.kind === 'failed') waiting?.reject(errorOf(reply.error))
+      if (reply.kind === 'failed') waiting?.reject(deserializeRaceError(reply.error))
       else waiting?.resolve(reply)
     })
   }

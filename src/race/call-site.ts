@@ -1,0 +1,21 @@
+import { usersFrames } from '../core/users-frames.ts'
+
+/** Node's default of 10 stack frames is too few: frames of the driver and of Node come before the user's. */
+const FRAMES = 50
+
+/** Returns an error whose stack trace records where an operation started. */
+export function captureCallSite(message: string): Error {
+  const { stackTraceLimit } = Error
+  Error.stackTraceLimit = FRAMES
+  try {
+    return new Error(message)
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit
+  }
+}
+
+/** Returns `, at FILE:LINE` for the first stack frame in the user's code, or '' if there is no such frame. */
+export function callSiteText({ stack = '' }: Error): string {
+  const [first] = usersFrames(stack)
+  return first === undefined ? '' : `, at ${first.file}:${first.line}`
+}

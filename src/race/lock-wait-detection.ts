@@ -1,0 +1,237 @@
+/**
+ * Detects that a statement is waiting for a lock on PostgreSQL. The SQLite version is in `sqlite/`.
+ *
+ * After it sends a statement, the scheduler must know whether a reply is coming or another task has to run
+ * first. A timeout cannot distinguish a blocked statement from a slow one, and would make replays unreliable.
+ * So we ask the server over the control connection, with `pg_isolation_test_session_is_blocked`. We repeat
+ * that check until the reply arrives or the server reports that another task blocks the statement.
+ *
+ * Each check costs a round trip, so three rules avoid most checks:
+ * - If no other connection appears to hold a lock, the first check comes only after `HIDDEN_MS`.
+ * - Otherwise the first check comes when the reply is later than usual (`LockCheckTiming`).
+ * - A statement that waits for a transaction is not checked again until a lock may have been released.
+ *
+ * PostgreSQL releases locks before it replies to COMMIT, so a check after that reply is never out of date.
+ * Errors are different: see `failed`.
+ */
+
+import { deadlockError, type LockWaitDetector, noReplyError, settledWithin } from './backend.ts'
+import type { RawClient } from './intercept-pg.ts'
+import { type DriverClient, type Op, outsideTask, type Task } from './task.ts'
+import { transactionStatus } from './transaction-status.ts'
+import { eventLoopTurn, realNow } from './virtual-globals.ts'
+
+export interface PgLockWaitOptions {
+  readonly control: RawClient
+  readonly stallMs: number
+  /** For each blocked statement, the time from sending it to detecting that it is blocked. */
+  readonly blockedAfterMs: number[]
+  /** Shared by the schedules of one exploration. */
+  readonly timing: LockCheckTiming
+}
+
+/**
+ * The delay before checking a statement that should not be blocked. An SQL function may have taken a lock.
+ */
+const HIDDEN_MS = 50
+
+export class PgLockWaitDetector implements LockWaitDetector {
+  readonly #parts: PgLockWaitOptions
+  readonly #locks: LockHolders
+
+  constructor(parts: PgLockWaitOptions) {
+    this.#parts = parts
+    this.#locks = new LockHolders(parts.control)
+  }
+
+  rollBackOpenTransactions(): Promise<void> {
+    return this.#locks.rollBackOpenTransactions()
+  }
+
+  sent(task: Task, op: Op): void {
+    this.#locks.sent(task.name, op)
+  }
+
+  /**
+   * Waits until the connection is ready or closed. The server sends an error before it releases the locks of
+   * the failed transaction. Checking other statements during that gap would make replays unreliable.
+   */
+  async failed({ client }: Op): Promise<void> {
+    const began = realNow()
+    while (client?.readyForQuery === false && client._ended !== true && client._ending !== true) {
+      if (realNow() - began > this.#parts.stallMs) return
+      await eventLoopTurn()
+    }
+  }
+
+  answered(op: Op): void {
+    this.#locks.answered(op)
+  }
+
+  async untilAnsweredOrBlocked(op: Op, sentAt: number): Promise<readonly string[] | undefined> {
+    const { stallMs, timing } = this.#parts
+    const { processID } = op.client ?? {}
+    const again = sentAt === 0
+    if (again && op.answer === undefined && this.#locks.stillWaits(op)) return op.step?.waitedFor ?? []
+    const began = realNow()
+    const hidden = processID == null || !(again || timing.hidden || this.#locks.mayWait(op))
+    if (hidden) {
+      if (await settledWithin(op, processID == null ? stallMs : Math.min(HIDDEN_MS, stallMs)))
+        return undefined
+      if (processID == null) throw noReplyError(op, stallMs)
+    }
+    const checkAfterMs = hidden || again ? 0 : timing.checkAfterMs(op.text)
+    for (;;) {
+      if (op.answer !== undefined) {
+        if (!again) timing.answered(op.text, realNow() - sentAt)
+        return undefined
+      }
+      if (realNow() - began > stallMs) throw noReplyError(op, stallMs)
+      // A lock check costs server time, so first wait briefly for the reply.
+      if (realNow() - began < checkAfterMs) await eventLoopTurn()
+      else {
+        const blockers = await this.#locks.blockers(op, processID)
+        if (blockers === undefined || op.answer !== undefined) continue
+        if (!again) {
+          timing.blocked(op.text, hidden)
+          this.#parts.blockedAfterMs.push(realNow() - sentAt)
+        }
+        return blockers
+      }
+    }
+  }
+
+  async breakDeadlock(op: Op): Promise<void> {
+    await this.cancel([op])
+    if (!(await settledWithin(op, this.#parts.stallMs))) throw noReplyError(op, this.#parts.stallMs)
+    if (op.answer !== undefined && 'error' in op.answer) {
+      op.answer = { error: deadlockError('deadlock detected', op.answer.error) }
+    }
+  }
+
+  async cancel(ops: readonly Op[]): Promise<void> {
+    for (const { client } of ops) {
+      if (client?.processID == null) continue
+      await this.#parts.control.query('select pg_catalog.pg_cancel_backend($1)', [client.processID])
+    }
+  }
+}
+
+/** Tracks the typical reply time, so that the server is asked about locks only when a reply is late. */
+export class LockCheckTiming {
+  #usualMs = 0.15
+  readonly #blocked = new Set<string>()
+  /**
+   * True once a statement has waited for a lock that `mayWait` did not predict. `mayWait` is then ignored.
+   */
+  hidden = false
+
+  answered(text: string, ms: number): void {
+    this.#usualMs += (Math.min(ms, 5) - this.#usualMs) / 16
+    if (this.#blocked.size > TEXTS_MAX) this.#blocked.clear()
+    this.#blocked.delete(text)
+  }
+
+  blocked(text: string, hidden: boolean): void {
+    this.#blocked.add(text)
+    this.hidden ||= hidden
+  }
+
+  /** Returns the delay before the first lock check. It is shorter if the statement was blocked last time. */
+  checkAfterMs(text: string): number {
+    return this.#blocked.has(text)
+      ? Math.min(1, this.#usualMs / 2)
+      : Math.min(2, Math.max(0.2, this.#usualMs * 2))
+  }
+}
+
+/** The set of previously blocked statements is cleared when it exceeds this size. */
+const TEXTS_MAX = 1_000
+
+/** Statements that do not release any lock if they succeed inside a transaction. */
+const KEEPS_LOCKS = /^\s*(select|insert|update|delete|merge|with|values|begin|start|savepoint|lock|set)\b/i
+/** Wait events that last until a transaction ends. A tuple lock is not listed: it may be released earlier. */
+const UNTIL_END = new Set(['transactionid', 'relation'])
+
+const BLOCKED = {
+  name: 'holdfast_race_blocked',
+  text: `
+    select b.pids, case when b.pids is not null then (select a.wait_event from pg_catalog.pg_stat_get_activity($1) a) end as event
+    from (select case when pg_catalog.pg_isolation_test_session_is_blocked($1, $2) then pg_catalog.pg_blocking_pids($1) end as pids
+          offset 0) b`,
+}
+
+/** Tracks which connections may hold locks, and asks the server which of them block a statement. */
+class LockHolders {
+  readonly #control: RawClient
+  /** The task of each connection that was used in this schedule. */
+  readonly #taskOf = new Map<DriverClient, string>()
+  readonly #holding = new Set<DriverClient>()
+  /** Connections with locks that outlive their transactions. */
+  readonly #keeps = new Set<DriverClient>()
+
+  /** Counts the events that may have released a lock. */
+  #releases = 0
+  /** Statements that wait for a transaction to end, with the value of `#releases` at their last check. */
+  readonly #untilEnd = new WeakMap<Op, number>()
+
+  constructor(control: RawClient) {
+    this.#control = control
+  }
+
+  sent(task: string, { client, text }: Op): void {
+    if (client === undefined) return
+    this.#taskOf.set(client, task)
+    this.#holding.add(client)
+    if (/advisory|prepare\s+transaction/i.test(text)) this.#keeps.add(client)
+  }
+
+  /** Records a reply. If the transaction status is unknown, the connection is assumed to hold locks. */
+  answered({ client, text }: Op): void {
+    if (client === undefined) return
+    const status = transactionStatus(client)
+    if (status === 'I' && !this.#keeps.has(client)) this.#holding.delete(client)
+    if (status !== 'T' || !KEEPS_LOCKS.test(text)) this.#releases += 1
+  }
+
+  /**
+   * True if a blocked statement must still be blocked, because no transaction has ended since the last check.
+   */
+  stillWaits(op: Op): boolean {
+    for (const { _ending, _ended } of this.#taskOf.keys()) if (_ending || _ended) return false
+    return this.#untilEnd.get(op) === this.#releases
+  }
+
+  /**
+   * True if another connection may hold a lock: it is in a transaction, has a statement in flight, or has
+   * requested a lock that outlives transactions. Always false for statements like BEGIN, which never wait.
+   */
+  mayWait({ client, text }: Op): boolean {
+    if (/^\s*(begin|start\s+transaction|rollback|savepoint|release|set)\b/i.test(text)) return false
+    for (const other of this.#holding) if (other !== client) return true
+    return false
+  }
+
+  /** Rolls back the transactions that finished tasks left open. Their locks would block the next `setup`. */
+  async rollBackOpenTransactions(): Promise<void> {
+    const left = [...this.#taskOf.keys()].filter(
+      (client) =>
+        client._ending !== true && client._ended !== true && /^[TE]$/.test(transactionStatus(client) ?? ''),
+    )
+    await Promise.all(left.map((client) => outsideTask(() => (client as RawClient).query('rollback'))))
+  }
+
+  /** Returns the tasks that block this session, or undefined if the server reports that no task blocks it. */
+  async blockers(op: Op, pid: number): Promise<string[] | undefined> {
+    const releases = this.#releases
+    const ours = [...this.#taskOf.keys()].flatMap(({ processID }) => processID ?? [])
+    const { rows } = await this.#control.query({ ...BLOCKED, values: [pid, ours] })
+    const [row] = rows as { pids: number[] | null; event: string | null }[]
+    if (row?.pids == null) return undefined
+    if (UNTIL_END.has(row.event ?? '')) this.#untilEnd.set(op, releases)
+    const names = row.pids.flatMap(
+      (blocker) => [...this.#taskOf].find(([client]) => client.processID === blocker)?.[1] ?? [],
+    )
+    return [...new Set(names)].sort()
+  }
+}

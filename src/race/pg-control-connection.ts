@@ -1,0 +1,54 @@
+import { HoldfastError } from '../core/errors.ts'
+import type { Store } from '../store/index.ts'
+import { poolOfStore } from '../store/pool-of.ts'
+import type { PoolLike, RawClient } from './intercept-pg.ts'
+import { RACE_STALL_MS, type Race } from './race.ts'
+
+/**
+ * Returns the race's `pg` pool.
+ * @throws CONFIG_INVALID if the store is not supported
+ */
+export function poolOf({ name, definition: { store } }: Race): PoolLike & { readonly options: object } {
+  const pool = (poolOfStore.get(store as Store) ?? store) as Partial<PoolLike>
+  if (typeof pool?.Client !== 'function' || pool.options === undefined) {
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: `race "${name}"`,
+      problems: [
+        'store must be a pg.Pool, postgres(pool), a SQLite handle, sqlite({ open }) or sqlite:PATH: other stores cannot be explored',
+      ],
+    })
+  }
+  return pool as PoolLike & { options: object }
+}
+
+/**
+ * Opens a control connection with the pool's settings, optionally to another `database` on the same server.
+ * It has a lock timeout, so that `setup` fails instead of hanging if an earlier task still holds a lock.
+ */
+export async function openControl(
+  pool: PoolLike & { readonly options: object },
+  { stallMs = RACE_STALL_MS, database }: { readonly stallMs?: number; readonly database?: string } = {},
+): Promise<RawClient> {
+  // The pool makes `password` non-enumerable, so spreading the options does not copy it.
+  const { password } = pool.options as { password?: unknown }
+  const client = new pool.Client({ ...pool.options, ...(password === undefined ? {} : { password }) })
+  if (database !== undefined) redirectToDatabase(client, database)
+  try {
+    await client.connect()
+  } catch (cause) {
+    throw new HoldfastError(
+      'STORE_UNAVAILABLE',
+      { reason: 'the database of the race could not be reached' },
+      { outcome: 'not-applied', cause },
+    )
+  }
+  await client.query(`set synchronous_commit = off; set lock_timeout = ${Math.ceil(stallMs)}`)
+  return client
+}
+
+/** Points a `pg` client at another database on the same server. Call this before the client connects. */
+export function redirectToDatabase(client: object, database: string): void {
+  const { connectionParameters } = client as { connectionParameters: object }
+  Object.assign(connectionParameters, { database })
+  Object.assign(client, { database })
+}

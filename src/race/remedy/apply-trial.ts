@@ -1,0 +1,47 @@
+import { openControl, poolOf } from '../pg-control-connection.ts'
+import { markAddedSetup, type Race, type RaceDatabase } from '../race.ts'
+import { hasSqlState } from '../refusal.ts'
+import { currentTask } from '../task.ts'
+import { inOneTransaction, withTaskRetry } from './one-transaction.ts'
+import type { Trial } from './propose.ts'
+import { createIndex, dropIndex } from './unique-index.ts'
+
+/** Returns a copy of a PostgreSQL race with the trial's transactions, retries and index added. */
+export function applyPgTrial(race: Race, trial: Trial): Race {
+  const { wrapped, begin, again, againOn } = trial
+  const isRetryable = (error: unknown): boolean => hasSqlState(error, againOn)
+  const tasks = Object.entries(race.definition.tasks).map(([name, body]) => {
+    const outer = wrapped.includes(name) ? inOneTransaction(body, begin) : body
+    return [
+      name,
+      again.includes(name) ? withTaskRetry(outer, isRetryable, () => clearRefusal(isRetryable)) : outer,
+    ]
+  })
+  return withIndex({ ...race, definition: { ...race.definition, tasks: Object.fromEntries(tasks) } }, trial)
+}
+
+/** If the current task has a retryable refusal, clears it and returns true. */
+function clearRefusal(isRetryable: (error: unknown) => boolean): boolean {
+  const task = currentTask.getStore()
+  if (task === undefined || !isRetryable(task.refusal)) return false
+  task.refusal = undefined
+  return true
+}
+
+/** If the trial needs a unique index, returns a copy of the race whose `setup` creates that index. */
+export function withIndex(race: Race, { index }: Trial): Race {
+  if (index === undefined) return race
+  const { definition } = race
+  const setup = async (db: RaceDatabase): Promise<void> => {
+    await definition.setup?.(db)
+    await createIndex(db, index)
+  }
+  const added = definition.setup === undefined ? markAddedSetup(setup) : setup
+  return { ...race, definition: { ...definition, setup: added } }
+}
+
+export async function dropPgIndex(race: Race): Promise<void> {
+  const control = await openControl(poolOf(race))
+  await dropIndex(control)
+  await control.end()
+}

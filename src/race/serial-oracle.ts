@@ -1,0 +1,155 @@
+import { type RunOutcome, sameOutcome } from './outcome.ts'
+import { isRefusal, isRefusingResponse } from './refusal.ts'
+import type { Run } from './scheduler.ts'
+
+export interface OracleParts {
+  readonly names: readonly string[]
+  /** Runs only the given tasks, one after another. */
+  readonly runSerially: (order: readonly number[]) => Promise<RunOutcome>
+  /**
+   * The user's `refused` callback, which recognizes application-level refusals in errors and returned values.
+   */
+  readonly refused: ((given: unknown) => boolean) | undefined
+}
+
+/** How a run compares with the serial orders. */
+export type SerialVerdict =
+  | {
+      readonly serial: true
+      /** Tasks that were refused in this run but in no serial order. Their callers got an error. */
+      readonly refused: readonly number[]
+    }
+  /** `explanation` is one sentence on how the run differs from every serial order. */
+  | { readonly serial: false; readonly explanation: string }
+
+const SERIAL: SerialVerdict = { serial: true, refused: [] }
+
+/**
+ * Decides whether an outcome is correct, which means that some serial order of the tasks produces it too.
+ *
+ * A task may be *refused*, for example by a serialization failure or a unique constraint. That is correct as
+ * long as the task leaves no changes behind. The outcome is then compared with the serial orders of the
+ * remaining tasks, which are run on demand and cached.
+ */
+export class SerialOracle {
+  readonly #parts: OracleParts
+  readonly #known = new Map<string, RunOutcome>()
+
+  constructor(parts: OracleParts) {
+    this.#parts = parts
+  }
+
+  /** Returns all permutations of the tasks. */
+  orders(): number[][] {
+    return permutations(this.#parts.names.map((_, index) => index))
+  }
+
+  /** Caches the outcome of an order that has already run, possibly in another process. */
+  know(order: readonly number[], outcome: RunOutcome): void {
+    this.#known.set(order.join(), outcome)
+  }
+
+  /** Clears the cached outcomes. Call this when the set of noisy places changes. */
+  forget(): void {
+    this.#known.clear()
+  }
+
+  async serial(order: readonly number[]): Promise<RunOutcome> {
+    const key = order.join()
+    const known = this.#known.get(key)
+    if (known !== undefined) return known
+    const outcome = await this.#parts.runSerially(order)
+    this.#known.set(key, outcome)
+    return outcome
+  }
+
+  /** Returns the cached outcomes of the orders that include all tasks. */
+  seen(): { readonly order: readonly string[]; readonly outcome: RunOutcome }[] {
+    return this.orders().flatMap((order) => {
+      const outcome = this.#known.get(order.join())
+      return outcome === undefined ? [] : [{ order: this.#names(order), outcome }]
+    })
+  }
+
+  async judge(run: Pick<Run, 'results' | 'refusals'>, outcome: RunOutcome): Promise<SerialVerdict> {
+    for (const order of this.orders()) if (sameOutcome(await this.serial(order), outcome)) return SERIAL
+    const all = this.#parts.names.map((_, index) => index)
+    const refused: number[] = []
+    for (const index of all) if (await this.#isRefused(run, outcome, index)) refused.push(index)
+    const failed = all.filter((index) => outcome.errors[index] !== undefined && !refused.includes(index))
+    for (const index of failed) {
+      if (await this.#failsSerially(index, outcome.errors[index] as string)) continue
+      const explanation = `task ${this.#parts.names[index]} failed with "${outcome.errors[index]}", which does not happen in any serial order`
+      return { serial: false, explanation }
+    }
+    const done = all.filter((index) => !failed.includes(index) && !refused.includes(index))
+    if (done.length === all.length)
+      return { serial: false, explanation: 'the rows or returned values do not match any serial order' }
+    for (const order of permutations(done)) {
+      const serial = await this.serial(order)
+      if (serial.rows !== outcome.rows || done.some((i) => serial.values[i] !== outcome.values[i])) continue
+      if (refused.length === 0) return this.#failTogether(failed) ? SERIAL : { serial: true, refused: failed }
+      const needless = await Promise.all(refused.map((index) => this.#isRefusedSerially(index, outcome)))
+      return { serial: true, refused: refused.filter((_, at) => !needless[at]) }
+    }
+    const explanation =
+      'the rows or returned values do not match any serial order of the tasks that succeeded'
+    return { serial: false, explanation }
+  }
+
+  /** True if the task threw or returned a refusal, or if it caught a refusal from the database. */
+  async #isRefused(
+    { results, refusals }: Pick<Run, 'results' | 'refusals'>,
+    outcome: RunOutcome,
+    index: number,
+  ): Promise<boolean> {
+    const result = results[index] as Run['results'][number]
+    const given = 'error' in result ? result.error : result.value
+    const alone = async (): Promise<string> => (await this.serial([index])).values[index] ?? ''
+    if ('error' in result ? isRefusal(given) : isRefusingResponse(given)) {
+      // A number like 409 may be an amount instead of a status. Check what the task returns when it runs
+      // alone.
+      if (typeof given !== 'number' || !isAmount(await alone())) return true
+    }
+    if (this.#parts.refused?.(given) === true) return true
+    if (refusals[index] === undefined) return false
+    if ('error' in result || given === undefined) return true
+    // A task that returns its normal success value does not count as refused: its caller relies on the write.
+    return outcome.values[index] !== (await alone())
+  }
+
+  /** True if the task fails with the same error in some serial order, as with "not enough money". */
+  async #failsSerially(index: number, error: string): Promise<boolean> {
+    for (const order of this.orders()) if ((await this.serial(order)).errors[index] === error) return true
+    return false
+  }
+
+  /** True if there is a serial order in which all of these tasks fail. */
+  #failTogether(tasks: readonly number[]): boolean {
+    return this.seen().some(({ outcome }) => tasks.every((index) => outcome.errors[index] !== undefined))
+  }
+
+  async #isRefusedSerially(index: number, outcome: RunOutcome): Promise<boolean> {
+    for (const order of this.orders()) {
+      const { errors, values } = await this.serial(order)
+      if (errors[index] === outcome.errors[index] && values[index] === outcome.values[index]) return true
+    }
+    return false
+  }
+
+  #names(order: readonly number[]): string[] {
+    return order.map((index) => this.#parts.names[index] as string)
+  }
+}
+
+/** True for a number that is not the status of a successful HTTP request. */
+function isAmount(json: string): boolean {
+  return /^-?\d/.test(json) && !/^(20[0-6]|30[1-8])$/.test(json)
+}
+
+export function permutations(items: readonly number[]): number[][] {
+  if (items.length <= 1) return [[...items]]
+  return items.flatMap((item) =>
+    permutations(items.filter((other) => other !== item)).map((rest) => [item, ...rest]),
+  )
+}

@@ -1,0 +1,131 @@
+/**
+ * A work unit describes one schedule to run. Units and results are plain data that can be sent to workers.
+ */
+import type { Footprint } from './footprint.ts'
+import type { IdPlaces } from './id-places.ts'
+import type { NoiseData, Snapshot } from './noise.ts'
+import type { RunOutcome } from './outcome.ts'
+import { follow, randomWalk, serially, withoutPreemption } from './preemption-search.ts'
+import { byPriority } from './priority-search.ts'
+import { seeded } from './random.ts'
+import type { JudgedFinding } from './report.ts'
+import type { Choose } from './scheduler.ts'
+import type { StepStatement } from './suggest-preemptions.ts'
+
+export type WorkUnit =
+  /** `draw` selects the tasks' random numbers. `pauseMs` is a real pause before each step. */
+  | {
+      readonly kind: 'serial'
+      readonly order: readonly number[]
+      readonly draw: number
+      readonly pauseMs?: number
+      /** Makes the database generate high ids that are easy to recognize. See `id-places.ts`. */
+      readonly shiftsIds?: boolean | undefined
+    }
+  | { readonly kind: 'prefix' | 'replay'; readonly choices: readonly number[] }
+  /** A suggested prefix. Choices of tasks that are not ready are ignored. */
+  | { readonly kind: 'guess'; readonly choices: readonly number[] }
+  | { readonly kind: 'walk'; readonly seed: number }
+  | { readonly kind: 'priorities'; readonly seed: number; readonly depth: number; readonly steps: number }
+
+export interface UnitResult {
+  readonly choices: readonly number[]
+  /** For each choice, the tasks that were ready. */
+  readonly ready: readonly (readonly number[])[]
+  /** One footprint per choice, or undefined if the steps were not analyzed. */
+  readonly footprints: readonly Footprint[] | undefined
+  readonly outcome: RunOutcome
+  /** The statements of a serial order; undefined for other schedules. */
+  readonly statements: readonly StepStatement[] | undefined
+  /** The raw rows and results from which noise is learned. Set only for serial orders. */
+  readonly snapshot: Snapshot | undefined
+  readonly activity: readonly TaskActivity[]
+  /** Tasks that were refused in this run but in no serial order. */
+  readonly refused: readonly RefusedTask[]
+  /** True if the run had a wrong outcome that could not be reproduced. */
+  readonly unrepeated: boolean
+  /** For a serial order, this can only be a bug that needs no concurrency. */
+  readonly finding: JudgedFinding | undefined
+  /** For each blocked statement, the time from sending it to detecting that it is blocked. */
+  readonly blockedAfterMs: readonly number[]
+}
+
+/** A summary of one task's work in a run. It shows whether the intended code was tested. */
+export interface TaskActivity {
+  readonly task: string
+  /** The number of statements and yield points. */
+  readonly steps: number
+  readonly rowsWritten: number
+  /** The returned value as JSON, or undefined if the task failed. */
+  readonly returned: string | undefined
+  readonly error: string | undefined
+  /**
+   * A failure that the task did not throw: a caught SQL error, or a returned HTTP status of 400 or higher.
+   */
+  readonly caught: string | undefined
+  /** The servers that the task contacted outside the scheduler's control. */
+  readonly outside: readonly string[]
+}
+
+export interface RefusedTask {
+  readonly task: string
+  readonly error: string
+}
+
+export interface SerialOutcome {
+  readonly order: readonly number[]
+  readonly snapshot: Snapshot
+}
+
+/** Everything that was learned from the serial orders. All other runs are compared with it. */
+export interface ComparisonBaseline {
+  readonly noise: NoiseData
+  readonly idPlaces: IdPlaces
+  readonly serial: readonly SerialOutcome[]
+}
+
+/** Runs work units, either in this process or in worker processes. */
+export interface UnitRunner {
+  /** The maximum number of units in flight. */
+  readonly width: number
+  /** @throws RACE_SCHEDULE_DIVERGED, RACE_UNCONTROLLED_AWAIT or RACE_SETUP_FAILED */
+  run(unit: WorkUnit): Promise<UnitResult>
+  know(known: ComparisonBaseline): void
+  /**
+   * Advances the tasks' clock to make in-memory caches expire. Returns true if the tasks then behave as in
+   * the very first run. In that case, the clock also advances before every later run.
+   */
+  expireCaches?(): Promise<boolean>
+  /** Returns a finding for a first run that differed from all later runs, if it ran in this process. */
+  describeFirstRun?(difference: string): JudgedFinding | undefined
+}
+
+/** Returns the function that chooses the task for each step of the unit. */
+export function chooseOf(unit: WorkUnit, names: readonly string[]): Choose {
+  switch (unit.kind) {
+    case 'serial':
+      return serially(unit.order)
+    case 'prefix':
+      return follow(
+        unit.choices,
+        (task) =>
+          `task ${names[task]} was ready at this step in an earlier run, but is not ready now: the code is not deterministic`,
+      )
+    case 'guess': {
+      const { choices } = unit
+      return (ready, last, at) => {
+        const choice = choices[at]
+        return choice !== undefined && ready.includes(choice) ? choice : withoutPreemption(ready, last)
+      }
+    }
+    case 'replay':
+      return follow(
+        unit.choices,
+        (task) => `task ${names[task]} is next in the schedule, but is blocked or has ended`,
+      )
+    case 'walk':
+      return randomWalk(seeded(unit.seed))
+    case 'priorities':
+      return byPriority({ ...unit, tasks: names.length, random: seeded(unit.seed) })
+  }
+}
