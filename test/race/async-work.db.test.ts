@@ -71,7 +71,7 @@ const between: Record<string, () => unknown> = {
   'opening and closing a file': async () => (await open(here)).close(),
   'synchronous random bytes': () => [randomBytes(8), randomInt(5), getRandomValues(new Uint8Array(4))],
   'asynchronous random bytes': () => promisify(randomFill)(new Uint8Array(4)),
-  'a key that is derived': () => promisify(pbkdf2)('deriving a key', 'b', 100, 8, 'sha256'),
+  'deriving a key': () => promisify(pbkdf2)('a', 'b', 100, 8, 'sha256'),
   'a hash': async () => [
     createHash('sha256').digest(),
     await webcrypto.subtle.digest('SHA-256', Buffer.of(1)),
@@ -80,7 +80,7 @@ const between: Record<string, () => unknown> = {
     gunzipSync(gzipSync('a')),
     await promisify(gzip)('a'.repeat(99_999)),
   ],
-  'another program': () => promisify(execFile)('a child process'),
+  'a child process': () => promisify(execFile)('true'),
 }
 
 describe('finds no race if a transaction with a row lock is surrounded by', () => {
