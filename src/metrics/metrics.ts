@@ -11,16 +11,17 @@ import { type MetricsOptions, MetricsSchema, StoreGauges } from './store-gauges.
 export type { MetricsOptions }
 
 export interface Metrics extends Disposable {
-  /** Returns Prometheus text. Never rejects: if the store fails or is late, `holdfast_store_up` is 0. */
+  /** Returns Prometheus text. Never rejects: if a query fails or times out, `holdfast_store_up` is 0. */
   (): Promise<string>
-  /** The value for the header Content-Type. */
+  /** The value for the Content-Type header. */
   readonly contentType: string
   /** Stops counting. */
   close(): void
 }
 
 /**
- * Starts to count the work of this process, on any store. Gauges are read from `store` when the text is requested.
+ * Starts collecting metrics. Counters and histograms cover all stores of this process. Gauges are read from
+ * `store` when the metrics are requested.
  * @throws CONFIG_INVALID
  */
 export function createMetrics(store: Store, given: MetricsOptions = {}): Metrics {
@@ -60,22 +61,22 @@ function countInto(registry: Registry): Observers {
   const attempts = registry.counter('holdfast_handler_attempts_total', 'Attempts to handle a message.')
   const duration = registry.histogram(
     'holdfast_handler_duration_seconds',
-    'Duration of an attempt of a handler.',
+    'Duration of one handler attempt.',
     DURATION_BUCKETS,
   )
   const latency = registry.histogram(
     'holdfast_message_latency_seconds',
-    'Time from publish to handled.',
+    'Time from publishing a message until it is handled.',
     WAIT_BUCKETS,
   )
   const steps = registry.histogram(
     'holdfast_saga_step_duration_seconds',
-    'Duration of an attempt of a step.',
+    'Duration of one attempt of a saga step.',
     WAIT_BUCKETS,
   )
   const waits = registry.histogram(
     'holdfast_lock_wait_seconds',
-    'Time until a lock was acquired or not.',
+    'Time spent waiting for a lock.',
     WAIT_BUCKETS,
   )
   return {
@@ -85,7 +86,7 @@ function countInto(registry: Registry): Observers {
     },
     'holdfast:handle': (call) => (seconds) => {
       const { topic, group, messages, result } = call
-      // Adds zeros too, because `rate` misses the first increase of a new series.
+      // Adding 0 creates each series early. Prometheus' `rate` would miss the first value of a new series.
       attempts({ topic, group, outcome: 'handled' }, result?.handled ?? 0)
       attempts({ topic, group, outcome: 'duplicate' }, result?.duplicates ?? 0)
       attempts({ topic, group, outcome: 'failed' }, result === undefined ? messages.length : 0)

@@ -1,4 +1,4 @@
-/** Prometheus' text format, version 0.0.4. */
+/** Writes metrics in the Prometheus text format, version 0.0.4. */
 import { type Labels, SeriesSet } from './series.ts'
 
 export class Registry {

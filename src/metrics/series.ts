@@ -1,6 +1,9 @@
 export type Labels = Readonly<Record<string, string>>
 
-/** The values of one metric by their labels. Labels beyond the first `max` share one series, `overflow="true"`. */
+/**
+ * Stores one value per label combination of a metric. After `max` combinations, all new combinations share
+ * the series `overflow="true"`.
+ */
 export class SeriesSet<Value> {
   readonly #series = new Map<string, { readonly labels: Labels; value: Value }>()
   readonly #max: number

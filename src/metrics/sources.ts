@@ -1,9 +1,9 @@
-/** The gauges that are read from the store, and their statements. */
+/** Defines the store's gauges and the queries that read them. */
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 
 export interface Gauge {
-  /** The name in OpenTelemetry. Prometheus has underscores, and the unit at the end. */
+  /** The OpenTelemetry name. The Prometheus name uses underscores and ends with the unit. */
   readonly name: string
   readonly help: string
   readonly unit?: 's'
@@ -13,7 +13,7 @@ export const GAUGES = {
   up: { name: 'holdfast.store.up', help: '1 if all gauges could be read from the store.' },
   truncated: {
     name: 'holdfast.store.truncated',
-    help: '1 if a query has reached rowsMax, so that its gauges are lower bounds.',
+    help: '1 if a query reached rowsMax. Its gauges are then lower bounds.',
   },
   outboxBacklog: { name: 'holdfast.outbox.backlog', help: 'Messages that the broker does not have yet.' },
   outboxLag: { name: 'holdfast.outbox.lag', help: 'Age of the oldest message of the backlog.', unit: 's' },
@@ -33,12 +33,12 @@ export const GAUGES = {
 
 export interface Source {
   readonly name: string
-  /** The source is skipped if the store does not have these tables. */
+  /** The source is skipped if the tables of this capability do not exist. */
   readonly capability: string
   readonly labels: readonly string[]
   readonly count: Gauge
   readonly age?: Gauge
-  /** Selects the labels, the `amount` that each row counts for, and `since_ms` if there is an `age`. */
+  /** Selects the labels and the `amount` that each row adds to `count`. With `age`, also `since_ms`. */
   rows(store: Store): Sql
 }
 
@@ -54,7 +54,7 @@ export const SOURCES: readonly Source[] = [
   {
     ...outbox,
     name: 'outbox',
-    // In the order of the primary key, so that the limit cuts off the newest messages of a partition.
+    // Sorted by primary key, so that the row limit drops the newest messages of a partition, not the oldest.
     rows: (store) =>
       sql`select name as outbox, 'ready' as state, 1 as amount, published_at_ms as since_ms from ${store.table('outbox')}
         order by ${store.dialect.singleWriter ? sql`sequence` : sql`name, partition_no, sequence`}`,
@@ -97,7 +97,7 @@ export const SOURCES: readonly Source[] = [
     name: 'sagas',
     rows: (store) => sagasWhere(store, sql`ended_at_ms is null and state <> 'stuck'`),
   },
-  // A separate query, so that many running sagas cannot hide one that needs an operator.
+  // Stuck sagas have their own query. Otherwise running sagas could fill the row limit and hide them.
   { ...sagas, name: 'stuck_sagas', rows: (store) => sagasWhere(store, sql`state = 'stuck'`) },
   {
     ...sagas,

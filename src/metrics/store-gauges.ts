@@ -6,18 +6,18 @@ import { count, durationMs, type EntriesOf, log } from '../core/option-schemas.t
 import { after } from '../core/timer.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import { FailureLines } from '../worker/failure-lines.ts'
+import { FailureLogLimiter } from '../worker/failure-log-limiter.ts'
 import { type Labels, SeriesSet } from './series.ts'
 import { GAUGES, type Gauge, SOURCES, type Source, summarize } from './sources.ts'
 
 export interface MetricsOptions {
-  /** Limit of all queries of one reading together. Default 2,000. */
+  /** The total time limit for reading all gauges. Default 2,000. */
   readonly timeoutMs?: number | undefined
-  /** How long a reading of the store is reused. Default 5,000. */
+  /** How long gauge values are cached. Default 5,000. */
   readonly cacheMs?: number | undefined
-  /** Limit of the rows that one query counts. Default 10,000. */
+  /** The maximum number of rows that one query counts. Default 10,000. */
   readonly rowsMax?: number | undefined
-  /** Limit of the combinations of labels of one metric. Default 200. */
+  /** The maximum number of label combinations per metric. Default 200. */
   readonly seriesMax?: number | undefined
   readonly log?: Logger | undefined
 }
@@ -42,8 +42,8 @@ type Row = Readonly<Record<string, unknown>>
 export class StoreGauges {
   readonly #store: Store
   readonly #options: v.InferOutput<typeof MetricsSchema>
-  readonly #lines = new FailureLines()
-  /** Outlives a reading, so that a backlog that was drained is reported as 0. */
+  readonly #logLimiter = new FailureLogLimiter()
+  /** Series are kept between reads, so that an emptied backlog is reported as 0 instead of disappearing. */
   readonly #series = new Map<Gauge, SeriesSet<number>>()
   #reading: Promise<readonly Sample[]> | undefined
   #expiresAtMs = 0
@@ -53,7 +53,7 @@ export class StoreGauges {
     this.#options = options
   }
 
-  /** Never rejects. Leaves out the gauges that could not be read. Concurrent calls share one reading. */
+  /** Returns the gauges that could be read, and never rejects. Concurrent calls share the same queries. */
   read(): Promise<readonly Sample[]> {
     const { clock } = this.#store
     if (this.#reading === undefined || clock.monotonic() >= this.#expiresAtMs) {
@@ -68,17 +68,17 @@ export class StoreGauges {
   async #read(): Promise<Sample[]> {
     const store = this.#store
     const { timeoutMs, rowsMax } = this.#options
-    const late = new AbortController()
+    const timeout = new AbortController()
     const alarm = after(store.clock, timeoutMs, () =>
-      late.abort(new Error(`no reply within ${timeoutMs} ms`)),
+      timeout.abort(new Error(`no reply within ${timeoutMs} ms`)),
     )
     try {
-      const tables = await this.#query(sql`select capability from ${store.table('revision')}`, late.signal)
+      const tables = await this.#query(sql`select capability from ${store.table('revision')}`, timeout.signal)
       if (tables === undefined) return [{ gauge: GAUGES.up, labels: {}, value: 0 }]
       const results = new Map<Source, Row[] | undefined>()
       for (const source of SOURCES)
         if (tables.some(({ capability }) => capability === source.capability))
-          results.set(source, await this.#query(summarize(store, source, rowsMax), late.signal))
+          results.set(source, await this.#query(summarize(store, source, rowsMax), timeout.signal))
       return this.#toSamples(results)
     } finally {
       alarm.cancel()
@@ -90,13 +90,13 @@ export class StoreGauges {
     const { timeoutMs, log } = this.#options
     const options = { readOnly: true, isolation: 'read-committed', retries: 0, timeoutMs, signal } as const
     try {
-      // The store cancels the statement, which takes seconds if the server is silent. The caller does not wait for that.
+      // Cancelling a statement takes seconds if the server does not respond. `orAbort` skips that wait.
       return await orAbort(
         this.#store.transaction((tx) => tx.query<Row>(statement), options),
         signal,
       )
     } catch (error) {
-      if (this.#lines.failed(this.#store.clock.monotonic()))
+      if (this.#logLimiter.failed(this.#store.clock.monotonic()))
         log.warn('could not read metrics from the store', { error })
       return undefined
     }

@@ -22,7 +22,7 @@ export function addConsumers(
     seen.add(wrapper.instance)
     const instance = wrapper.instance as object
     for (const { name, method, options } of declarationsOf(instance)) {
-      // For other scopes, NestJS lists a placeholder whose constructor has not run.
+      // If a provider is not a singleton, `instance` is a placeholder whose constructor has not run.
       checkArguments(
         `@Consume on ${instance.constructor.name}.${String(method)}`,
         (wrapper.isDependencyTreeStatic() && !wrapper.isTransient) ||

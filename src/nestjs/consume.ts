@@ -29,7 +29,7 @@ type Decorates<Input> = <
   descriptor: TypedPropertyDescriptor<Method>,
 ) => void
 
-/** `const OnMessage: ConsumeDecorator<typeof topics> = Consume` lets the compiler check topics and payloads. */
+/** Lets the compiler check topics and payloads: `const On: ConsumeDecorator<typeof topics> = Consume`. */
 export interface ConsumeDecorator<T extends Topics> {
   <Name extends TopicName<T>>(
     name: string,
@@ -44,12 +44,12 @@ export interface Declaration {
   readonly options: ConsumeOptions & Partial<Batched>
 }
 
-/** By prototype and not by function, because another decorator may replace the function. */
+/** Keyed by the class prototype, not by the method, because another decorator may replace the method. */
 const declarations = new WeakMap<object, readonly Declaration[]>()
 
 /**
  * Makes a method of a provider or controller the handler of `outbox.consumer(name, options)`.
- * The name is stored, so it is not derived from the class, which a refactoring may rename.
+ * The name is stored in the database. It is explicit, so that renaming the class does not change it.
  * @throws CONFIG_INVALID. The options are checked when the application starts.
  */
 export function Consume(name: string, options: Declaration['options']): Decorates<never> {
@@ -58,13 +58,13 @@ export function Consume(name: string, options: Declaration['options']): Decorate
     checkArguments(
       '@Consume',
       (typeof prototype === 'object' && typeof descriptor?.value === 'function') ||
-        'it must decorate an instance method, with the compiler option experimentalDecorators',
+        'use this decorator on an instance method, and enable the compiler option experimentalDecorators',
     )
     declarations.set(prototype, [...(declarations.get(prototype) ?? []), { name, method, options }])
   }
 }
 
-/** Includes inherited declarations, unless a subclass decorates the same method. */
+/** Returns an object's own and inherited `@Consume` declarations. A subclass overrides its base class. */
 export function declarationsOf(object: unknown): readonly Declaration[] {
   if (typeof object !== 'object' || object === null) return []
   const own = declarations.get(object) ?? []

@@ -1,9 +1,9 @@
 import type { BackgroundGroup, GroupHealth } from '../worker/group.ts'
 
-/** Has the form that `HealthCheckService.check` of Terminus expects. */
+/** The result format that `HealthCheckService.check` of `@nestjs/terminus` expects. */
 export type IndicatorResult = Record<string, GroupHealth & { readonly status: 'up' | 'down' }>
 
-/** Reports the state of the relay and the consumers. Reads memory only. */
+/** Reports the state of the relay and the consumers, without querying the database or the broker. */
 export class HoldfastHealthIndicator {
   readonly #group: BackgroundGroup
 
@@ -11,13 +11,16 @@ export class HoldfastHealthIndicator {
     this.#group = group
   }
 
-  /** For a liveness probe. Down only if a part has ended with an error, because a restart does not fix an outage. */
+  /**
+   * For a liveness probe. Reports `down` only if a part has failed permanently. During an outage it reports
+   * `up`, because restarting the process would not help.
+   */
   isLive(key = 'holdfast'): IndicatorResult {
     const health = this.#group.health()
     return { [key]: { status: health.state === 'failed' ? 'down' : 'up', ...health } }
   }
 
-  /** For a startup probe or an alert. Up only while all parts work. */
+  /** For a startup probe or an alert. Reports `up` only while all parts are working. */
   isWorking(key = 'holdfast'): IndicatorResult {
     const health = this.#group.health()
     return { [key]: { status: health.state === 'working' ? 'up' : 'down', ...health } }

@@ -13,12 +13,12 @@ import { type ManagedOutboxOptions, managedEntries } from '../managed/managed-ou
 import type { Store } from '../store/index.ts'
 import type { ConsumerTuning } from './consume.ts'
 
-/** The options of `managedOutbox`, and these. `log` defaults to the logger of NestJS. */
+/** Extends the options of `managedOutbox`. `log` defaults to the NestJS logger. */
 export interface HoldfastModuleOptions extends ManagedOutboxOptions {
   readonly store: Store
-  /** Defaults for each `@Consume`. Unlike a decorator, they can use injected providers, as `transaction` must. */
+  /** Defaults for every `@Consume`. Set options here that need injected providers, such as `transaction`. */
   readonly consumers?: ConsumerTuning | undefined
-  /** With false, the process only publishes until it calls `outbox.start()`. Default true. */
+  /** If false, the relay and consumers wait for `outbox.start()`. Publishing still works. Default true. */
   readonly autostart?: boolean | undefined
   /** How long the shutdown waits for the work in flight of each part. Default 5,000. */
   readonly drainMs?: number | undefined

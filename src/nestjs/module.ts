@@ -1,13 +1,14 @@
 /**
- * Handlers use the providers of the application, so they must start after all providers and stop before them.
+ * Handlers use the application's providers, so they must start after all providers and stop before them.
  *
- * - `onModuleInit` adds the consumers. Invalid options end the start here.
- * - `onApplicationBootstrap` starts the outbox. It does not wait, because requests can publish while the broker is down.
- * - `onModuleDestroy` stops the outbox. It is the first phase of a shutdown, in which many providers disconnect.
- * - `onApplicationShutdown` calls `onShutdown`. Until then, requests in flight still need the store to publish.
+ * - `onModuleInit` adds the consumers. Invalid options make the startup fail here.
+ * - `onApplicationBootstrap` starts the outbox without waiting for it. Requests can publish even while the
+ *   broker is down.
+ * - `onModuleDestroy` stops the outbox. It is the first shutdown phase, when many providers disconnect.
+ * - `onApplicationShutdown` calls `onShutdown`. Until then, requests in flight need the store to publish.
  *
- * Within a phase, NestJS orders modules by their distance from the root module. A global module would start first and
- * stop last, so this module sets its own distance.
+ * Within a phase, NestJS orders modules by their distance from the root module. A global module would start
+ * first and stop last, so this module overrides its distance.
  */
 import { type DynamicModule, Logger } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
@@ -27,7 +28,7 @@ import { HoldfastOutbox, HoldfastStore } from './tokens.ts'
 const OPTIONS = Symbol('HoldfastModuleOptions')
 const LIFECYCLE = Symbol('HoldfastLifecycle')
 
-/** Provides `HoldfastOutbox`, `HoldfastStore` and `HoldfastHealthIndicator` to all modules. Import it once. */
+/** Provides `HoldfastOutbox`, `HoldfastStore` and `HoldfastHealthIndicator` globally. Import it once. */
 // biome-ignore lint/complexity/noStaticOnlyClass: a module of NestJS is a class
 export class HoldfastModule {
   static forRoot(options: HoldfastModuleOptions): DynamicModule {

@@ -1,4 +1,4 @@
-// biome-ignore-all lint/suspicious/noUnsafeDeclarationMerging: NestJS injects by class, and these classes have no instances
+// biome-ignore-all lint/suspicious/noUnsafeDeclarationMerging: NestJS injects by class
 import type { Topics } from '../core/topics.ts'
 import type { ManagedOutbox } from '../managed/managed-outbox.ts'
 import type { Store } from '../store/index.ts'

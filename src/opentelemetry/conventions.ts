@@ -6,7 +6,7 @@ import { isError, toInspectable } from '../core/thrown.ts'
 
 export type Api = typeof api
 
-/** Has `error` after a failure. */
+/** A finished operation. The property `error` exists only if the operation failed. */
 export interface EndedOperation {
   readonly error?: unknown
 }
@@ -28,15 +28,15 @@ export function processing({ topic, broker, group }: ChannelCalls['holdfast:hand
   return { ...messaging('process', topic, broker), 'messaging.consumer.group.name': group }
 }
 
-export function errorType(ending: EndedOperation): api.Attributes {
-  if (!('error' in ending)) return {}
-  const error = toInspectable(ending.error)
+export function errorType(outcome: EndedOperation): api.Attributes {
+  if (!('error' in outcome)) return {}
+  const error = toInspectable(outcome.error)
   if (isHoldfastError(error)) return { 'error.type': error.code }
   return { 'error.type': isError(error) ? error.name : '_OTHER' }
 }
 
-/** Returns the ending of one message of the batch. */
-export function endingOfSend(call: ChannelCalls['holdfast:relay'], index: number): EndedOperation {
+/** Returns the outcome of sending the message at `index` in the batch. */
+export function sendOutcome(call: ChannelCalls['holdfast:relay'], index: number): EndedOperation {
   const result = call.result?.[index]
   return result?.kind === 'stored' ? {} : { error: result?.error ?? call.error }
 }

@@ -7,7 +7,7 @@ import type { Api } from './conventions.ts'
 import { recordMetrics, reportGauges } from './meters.ts'
 import { recordSpans } from './spans.ts'
 
-/** The module of `import * as api from '@opentelemetry/api'`. */
+/** The object that `import * as api from '@opentelemetry/api'` provides. */
 export interface OpenTelemetryApiLike {
   readonly trace: object
   readonly metrics: object
@@ -17,7 +17,7 @@ export interface OpenTelemetryApiLike {
 }
 
 export interface InstrumentOptions extends MetricsOptions {
-  /** Also reports the gauges of this store, such as backlog and lag. The other options limit their queries. */
+  /** If set, reports this store's gauges, such as backlog and lag. The other options apply to the gauges. */
   readonly store?: Store | undefined
 }
 
@@ -32,8 +32,8 @@ const Options = v.object({
 })
 
 /**
- * Reports spans and metrics to OpenTelemetry, carries the trace context in messages, and hides Holdfast's polling from
- * traces. Call it once, after the SDK has started and before background parts start.
+ * Reports spans and metrics to OpenTelemetry, propagates the trace context in messages, and hides Holdfast's
+ * polling from traces. Call it once, after the SDK has started and before background parts start.
  * @throws CONFIG_INVALID
  */
 export function instrument(api: OpenTelemetryApiLike, options: InstrumentOptions = {}): Instrumentation {
@@ -42,10 +42,10 @@ export function instrument(api: OpenTelemetryApiLike, options: InstrumentOptions
     hasMethods('api', api, 'the whole module @opentelemetry/api', 'createContextKey'),
   )
   const { store, ...limits } = resolveOptions('instrument', Options, options)
-  const whole = api as Api
-  const onError = (error: unknown): void => whole.diag.error('holdfast could not record a call', error)
-  const stops = [recordSpans(whole, onError), recordMetrics(whole, onError)]
-  if (store !== undefined) stops.push(reportGauges(whole, new StoreGauges(store, limits)))
+  const otel = api as Api
+  const onError = (error: unknown): void => otel.diag.error('holdfast could not record a call', error)
+  const stops = [recordSpans(otel, onError), recordMetrics(otel, onError)]
+  if (store !== undefined) stops.push(reportGauges(otel, new StoreGauges(store, limits)))
   const close = (): void => {
     for (const stop of stops) stop()
   }

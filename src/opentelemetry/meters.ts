@@ -3,9 +3,9 @@ import { type Observers, observe } from '../core/observe.ts'
 import { DURATION_BUCKETS, latenciesOf, lockOutcomeOf, WAIT_BUCKETS } from '../metrics/measures.ts'
 import { GAUGES, type Gauge } from '../metrics/sources.ts'
 import type { StoreGauges } from '../metrics/store-gauges.ts'
-import { type Api, endingOfSend, errorType, messaging, processing } from './conventions.ts'
+import { type Api, errorType, messaging, processing, sendOutcome } from './conventions.ts'
 
-/** Returns the function that unsubscribes. */
+/** Records counters and histograms for traced calls. Returns a function that unsubscribes. */
 export function recordMetrics(api: Api, onError: (error: unknown) => void): () => void {
   const meter = api.metrics.getMeter('holdfast')
   const histogram = (name: string, explicitBucketBoundaries: number[]) =>
@@ -20,7 +20,7 @@ export function recordMetrics(api: Api, onError: (error: unknown) => void): () =
   const observers: Observers = {
     'holdfast:relay': (call) => (seconds) => {
       for (const [i, { topic }] of call.messages.entries()) {
-        const attributes = { ...messaging('send', topic, call.broker), ...errorType(endingOfSend(call, i)) }
+        const attributes = { ...messaging('send', topic, call.broker), ...errorType(sendOutcome(call, i)) }
         sent.add(1, attributes)
         sending.record(seconds, attributes)
       }
@@ -47,7 +47,7 @@ export function recordMetrics(api: Api, onError: (error: unknown) => void): () =
   return observe(observers, onError)
 }
 
-/** Reads the gauges whenever the SDK collects metrics. Returns the function that stops this. */
+/** Reads the gauges whenever the SDK collects metrics. Returns a function that unsubscribes. */
 export function reportGauges(api: Api, gauges: StoreGauges): () => void {
   const meter = api.metrics.getMeter('holdfast')
   const instruments = new Map(

@@ -1,8 +1,8 @@
 /**
  * Turns calls into spans, and decides in which context each call runs.
  *
- * Holdfast's own work runs in one constant context, which has no span and no baggage and suppresses tracing. Handlers,
- * steps and callbacks leave that context: they continue the trace of their message, or start from the root.
+ * Internal work, such as polling, runs in an empty context that suppresses tracing. Handlers, saga steps and
+ * callbacks leave that context. They continue the trace of their message, or start a new trace.
  */
 import type { Attributes, Context, Link, Span } from '@opentelemetry/api'
 import type { ChannelCalls, ContextChange, TracedMessage } from '../core/channel-calls.ts'
@@ -13,16 +13,16 @@ import { lockOutcomeOf } from '../metrics/measures.ts'
 import {
   type Api,
   type EndedOperation,
-  endingOfSend,
   errorType,
   messaging,
   processing,
+  sendOutcome,
 } from './conventions.ts'
 
 /** The key that `suppressTracing` of `@opentelemetry/core` sets. The API package has no function for it. */
 const SUPPRESS_TRACING = 'OpenTelemetry SDK Context Key SUPPRESS_TRACING'
 
-/** Returns the function that unsubscribes. */
+/** Records spans for traced calls. Returns a function that unsubscribes. */
 export function recordSpans(api: Api, onError: (error: unknown) => void): () => void {
   const { context, trace, propagation, ROOT_CONTEXT, SpanKind, SpanStatusCode } = api
   const tracer = trace.getTracer('holdfast')
@@ -88,7 +88,7 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
   }
 
   function create(call: ChannelCalls['holdfast:publish']): () => void {
-    // Sagas publish from the journal's commit. Their messages start a trace.
+    // A saga publishes while it commits its journal, which is not traced. Its messages start a new trace.
     const parent = context.active() === ownWork ? ROOT_CONTEXT : context.active()
     const links = linksTo(contextOf(call))
     const attributes = { ...messaging('create', call.topic), 'holdfast.outbox.name': call.outbox }
@@ -97,12 +97,12 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
       { kind: SpanKind.PRODUCER, attributes, links },
       parent,
     )
-    // A context that the application has put into the headers stays as a whole.
+    // Do not overwrite a trace context that the application has put into the headers.
     if (links.length === 0) propagation.inject(trace.setSpan(parent, span), call.headers)
     return () => end(span, call, { 'messaging.message.id': call.result?.id })
   }
 
-  /** One span per message, because the messages of a batch belong to different traces. */
+  /** Starts one span per message, because the messages of a batch belong to different traces. */
   function send(call: ChannelCalls['holdfast:relay']): () => void {
     const spans = call.messages.map((message) => {
       const parent = contextOf(message)
@@ -118,14 +118,14 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
       )
     })
     return () => {
-      for (const [i, span] of spans.entries()) end(span, endingOfSend(call, i))
+      for (const [i, span] of spans.entries()) end(span, sendOutcome(call, i))
     }
   }
 
   function handle(call: ChannelCalls['holdfast:handle']): () => void {
     const { messages } = call
     const single = messages.length === 1 ? messages[0] : undefined
-    // Only `inbox.handle` has a caller.
+    // `inbox.handle` (no broker) inherits the context of its caller. A consumer starts from the root.
     const ambient = call.broker === undefined ? context.active() : ROOT_CONTEXT
     const parent = contextOf(single, ambient)
     const links = [...messages.map((message) => contextOf(message)), ambient].flatMap(linksTo)
@@ -152,10 +152,10 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
     return span
   }
 
-  function end(span: Span, ending: EndedOperation, attributes: Attributes = {}): void {
-    span.setAttributes({ ...attributes, ...errorType(ending) })
-    if ('error' in ending) {
-      const error = toInspectable(ending.error)
+  function end(span: Span, outcome: EndedOperation, attributes: Attributes = {}): void {
+    span.setAttributes({ ...attributes, ...errorType(outcome) })
+    if ('error' in outcome) {
+      const error = toInspectable(outcome.error)
       span.setStatus({ code: SpanStatusCode.ERROR, message: messageOf(error) })
       if (isError(error)) span.recordException(error)
     }

@@ -1,15 +1,20 @@
 /**
- * The life of everything that runs in the background: relays, consumers, saga runners, elections, recovery, pruning.
+ * The lifecycle of all background parts: relays, consumers, saga runners, elections, recovery and pruning.
  *
- * A part supplies one function, `run`, which works until `life.stopping` fires and then finishes its work in flight.
- * `background` owns the rest:
+ * A part supplies one function, `run`. It works until `life.stopping` aborts, and then finishes its work in
+ * flight. This file adds retries, health reporting, logging and shutdown. A part has five states:
  *
- * - starting ── `life.started()` ──► working ◄── success ── failure ──► waiting
- * - `run` throws: it is called again after a pause. The database may be late, read-only, or not migrated yet.
- * - `run` throws an error that waiting cannot fix: failed. `done` and `ready` reject, and an error is logged.
- * - `stop`: `life.stopping` fires, after `drainMs` also `life.aborting`. Stopped when `run` has returned.
+ * - `starting` lasts until `run` calls `life.started()` and no activity is failing. Then `ready` resolves.
+ * - `working` lasts until an activity fails or `run` throws.
+ * - `waiting` lasts until all failing activities have recovered. Then the part is `working` again.
+ * - `failed` is final: `run` threw a permanent error. The error is logged, and `done` rejects.
+ * - `stopped` is final: `stop` was called and `run` has returned. `stop` aborts `life.stopping` immediately,
+ *   and `life.aborting` after `drainMs`.
  *
- * Invariant: a part ends only by `stop` or with a logged error.
+ * After any other error, `run` is called again with back-off. A part therefore survives a database that is
+ * unreachable, read-only, or not migrated yet.
+ *
+ * Invariant: a part never ends silently. Either `stop` was called, or an error is logged.
  */
 import { setMaxListeners } from 'node:events'
 import { type Backoff, backoffMs } from '../core/backoff.ts'
@@ -20,20 +25,20 @@ import { isHoldfastError, isPermanent } from '../core/errors.ts'
 import type { Log, LogFields } from '../core/log.ts'
 import { toInspectable } from '../core/thrown.ts'
 import { resolveDrainMs } from './drain.ts'
-import { FailureLines } from './failure-lines.ts'
+import { FailureLogLimiter } from './failure-log-limiter.ts'
 import type { Health, HealthState } from './health.ts'
 
 export interface Background extends AsyncDisposable {
-  /** Resolves when the part works. Stays pending while it retries. Rejects only if the part has ended before. */
+  /** Resolves when the part first works. Stays pending during retries. Rejects if the part ends first. */
   readonly ready: Promise<void>
-  /** Resolves after `stop`. Rejects if the part has ended with an error that waiting cannot fix. */
+  /** Resolves after `stop`. Rejects if the part fails with an error that a retry cannot fix. */
   readonly done: Promise<void>
-  /** Starts a part that was created with `autostart: false`. Has no effect on others. */
+  /** Starts a part that was created with `autostart: false`. Does nothing if it has started or stopped. */
   start(): void
   health(): Health
   /**
-   * Accepts no new work, waits at most `drainMs` for the work in flight, then aborts it. A second call with `drainMs` can
-   * shorten the wait.
+   * Stops accepting new work. Waits at most `drainMs` for the work in flight, then aborts that work. A second
+   * call with a smaller `drainMs` shortens the wait.
    */
   stop(options?: { readonly drainMs?: number }): Promise<void>
 }
@@ -45,30 +50,30 @@ export interface BackgroundOptions {
   readonly fields?: LogFields
   readonly clock: Clock
   readonly log: Log
-  /** Default of `stop`. */
+  /** The `drainMs` that `stop` uses by default. */
   readonly drainMs: number
   readonly autostart?: boolean | undefined
-  /** Calls `stop()` if it fires. */
+  /** Aborting this signal stops the part. */
   readonly signal?: AbortSignal | undefined
 }
 
 /** The signals, clock and log of a running part. */
 export interface Life {
-  /** Fires if the part must accept no new work. */
+  /** Aborts when the part must stop accepting new work. */
   readonly stopping: AbortSignal
-  /** Fires if the part must abort its work in flight. */
+  /** Aborts when the part must cancel its work in flight. */
   readonly aborting: AbortSignal
   readonly clock: Clock
   /** Adds the fields of the part to each line. */
   readonly log: Log
-  /** Reports that the part works. `ready` resolves as soon as none of its activities fails. */
+  /** Reports that startup is complete. `ready` resolves as soon as no activity is failing. */
   started(): void
   /**
-   * Returns the report of one activity, such as "read the outbox". Activities fail and recover independently. Activities
-   * with the same name, such as one for each partition, share their log lines.
+   * Creates a failure tracker for one activity, such as "read the outbox". Activities fail and recover
+   * independently. Activities with the same name share one rate limit for their log lines.
    */
   activity(name: string, backoff?: Partial<Backoff>): Activity
-  /** Returns the pause before one item, such as a message, is retried after this many failures. */
+  /** Returns the delay before retrying an item, such as a message, that has failed `failures` times. */
   pauseMs(failures: number, backoff: Backoff): number
 }
 
@@ -76,9 +81,9 @@ export interface Activity {
   /** Failures since the last success. */
   readonly failures: number
   succeeded(): void
-  /** Records the failure, and logs it with `fields`. Returns the pause before the next attempt in milliseconds. */
+  /** Records a failure and logs it with `fields`. Returns the milliseconds to wait before retrying. */
   failed(error: unknown, fields?: LogFields): number
-  /** Forgets the failures, because the work is no longer wanted here. */
+  /** Clears the failures of an activity that is no longer needed, for example after a lease was lost. */
   ended(): void
 }
 
@@ -96,12 +101,12 @@ class BackgroundPart implements Background {
   readonly #ready = deferred<void>()
   readonly #stopping = new AbortController()
   readonly #aborting = new AbortController()
-  /** The activities that fail now, with their names. */
+  /** The activities that are currently failing, with their names. */
   readonly #failing = new Map<Activity, string>()
-  /** By the name of the activity. */
-  readonly #lines = new Map<string, FailureLines>()
+  /** One log rate limiter per activity name. */
+  readonly #logLimiters = new Map<string, FailureLogLimiter>()
   readonly #drained = new AbortController()
-  /** Failures of `run` itself. */
+  /** Tracks the failures of `run` itself. */
   readonly #runs: Activity
   #running: Promise<void> | undefined
   #stopped: Promise<void> | undefined
@@ -128,7 +133,7 @@ class BackgroundPart implements Background {
       lastError: undefined,
     }
     this.#runs = this.#activity(`run the ${options.name}`)
-    // One listener for each partition, handler and sleep.
+    // Every partition, handler and sleep adds a listener, so Node's leak warning would be a false alarm.
     setMaxListeners(0, this.#stopping.signal, this.#aborting.signal)
     if (signal?.aborted) void this.stop()
     else {
@@ -174,8 +179,8 @@ class BackgroundPart implements Background {
   #activity(name: string, backoff: Partial<Backoff> = {}): Activity {
     const { log, clock, stopping } = this.#life
     const failing = this.#failing
-    const lines = this.#lines.get(name) ?? new FailureLines()
-    this.#lines.set(name, lines)
+    const limiter = this.#logLimiters.get(name) ?? new FailureLogLimiter()
+    this.#logLimiters.set(name, limiter)
     const update = (error?: string): void => this.#update(error)
     let failures = 0
     const activity: Activity = {
@@ -186,14 +191,14 @@ class BackgroundPart implements Background {
         failures = 0
         failing.delete(activity)
         update()
-        if (![...failing.values()].includes(name) && lines.recovered()) log.info(`can ${name} again`)
+        if (![...failing.values()].includes(name) && limiter.recovered()) log.info(`can ${name} again`)
       },
       failed(error, fields) {
         failures++
         const waitMs = backoffMs(failures, { ...RETRY_BACKOFF, ...backoff }, clock)
         failing.set(activity, name)
         update(describe(error))
-        if (lines.failed(clock.monotonic()))
+        if (limiter.failed(clock.monotonic()))
           log.warn(`could not ${name}; retrying`, { ...fields, failures, error })
         return waitMs
       },
@@ -213,11 +218,11 @@ class BackgroundPart implements Background {
       try {
         await this.#run(this.#life)
         if (stopping.aborted) break
-        throw new Error(`the ${name} has returned without being stopped`)
+        throw new Error(`the ${name} ended unexpectedly`)
       } catch (error) {
         if (stopping.aborted) {
           if (!isReasonOf(error, stopping, aborting))
-            log.warn(`the ${name} failed while it stopped`, { error })
+            log.warn(`the ${name} failed during shutdown`, { error })
           break
         }
         if (isPermanent(error)) {
@@ -265,8 +270,8 @@ class BackgroundPart implements Background {
     const { state, since, lastSuccess, lastError } = this.#health
     if (state === 'failed' || state === 'stopped') return
     const isWorking = this.#hasStarted && this.#failing.size === 0
-    const next: HealthState =
-      end ?? (isWorking ? 'working' : lastSuccess === undefined ? 'starting' : 'waiting')
+    const retrying = lastSuccess === undefined ? 'starting' : 'waiting'
+    const next: HealthState = end ?? (isWorking ? 'working' : retrying)
     const now = new Date(this.#life.clock.now())
     this.#health = {
       state: next,

@@ -2,17 +2,18 @@ import { isPermanent } from '../core/errors.ts'
 import { type Life, RETRY_BACKOFF } from './background.ts'
 
 export interface EveryOptions {
-  /** The name of the work, as a verb: "delete old effects". */
+  /** Names the work in log lines. Starts with a verb, as in "delete old effects". */
   readonly name: string
   readonly everyMs: number
-  /** Waits for one interval before the first time. */
+  /** If true, waits one interval before the first call. */
   readonly isDelayed?: boolean
 }
 
 /**
- * Calls `work` about every `everyMs` until the part stops, and immediately again while it returns `'more'`. The interval
- * varies by a quarter, so that processes which start together do not stay in step. After a failure it retries sooner.
- * @throws errors that waiting cannot fix
+ * Calls `work` about every `everyMs` until the part stops. If `work` returns `'more'`, the next call follows
+ * immediately. If it throws, it is retried with back-off. The interval varies randomly by up to 25%, so that
+ * processes that start together spread out.
+ * @throws errors that a retry cannot fix
  */
 export async function every(
   life: Life,

@@ -10,12 +10,12 @@ export interface BackgroundGroup<Name extends string = string> extends Backgroun
   health(): GroupHealth<Name>
 }
 
-/** The state of a group is the first of these that one of its parts has. */
+/** A group reports the worst state among its parts. */
 const WORST_FIRST: readonly HealthState[] = ['failed', 'stopped', 'starting', 'waiting', 'working']
 
 /**
- * Makes one part of several. `start` starts all without waiting for `ready`. `stop` stops them in reverse order, so put a
- * relay before the consumers that publish through it.
+ * Combines several background parts into one. `start` starts all parts without waiting for `ready`. `stop`
+ * stops them in reverse order, so list a relay before the consumers that publish through it.
  */
 export function backgroundGroup<Name extends string>(
   parts: Readonly<Record<Name, Background>>,
@@ -24,7 +24,7 @@ export function backgroundGroup<Name extends string>(
   const entries = Object.entries(parts) as [Name, Background][]
   checkArguments(
     'backgroundGroup',
-    entries.length > 0 || 'give at least one part',
+    entries.length > 0 || 'the group needs at least one part',
     ...entries.map(([name, part]) => hasMethods(name, part, 'a background part', 'start', 'stop', 'health')),
   )
   const all = entries.map(([, part]) => part)

@@ -1,17 +1,17 @@
 /**
- * - `starting`: it has not worked yet, for example because the database is not available.
- * - `working`: it works, or is idle and ready to work.
- * - `waiting`: it has worked, and now retries after failures.
- * - `failed`: it has ended with an error that waiting cannot fix.
- * - `stopped`: `stop` was called.
+ * - `starting`: the part has not worked yet, for example because the database is unavailable.
+ * - `working`: the part is processing work, or is idle and ready.
+ * - `waiting`: the part worked earlier, and is now retrying after a failure.
+ * - `failed`: the part has ended with an error that a retry cannot fix.
+ * - `stopped`: the part has ended after a call of `stop`.
  */
 export type HealthState = 'starting' | 'working' | 'waiting' | 'failed' | 'stopped'
 
 export interface Health {
   readonly state: HealthState
-  /** When the state began. */
+  /** The time at which the part entered this state. */
   readonly since: Date
   readonly lastSuccess: Date | undefined
-  /** Code and message of the last failure, also if the part has recovered. */
+  /** The code and message of the last failure. Remains set after the part has recovered. */
   readonly lastError: string | undefined
 }

@@ -3,11 +3,11 @@ import { KeptLeases, type KeptLeasesOptions } from '../lease/keep-leases.ts'
 import type { Store } from '../store/store.ts'
 import type { Life } from './background.ts'
 
-/** The work on one leased partition. It ends by itself when `lease.signal` fires. */
+/** The work on one leased partition. It must stop on its own when `lease.signal` aborts. */
 export interface LeasedPart {
   /**
-   * Accepts no new work. Resolves when the work in flight has ended; soon, if the lease was lost. Called at least once,
-   * and again if the lease is lost during the first call.
+   * Stops accepting new work, and resolves when the work in flight has ended. Must resolve quickly if the
+   * lease was lost. Can be called more than once, even while an earlier call is pending.
    */
   drain(): Promise<void>
 }
@@ -18,9 +18,9 @@ export interface RunPartitionsOptions extends Omit<KeptLeasesOptions, 'onGained'
 }
 
 /**
- * Holds a fair share of the partitions and works on each while its lease is held. Before a partition goes to another
- * member, or if the part stops, its work is drained and the lease released. Returns when all work has ended.
- * @throws errors that waiting cannot fix
+ * Leases a fair share of the partitions, and works on each partition while its lease is held. During
+ * rebalancing or shutdown, drains a partition before releasing its lease. Resolves when all work has ended.
+ * @throws errors that a retry cannot fix
  */
 export async function runPartitions(
   life: Life,
@@ -33,7 +33,7 @@ export async function runPartitions(
     try {
       await part.drain()
     } catch (error) {
-      life.log.error('the work on a lost partition has ended with an error', { lease: lease.name, error })
+      life.log.error('could not drain a partition after its lease was lost', { lease: lease.name, error })
     }
   }
   const leases = new KeptLeases(life, store, {

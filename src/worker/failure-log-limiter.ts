@@ -2,10 +2,10 @@ const WINDOW_MS = 30_000
 const WARNINGS_MAX = 3
 
 /**
- * Decides which failures of one kind of work are logged. A failure that lasts is logged immediately and then once in each
- * window. Work that fails and recovers in turn is logged at most `WARNINGS_MAX` times in a window.
+ * Limits how often the failures of an activity are logged. A persistent failure is logged immediately, and
+ * then once per `WINDOW_MS`. An intermittent failure is logged at most `WARNINGS_MAX` times per window.
  */
-export class FailureLines {
+export class FailureLogLimiter {
   #windowEndMs = Number.NEGATIVE_INFINITY
   #warnings = 0
   #isLastLineWarning = false
@@ -21,10 +21,10 @@ export class FailureLines {
     return true
   }
 
-  /** Returns whether to log that the work succeeds again. */
+  /** Returns whether to log the recovery. Only a logged failure needs a recovery line. */
   recovered(): boolean {
-    const isNews = this.#isLastLineWarning
+    const shouldLog = this.#isLastLineWarning
     this.#isLastLineWarning = false
-    return isNews
+    return shouldLog
   }
 }
