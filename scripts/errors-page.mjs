@@ -1,5 +1,5 @@
 /**
- * Writes the tables of codes in docs/reference/errors.md from `src/core/error-table.ts`, as built in dist.
+ * Generates the tables in docs/reference/errors.md from `src/core/error-table.ts`. Needs a current build.
  * With `--check` it changes nothing and fails if the page differs.
  */
 import { readFileSync, writeFileSync } from 'node:fs'

@@ -1,24 +1,24 @@
-/** What is known about a write when an error reaches the caller. */
+/** Whether the write of a failed call took effect. */
 export type Outcome = 'applied' | 'not-applied' | 'unknown'
 
 export interface ErrorKind {
-  /** An error can override it if the same code occurs before and after a write. */
+  /** The default outcome. An error overrides it if its code can occur both before and after a write. */
   readonly outcome: Outcome
-  /** Values in `details` may be names, numbers and times, but never the contents of rows or statement parameters. */
+  /** A message may contain names, numbers and times, but never row contents or statement parameters. */
   readonly message: (details: never) => string
   readonly cause: string
   readonly remedy: string
-  /** Background parts end with this error, because waiting cannot fix it. They retry after all others. */
+  /** A retry cannot fix the error, so background parts stop. They retry after all other errors. */
   readonly permanent?: true
 }
 
-/** One field of a payload that does not fit. */
+/** Describes one invalid field of a payload. */
 export interface PayloadIssue {
   /** For example `$.items[2].price`. `$` is the whole payload. */
   readonly path: string
-  /** Never repeats the value. */
+  /** Describes the problem without quoting the value. */
   readonly message: string
-  /** The message of the schema library, which may quote the value. Logs and JSON leave it out. */
+  /** The schema library's message. It may quote the value, so logs and JSON omit it. */
   readonly detail?: string
 }
 
@@ -36,16 +36,16 @@ const general = {
     outcome: 'not-applied',
     message: (d: { readonly subject: string; readonly problems: readonly string[] }) =>
       `${d.subject}: ${d.problems.join('; ')}`,
-    cause: 'Arguments or options cannot work. `problems` lists all of them.',
-    remedy: 'Correct them. Nothing was done.',
+    cause: 'Arguments or options are invalid. `problems` lists every problem.',
+    remedy: 'Correct the arguments or options. The call had no effect.',
     permanent: true,
   },
   UNSUPPORTED: {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,
     cause:
-      'This database, driver or kind of transaction cannot do it. Also a row lock outside a transaction, and COMMIT or ROLLBACK as a statement.',
-    remedy: 'The message names the alternative.',
+      'The database, driver or transaction type does not support the operation. Examples are a row lock outside a transaction, and COMMIT or ROLLBACK sent as a statement.',
+    remedy: 'Use the alternative that the message suggests.',
     permanent: true,
   },
   PAYLOAD_INVALID: {
@@ -53,7 +53,7 @@ const general = {
     message: (d: { readonly subject: string; readonly issues: readonly PayloadIssue[] }) =>
       `${d.subject}: ${d.issues.map(({ path, message }) => (path === '$' ? message : `${path}: ${message}`)).join('; ')}`,
     cause:
-      'A value does not fit. `issues` has the path and the type of each field, but never its value. The message of the schema library, which may quote the value, is in `issues[n].detail`; logs and JSON leave it out.',
+      "A value does not match its schema or cannot be encoded. `issues` lists the path and type of each invalid field, but never its value. `issues[n].detail` holds the schema library's message. That message may quote the value, so logs and JSON omit it.",
     remedy: 'Correct the value.',
   },
 } as const satisfies Record<string, ErrorKind>
@@ -61,37 +61,40 @@ const general = {
 const store = {
   SERIALIZATION_FAILURE: {
     outcome: 'not-applied',
-    message: () => 'a concurrent transaction changed data that this one read or wrote; retry the transaction',
+    message: () =>
+      'a concurrent transaction changed data that this transaction read or wrote; retry the transaction',
     cause:
-      'A concurrent transaction changed data that this one read or wrote. Also a table that was altered under a prepared statement.',
-    remedy: '`store.transaction` retries it. If the retries are used up, reduce contention or lock the rows.',
+      'A concurrent transaction changed data that this transaction read or wrote, or a table was altered after a statement was prepared.',
+    remedy:
+      '`store.transaction` retries automatically. If all retries fail, reduce contention or lock the rows.',
   },
   DEADLOCK: {
     outcome: 'not-applied',
     message: () =>
       'deadlock with another transaction; retry the transaction, or lock rows in the same order everywhere',
-    cause: 'Transactions waited for each other in a circle.',
-    remedy: '`store.transaction` retries it. Lock rows in the same order everywhere (`orderBy`).',
+    cause: 'Two or more transactions waited for locks that the others held.',
+    remedy: '`store.transaction` retries automatically. Lock rows in the same order everywhere (`orderBy`).',
   },
   STORE_BUSY: {
     outcome: 'not-applied',
     message: (d: { readonly heldBy: 'another process' | 'another transaction'; readonly waitMs?: number }) =>
       `${d.heldBy} holds the SQLite file${d.waitMs === undefined ? '' : ` and did not release it within ${d.waitMs} ms`}`,
-    cause: 'Another writer held the SQLite file for the whole `busyWaitMs`.',
-    remedy: '`store.transaction` retries it. Make transactions shorter.',
+    cause: 'Another writer kept the SQLite file locked for longer than `busyWaitMs`.',
+    remedy: '`store.transaction` retries automatically. Make transactions shorter.',
   },
   ROW_LOCKED: {
     outcome: 'not-applied',
     message: (d: { readonly subject: string }) => `${d.subject} is locked by another transaction`,
-    cause: '`nowait` met a locked row, or on SQLite a file that another writer holds.',
-    remedy: 'Try later, or wait for the lock.',
+    cause:
+      'A lock was requested with `nowait`, but another transaction had locked the row or the SQLite file.',
+    remedy: 'Retry later, or wait for the lock.',
   },
   LOCK_TIMEOUT: {
     outcome: 'not-applied',
     message: (d: { readonly subject: string; readonly waitMs?: number | undefined }) =>
       `${d.subject} was not granted within ${d.waitMs === undefined ? 'the lock timeout of the server' : `${d.waitMs} ms`}`,
-    cause: '`waitMs` or a lock timeout of the server passed.',
-    remedy: 'Try later, or wait longer.',
+    cause: "A database lock was not granted within `waitMs` or within the server's lock timeout.",
+    remedy: 'Retry later, or increase the timeout.',
   },
   TRANSACTION_TIMEOUT: {
     outcome: 'not-applied',
@@ -103,21 +106,21 @@ const store = {
       readonly waiting?: number
     }) => {
       if (timeoutMs === undefined)
-        return 'the database ended the statement because a timeout of the server passed'
+        return 'the database cancelled the statement because it exceeded a server timeout'
       const text = `the transaction did not finish within ${timeoutMs} ms and was rolled back`
       if (waiting === 0) return text
       return `${text}; ${waiting} transactions waited for a connection: inside a transaction use its \`tx\` instead of the store, or enlarge the pool`
     },
     cause:
-      '`timeoutMs` passed before COMMIT was sent (time spent waiting for a connection counts), or a statement timeout of the server passed.',
+      "The transaction did not reach COMMIT within `timeoutMs`, including the wait for a connection, or a statement exceeded the server's timeout.",
     remedy:
-      'Raise the timeout, shorten the work, or enlarge the pool. Inside a transaction use its `tx` instead of the store.',
+      'Increase the timeout, shorten the work, or enlarge the pool. Inside a transaction, use its `tx` instead of the store.',
   },
   CONSTRAINT_VIOLATED: {
     outcome: 'not-applied',
     message: (d: { readonly kind: ConstraintKind; readonly constraint?: string | undefined }) =>
       `row violates ${d.kind} constraint${d.constraint === undefined ? '' : ` "${d.constraint}"`}`,
-    cause: 'The row does not fit a constraint of the schema. `kind` and `constraint` name it.',
+    cause: 'The row violates a database constraint. `kind` and `constraint` identify the constraint.',
     remedy: 'Correct the row.',
   },
   STATEMENT_FAILED: {
@@ -125,21 +128,21 @@ const store = {
     message: (d: { readonly sqlState?: string | undefined; readonly hint?: string | undefined }) =>
       `the database rejected the statement${d.sqlState === undefined ? '' : ` (${d.sqlState})`}${d.hint === undefined ? '' : `: ${d.hint}`}`,
     cause:
-      'The database rejected the statement. `sqlState` is the SQLSTATE or the SQLite result code. It is missing if a trigger or row security skipped a versioned update.',
-    remedy: 'See `hint`, and `cause` for the error of the driver.',
+      'The database rejected the statement. `sqlState` is the SQLSTATE or the SQLite result code. `sqlState` is undefined if a trigger or row-level security skipped a versioned update.',
+    remedy: "Read `hint` and the driver's error in `cause`.",
   },
   STORE_UNAVAILABLE: {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,
     cause:
       'The store cannot be reached, the connection was lost before COMMIT was sent, the disk is full, or the login was rejected.',
-    remedy: 'Check the server, then retry. Background parts retry by themselves.',
+    remedy: 'Check the server, then retry. Background parts retry automatically.',
   },
   STORE_CLOSED: {
     outcome: 'not-applied',
     message: () => 'the store is closed',
     cause:
-      '`store.close()` was called, or the `pg.Pool` was ended. Background parts that still run end with it.',
+      '`store.close()` or `pool.end()` was called. Background parts that still use the store stop with this error.',
     remedy: 'Stop relays, consumers and runners before you close the store.',
     permanent: true,
   },
@@ -148,8 +151,8 @@ const store = {
     message: (d: { readonly transactionId: string; readonly witnessed: boolean; readonly atMs: number }) =>
       `no reply to COMMIT of transaction ${d.transactionId}; ${
         d.witnessed
-          ? 'ask store.resolve(error)'
-          : 'run it with { witness: true } to be able to ask for its outcome'
+          ? 'call store.resolve(error) to find out whether it committed'
+          : 'its outcome is unknown (use { witness: true } so that store.resolve can determine it)'
       }`,
     cause: 'The connection was lost after COMMIT was sent.',
     remedy: 'Call `store.resolve(error)` if the transaction ran with `witness: true`.',
@@ -158,8 +161,9 @@ const store = {
     outcome: 'unknown',
     message: (d: { readonly transactionId: string }) =>
       `the outcome of transaction ${d.transactionId} is no longer stored; check the rows that it would have written`,
-    cause: '`store.resolve` was called later than half of `witnessWindowMs` after the loss.',
-    remedy: 'Check the rows that the transaction would have written. Ask sooner.',
+    cause:
+      '`store.resolve` was called too late: more than half of `witnessWindowMs` after the connection was lost.',
+    remedy: 'Check the rows that the transaction would have written. In future, call `store.resolve` sooner.',
   },
   AFTER_COMMIT_FAILED: {
     outcome: 'applied',
@@ -171,7 +175,7 @@ const store = {
   TRANSACTION_STATE: {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,
-    cause: 'A `tx` was used after its transaction had ended, or an outer one while a nested one was open.',
+    cause: 'A `tx` was used after its transaction had ended, or while a nested transaction was open.',
     remedy: 'Use the innermost `tx`, and await every call.',
   },
   TRANSACTION_ABORTED: {
@@ -179,8 +183,8 @@ const store = {
     message: () =>
       'an earlier statement failed, so the database rolled the transaction back; use tx.transaction() around a statement that may fail',
     cause:
-      'The application caught the error of a statement or a versioned update, or the rollback of a nested transaction failed.',
-    remedy: 'Put a statement that may fail into `tx.transaction()`.',
+      'The application continued after a failed statement or versioned update, or the rollback of a nested transaction failed.',
+    remedy: 'If a statement may fail, wrap it in `tx.transaction()`.',
   },
   SCHEMA_REVISION: {
     outcome: 'not-applied',
@@ -196,11 +200,11 @@ const store = {
       if (found === 0) return `the tables of "${capability}" do not exist; run "holdfast migrate"`
       const revision = `the tables of "${capability}" have revision ${found}`
       if (found < needed) return `${revision}, but this version needs ${needed}; run "holdfast migrate"`
-      return `${revision}, which this version (${needed}) cannot read; update holdfast`
+      return `${revision}, which is too new for this version (revision ${needed}); update holdfast`
     },
     cause: "Holdfast's tables do not exist, are too old, or are too new for this version.",
     remedy:
-      'Run `holdfast migrate`, or update Holdfast. Background parts start to work as soon as the tables fit.',
+      'Run `holdfast migrate`, or update Holdfast. Background parts resume as soon as the tables are compatible.',
   },
 } as const satisfies Record<string, ErrorKind>
 
@@ -213,22 +217,23 @@ const versions = {
       readonly actual: bigint | string | undefined
     }) =>
       d.actual === undefined
-        ? `the row of "${d.table}" with version ${d.expected} is gone`
+        ? `the row of "${d.table}" with version ${d.expected} no longer exists`
         : `the row of "${d.table}" has version ${d.actual}, not ${d.expected}`,
-    cause: 'The row has another version (`expected`, `actual`), or it was deleted (`actual` is undefined).',
-    remedy: 'Read the row and decide again, or use `mergeVersioned`.',
+    cause:
+      'The row was changed or deleted after it was read. `actual` is its current version, or undefined if it was deleted.',
+    remedy: 'Read the row again and repeat the update, or use `mergeVersioned`.',
   },
   MERGE_CONFLICT: {
     outcome: 'not-applied',
     message: (d: { readonly columns: readonly string[] }) =>
       `both sides changed ${d.columns.map((column) => `"${column}"`).join(', ')}`,
-    cause: 'Both sides changed the same `columns` to different values.',
-    remedy: 'Ask the user, or pass `onConflict`.',
+    cause: 'Two concurrent updates changed the same `columns` to different values.',
+    remedy: 'Let the user choose a value, or pass `onConflict`.',
   },
   ROW_NOT_FOUND: {
     outcome: 'not-applied',
     message: (d: { readonly table: string }) => `no row of "${d.table}" has that key`,
-    cause: 'The row that `mergeVersioned` should change does not exist.',
+    cause: '`mergeVersioned` did not find the row to update.',
     remedy: 'Check the key, or insert the row.',
   },
 } as const satisfies Record<string, ErrorKind>
@@ -238,8 +243,9 @@ const ownership = {
     outcome: 'not-applied',
     message: (d: LeaseDetails) =>
       `lease "${d.name}" of "${d.scope}" (epoch ${d.epoch}) is no longer held: ${d.reason}`,
-    cause: 'The lease was released, taken over, or not renewed in time. This is the reason of its `signal`.',
-    remedy: 'Stop the work that has not committed. The next holder continues.',
+    cause:
+      "The lease was released, taken over, or not renewed in time. The lease's `signal` aborts with this error.",
+    remedy: 'Stop all uncommitted work. The next holder takes over.',
   },
   STALE_EPOCH: {
     outcome: 'not-applied',
@@ -250,7 +256,7 @@ const ownership = {
     }) =>
       `${d.subject}: epoch ${d.presented} is stale, ${d.current === undefined ? 'the lease does not exist' : `the current one is ${d.current}`}`,
     cause: 'The lease or the effect has a newer epoch (`current`), so another holder has taken over.',
-    remedy: 'Let the error end the transaction.',
+    remedy: 'Do not catch the error inside the transaction, so that the transaction rolls back.',
   },
   STALE_FENCE: {
     outcome: 'not-applied',
@@ -268,14 +274,14 @@ const ownership = {
     },
     cause: 'The resource has accepted a newer token, or the same token from another holder.',
     remedy:
-      'Let the error end the transaction. If new holders are refused too, the accepted token is too high: run `holdfast fences reset RESOURCE`, or delete `redisKey` for a guard in Redis.',
+      'Let the transaction roll back. If new holders are refused too, the stored token is too high. In that case run `holdfast fences reset RESOURCE`, or delete `redisKey` if the guard is in Redis.',
   },
   FENCING_TOKEN_INVALID: {
     outcome: 'not-applied',
     message: (d: { readonly status: 400 | 428; readonly reason: string }) => d.reason,
     cause:
-      'A request has no `Fencing-Token` header (`status` 428), or one that cannot be read or belongs to another resource (400).',
-    remedy: 'Send `fencingHeader(lock)`.',
+      'The `Fencing-Token` header is missing (`status` 428), malformed (400), or meant for another resource (400).',
+    remedy: 'Create the header with `fencingHeader(lock)`.',
   },
 } as const satisfies Record<string, ErrorKind>
 
@@ -284,23 +290,23 @@ const locks = {
     outcome: 'not-applied',
     message: (d: { readonly name: string; readonly waitMs: number }) =>
       `lock "${d.name}" was not free within ${d.waitMs} ms`,
-    cause: 'The lock was not free within `waitMs`. The caller has left the queue.',
-    remedy: 'Retry later, or wait longer.',
+    cause: 'The lock did not become free within `waitMs`. The caller was removed from the wait queue.',
+    remedy: 'Retry later, or increase `waitMs`.',
   },
   LOCK_QUEUE_FULL: {
     outcome: 'not-applied',
     message: (d: { readonly name: string; readonly entriesMax: number }) =>
       `lock "${d.name}" has reached its limit of ${d.entriesMax} holders and waiters; spread the work over several names`,
-    cause: 'The lock has 1,000 holders and waiters.',
-    remedy: 'Spread the work over several names.',
+    cause: 'The lock has reached its limit of 1,000 holders and waiters.',
+    remedy: 'Spread the work over several lock names.',
   },
   LOCK_LOST: {
     outcome: 'not-applied',
     message: (d: { readonly name: string; readonly token: bigint; readonly reason: string }) =>
       `lock "${d.name}" (token ${d.token}) is no longer held: ${d.reason}`,
     cause:
-      'The lock was released, released by force, or not renewed in time. This is the reason of its `signal`.',
-    remedy: 'Stop the work that has not committed.',
+      "The lock was released, released by force, or not renewed in time. The lock's `signal` aborts with this error.",
+    remedy: 'Stop all uncommitted work.',
   },
   LOCK_ENGINE_UNAVAILABLE: {
     outcome: 'unknown',
@@ -320,7 +326,7 @@ const locks = {
     cause:
       'Redis, etcd or ZooKeeper reported an error that a retry cannot fix, such as a refused login or a missing permission. The outcome is `unknown` if the client was closed.',
     remedy:
-      'Fix the cause before you retry. An entry that could not be removed expires with its lease or session.',
+      'Fix the cause before you retry. If a lock entry was left behind, it expires with its lease or session.',
   },
 } as const satisfies Record<string, ErrorKind>
 
@@ -329,7 +335,7 @@ const messages = {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,
     cause:
-      'A message is not valid JSON, does not fit the schema of its topic, or a handler threw this error.',
+      'A message is not valid JSON or does not match the schema of its topic. A handler can also throw this error.',
     remedy: 'The message becomes a dead letter without further attempts. Correct the producer or the schema.',
   },
   DRAIN_TIMEOUT: {
@@ -337,20 +343,21 @@ const messages = {
     message: (d: { readonly deadlineMs: number; readonly state: string }) =>
       `the consumer was not idle within ${d.deadlineMs} ms: ${d.state}`,
     cause:
-      '`drainUntilIdle` reached its deadline while messages were still in flight. The consumer continues.',
-    remedy: 'The message names the remaining work.',
+      '`drainUntilIdle` reached its deadline while messages were still in flight. The consumer keeps running.',
+    remedy: 'Check the remaining work that the error lists, or increase `deadlineMs`.',
   },
   RELAY_STOPPED: {
     outcome: 'unknown',
     message: () => 'the relay was stopped; messages that the broker has not confirmed stay in the outbox',
     cause:
-      'The relay was stopped while it published. This is the reason of the signal that the broker receives.',
-    remedy: 'None. The messages are sent again.',
+      'The relay was stopped while it was publishing. The signal passed to the broker aborts with this error.',
+    remedy: 'No action is needed. The next relay sends the messages again.',
   },
   BROKER_CLOSED: {
     outcome: 'not-applied',
     message: (d: { broker: string }) => `broker ${d.broker} is closed`,
-    cause: '`broker.close()` was called. Relays and consumers that still use it end.',
+    cause:
+      '`broker.close()` was called. Relays and consumers that still use the broker stop with this error.',
     remedy: 'Stop relays and consumers before you close the broker.',
     permanent: true,
   },
@@ -359,28 +366,29 @@ const messages = {
     message: (d: { readonly broker: string; readonly reason?: string | undefined }) =>
       `could not reach broker ${d.broker}${d.reason === undefined ? '' : `: ${d.reason}`}`,
     cause: 'The broker cannot be reached. Nothing was sent.',
-    remedy: 'Check the address and the broker. The relay retries by itself.',
+    remedy: 'Check the address and the broker. The relay retries automatically.',
   },
   MESSAGE_REFUSED: {
     outcome: 'not-applied',
     message: (d: { readonly broker: string; readonly reason: string }) =>
       `broker ${d.broker} rejected the message: ${d.reason}`,
-    cause: 'The broker will never accept the message as it is, for example because it is too large.',
+    cause: 'The broker rejected the message permanently, for example because it is too large.',
     remedy: 'Make the message smaller, or declare its queue.',
   },
   HANDLER_TIMEOUT: {
     outcome: 'unknown',
     message: (d: { readonly timeoutMs: number }) =>
-      `the function of the direct broker did not finish within ${d.timeoutMs} ms`,
-    cause: 'An asynchronous call took longer than `timeoutMs`. It may still be running.',
+      `the handler of the direct broker did not finish within ${d.timeoutMs} ms`,
+    cause: 'The `handle` function of a direct broker took longer than `timeoutMs`. It may still be running.',
     remedy:
-      'Give the calls in your function a time limit, or pass them the `signal`. The message is retried after the call has ended.',
+      'Add timeouts to the calls in your handler, or pass them the `signal`. The message is retried after the handler has finished.',
   },
   MESSAGE_NOT_SENT: {
     outcome: 'not-applied',
     message: () => 'not sent, because an earlier message of the same key was not stored',
-    cause: 'An earlier message of the same key was not stored.',
-    remedy: 'None. The message is sent after the earlier one.',
+    cause:
+      'The broker did not store an earlier message with the same key. This message waits to preserve the order.',
+    remedy: 'No action is needed. The relay sends this message after the earlier message.',
   },
 } as const satisfies Record<string, ErrorKind>
 
@@ -388,92 +396,92 @@ const race = {
   RACE_FOUND: {
     outcome: 'unknown',
     message: (d: { readonly text: string; readonly report: object }) => d.text,
-    cause: '`assertSerializable` found a race. `report` has all of it, rows included.',
-    remedy: 'The message is the report, with what removes the race.',
+    cause: '`assertSerializable` found a race. `report` contains the full report, including the rows.',
+    remedy: 'Read the message. It describes the race and suggests a fix.',
   },
   RACE_UNTESTED: {
     outcome: 'unknown',
     message: (d: { readonly text: string; readonly report: object }) => d.text,
     cause:
       '`assertSerializable` found no race, but a task fails in every order, never reached the database, or used a connection that the search does not control.',
-    remedy: 'The notes of the report say what was not tested.',
+    remedy: 'Read the notes in the report. They list the parts that were not tested.',
   },
   RACE_UNCONTROLLED_AWAIT: {
     outcome: 'unknown',
     message: (d: { readonly reason: string }) => d.reason,
     cause:
-      'A task waits for something that the search does not control, such as a network call, or does not end. The `cause` has the stack where it began.',
-    remedy: 'Replace the call inside the task.',
+      'A task never finishes, or awaits something that the search does not control, such as a network call. `cause` has the stack trace of that call.',
+    remedy: 'Replace the call with a stub.',
   },
   RACE_SPINNING: {
     outcome: 'unknown',
     message: (d: { readonly reason: string }) => d.reason,
     cause:
-      'JavaScript of a task, of `setup` or of the file has not returned to the event loop for `spinMs`. The message names the task.',
-    remedy: 'Correct the loop, or set a larger `spinMs`.',
+      'A task, `setup` or the race file blocked the event loop for `spinMs`. The message names the task.',
+    remedy: 'Fix the endless loop, or increase `spinMs`.',
   },
   HUNT_FAILED: {
     outcome: 'unknown',
     message: (d: { readonly reason: string }) => d.reason,
     cause:
-      '`holdfast hunt`, or a race file that it wrote, could not run the command, repeat a request, or restore the database.',
+      '`holdfast hunt` or a generated race file could not run the command, replay a request, or restore the database.',
     remedy:
-      'The message names the cause. If it names a backup, that file has the rows from before the search.',
+      'Fix the cause that the message describes. If the message names a backup file, that file contains the original rows.',
   },
   RACE_SETUP_FAILED: {
     outcome: 'unknown',
     message: (d: { readonly race: string; readonly reason: string }) =>
       `setup of race "${d.race}" failed: ${d.reason}`,
-    cause: '`setup` threw, so no schedule was run. The `cause` is its error.',
-    remedy: 'Correct it.',
+    cause: '`setup` threw, so no schedule was run. `cause` is the thrown error.',
+    remedy: 'Fix the `setup` function.',
   },
   RACE_SCHEDULE_DIVERGED: {
     outcome: 'unknown',
     message: (d: { readonly step: number; readonly reason: string }) =>
       d.step === 0 ? d.reason : `the replay diverged at step ${d.step}: ${d.reason}`,
     cause:
-      'A replay, or the same serial order run twice, took another course. `step` is 0 if it ended with other rows or values.',
-    remedy: 'Find out what in the task or in `setup` is not deterministic. The message names what differs.',
+      'Two runs of the same schedule behaved differently. `step` is the first step that differs, or 0 if only the final rows or results differ.',
+    remedy: 'Make the tasks and `setup` deterministic. The message shows the difference.',
   },
   RACE_BUSY: {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,
-    cause: 'Another search used this process, or the same database, for longer than `seconds`.',
-    remedy: 'Run the searches one after the other, or give each test process a database.',
+    cause: 'Another search occupied this process or database for longer than the `seconds` option allows.',
+    remedy: 'Run the searches one after the other, or use a separate database for each test process.',
   },
   RACE_CLONE_FAILED: {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,
     cause:
-      'With `workers`: a worker gets no database of its own, because a right is missing, other sessions use the database, or it is in memory. Or the file connects to another one.',
-    remedy: 'The message says what is missing. Or leave `workers` out.',
+      'The `workers` option needs a copy of the database for each worker. Copying fails if a privilege is missing, other sessions are connected, or the database is in memory. The error also occurs if the race file does not connect to its copy.',
+    remedy: 'Fix the cause that the message describes, or run without `workers`.',
   },
   RACE_MODULE_UNLOADABLE: {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,
     cause:
-      'A thread (SQLite) or process (`workers`) of the search cannot load the race from the file that `module` names, such as a test file that needs its runner.',
-    remedy: 'Export the race as default from a file of its own, and import that in the test.',
+      'A worker thread or process cannot import the race from `module`. For example, a test file cannot be imported without its test runner.',
+    remedy: 'Make the race the default export of a separate file, and import that file in the test.',
   },
   RACE_WORKER_LOST: {
     outcome: 'unknown',
     message: (d: { readonly reason: string }) => d.reason,
-    cause:
-      'With `workers`: a process of the search ended before it had answered, so its schedules are missing.',
-    remedy: 'Run it again, with fewer workers if memory was short.',
+    cause: 'A worker process exited before it reported its results, so the search is incomplete.',
+    remedy: 'Run the search again. Use fewer `workers` if the machine ran out of memory.',
   },
   RACE_SPEC_MALFORMED: {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,
     cause:
-      "A file for `race --spec` is not in PostgreSQL's isolation test language, or names a step that does not exist.",
-    remedy: 'The message has the line or the name.',
+      'The file passed to `race --spec` is not a valid PostgreSQL isolation test, or refers to a step that does not exist.',
+    remedy: 'Correct the line or the step name that the message shows.',
   },
   RACE_SPEC_FAILED: {
     outcome: 'unknown',
     message: (d: { readonly reason: string }) => d.reason,
-    cause: 'A run of a spec was given up: a setup failed, a connection was lost, or a step did not end.',
-    remedy: 'The output until then shows how far it came.',
+    cause:
+      '`race --spec` stopped early, because a setup block failed, a connection was lost, or a step did not finish.',
+    remedy: 'Check the output to see which steps ran before the failure.',
   },
 } as const satisfies Record<string, ErrorKind>
 
@@ -492,7 +500,7 @@ const ids = {
     message: (d: { readonly kind: 'file' | 'key'; readonly path: string; readonly problem: string }) =>
       `id state ${d.kind} ${JSON.stringify(d.path)}: ${d.problem}`,
     cause:
-      'A state file is damaged, is behind the reserved numbers, is a link, or cannot be written. Also a key in Redis or etcd that does not hold a number.',
+      'A state file is corrupt, outdated, a link, or not writable. With Redis or etcd, the key does not contain a number.',
     remedy: 'Repair the file or key in `path` as the message describes. Never empty it.',
   },
   ID_COUNTER_UNAVAILABLE: {
@@ -512,8 +520,8 @@ const ids = {
   ID_EXHAUSTED: {
     outcome: 'not-applied',
     message: (d: { readonly first: number; readonly count: number }) =>
-      `the sequence numbers of this instance are used up: ${d.count} from ${d.first} on do not fit below 2^48`,
-    cause: 'The 2^48 sequence numbers of an instance are used up.',
+      `this instance has run out of sequence numbers: a block of ${d.count} starting at ${d.first} would exceed 2^48`,
+    cause: 'The instance has used all of its 2^48 sequence numbers.',
     remedy: 'Continue with another instance number.',
   },
   IDS_STOPPED: {
@@ -529,29 +537,29 @@ const replicas = {
     outcome: 'not-applied',
     message: (d: { readonly collection: string }) =>
       `the record of "${d.collection}" was changed or deleted since it was read; read it again`,
-    cause: 'The record was changed or deleted after the writer read it. Over HTTP: 412.',
+    cause: 'The record was changed or deleted after the writer read it. The HTTP status is 412.',
     remedy: 'Read the record again, and write with the new context.',
   },
   REPLICA_BEHIND: {
     outcome: 'not-applied',
     message: (d: { readonly collection: string; readonly replica: string }) =>
-      `replica "${d.replica}" has not received the version of a record of "${d.collection}" that the caller has seen; retry later`,
-    cause: 'The caller has seen a version that has not reached this replica. Over HTTP: 503.',
+      `replica "${d.replica}" has not received the caller's version of the record in "${d.collection}" yet; retry later`,
+    cause: 'The caller has seen a version that has not reached this replica. The HTTP status is 503.',
     remedy: 'Retry later, or use the replica that returned the context.',
   },
   REPLICA_SIBLINGS: {
     outcome: 'not-applied',
     message: (d: { readonly collection: string; readonly siblings: number }) =>
-      `a record of "${d.collection}" has ${d.siblings} concurrent versions; read it and write with that context`,
+      `a record of "${d.collection}" has ${d.siblings} concurrent versions; read it, then write with the returned context`,
     cause:
-      'The record has `siblingsMax` concurrent versions, and the write would add another. Over HTTP: 409.',
-    remedy: 'Read the record, and write with that context.',
+      'The record already has `siblingsMax` concurrent versions, and the write would add another. The HTTP status is 409.',
+    remedy: 'Read the record, then write with the returned context.',
   },
   REPLICA_MERGE_FAILED: {
     outcome: 'not-applied',
     message: () => 'the merge function of the collection threw; the versions are unchanged',
     cause: 'Your merge function threw while a record was read. The versions are unchanged.',
-    remedy: 'Correct the function. Its error is the `cause`.',
+    remedy: 'Fix the merge function. `cause` is the error that it threw.',
   },
   REPLICA_NOT_CONFIRMED: {
     outcome: 'unknown',
@@ -560,15 +568,16 @@ const replicas = {
       readonly wanted: number
       readonly waitedMs: number
     }) =>
-      `${d.members.length} of ${d.wanted} members are known to have the write after ${d.waitedMs} ms (${d.members.join(', ')}); it may still reach the others`,
-    cause: 'Too few members are known to have the write. `members` lists them. The write is not undone.',
+      `only ${d.members.length} of ${d.wanted} members confirmed the write within ${d.waitedMs} ms (${d.members.join(', ')}); it may still reach the others`,
+    cause:
+      'Too few members confirmed the write in time. `members` lists the members that did. The write is not undone.',
     remedy: 'Call `confirmed` again, or read the record at the other members.',
   },
   REPLICA_PEER_UNAVAILABLE: {
     outcome: 'not-applied',
     message: (d: { readonly peer: string }) => `could not pull from peer "${d.peer}"`,
     cause: 'A request to a peer failed, or another replica responded at its address.',
-    remedy: 'Check the peer and its link. A running replica retries the pull.',
+    remedy: 'Check the peer and the network. A running replica retries the pull.',
   },
 } as const satisfies Record<string, ErrorKind>
 
@@ -609,41 +618,42 @@ const sagas = {
     outcome: 'not-applied',
     message: (d: { readonly sagaId: string; readonly error: ErrorRecord }) =>
       `saga "${d.sagaId}" failed and was undone: ${d.error.message}`,
-    cause: 'The code of the saga threw `error`, and its calls were compensated.',
+    cause: 'The saga function threw `error`, and its completed steps were compensated.',
     remedy: 'Fix the cause, and start the saga with another id.',
   },
   SAGA_CANCELLED: {
     outcome: 'not-applied',
     message: (d: { readonly sagaId: string; readonly reason: string }) =>
       d.reason.startsWith('saga "') ? d.reason : `saga "${d.sagaId}": ${d.reason}`,
-    cause: 'The saga was cancelled, or its time expired.',
-    remedy: 'None. Its calls are compensated.',
+    cause: 'The saga was cancelled or timed out.',
+    remedy: 'No action is needed. The completed steps are compensated.',
   },
   SAGA_STUCK: {
     outcome: 'unknown',
     message: (d: { readonly sagaId: string; readonly reason: string }) =>
       `saga "${d.sagaId}" is stuck: ${d.reason}; see "holdfast sagas show"`,
-    cause: 'The saga can neither complete nor compensate by itself.',
+    cause: 'The saga can neither complete nor compensate without an operator.',
     remedy: 'Fix the cause, then run `holdfast sagas retry`.',
   },
   SAGA_NOT_FOUND: {
     outcome: 'not-applied',
     message: (d: { readonly sagaId: string }) => `there is no saga "${d.sagaId}"`,
-    cause: 'The saga was never started, its start has not committed, or it was deleted.',
+    cause:
+      'The saga was never started or has been deleted, or the transaction that starts it has not committed.',
     remedy: 'Check the id and the store.',
   },
   SAGA_ID_TAKEN: {
     outcome: 'not-applied',
     message: (d: { readonly sagaId: string; readonly reason: string }) =>
       `saga id "${d.sagaId}" is taken: ${d.reason}`,
-    cause: 'Another saga, or one with another input, has this id.',
+    cause: 'A saga with this id already exists, but has a different name or input.',
     remedy: 'Use another id.',
   },
   SAGA_STATE: {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,
     cause: 'The state of the saga does not allow the command.',
-    remedy: 'See `holdfast sagas show`.',
+    remedy: 'Check the state with `holdfast sagas show`.',
   },
   SAGA_CHANGED: {
     outcome: 'not-applied',
@@ -653,45 +663,45 @@ const sagas = {
       readonly recorded: string
       readonly called: string
     }) =>
-      `the code of saga "${d.sagaId}" has changed under it at ${d.place}:\n- journal: ${d.recorded}\n+ code:    ${d.called}`,
-    cause: 'The code does not make the calls that the journal has. The saga is stuck.',
+      `the code of saga "${d.sagaId}" no longer matches its journal at ${d.place}:\n- journal: ${d.recorded}\n+ code:    ${d.called}`,
+    cause: 'During replay, the code made different calls than the journal recorded. The saga is stuck.',
     remedy: 'Deploy the old code, or use `s.patched`.',
   },
   SAGA_TOO_LONG: {
     outcome: 'not-applied',
     message: (d: { readonly callsMax: number }) =>
-      `it has reached the limit of ${d.callsMax} calls; divide its work among child sagas`,
+      `the saga has reached the limit of ${d.callsMax} calls; divide its work among child sagas`,
     cause: 'The saga has made too many calls. It is stuck.',
-    remedy: 'Run `holdfast sagas force-undo`, and divide the work among children.',
+    remedy: 'Run `holdfast sagas force-undo`, and divide the work among child sagas.',
   },
   SAGA_STEP_FAILED: {
     outcome: 'unknown',
     message: (d: { readonly step: string; readonly error: ErrorRecord }) =>
       `step "${d.step}" failed: ${d.error.message}`,
     cause:
-      'A call failed permanently with `error`. The outcome is `not-applied` if no attempt had an effect.',
-    remedy: 'Catch it in the code of the saga, or let the saga compensate.',
+      'A step failed permanently with `error`. The outcome is `not-applied` if no attempt had an effect.',
+    remedy: 'Catch the error in the saga function, or let the saga compensate.',
   },
   PIVOT_PASSED: {
     outcome: 'not-applied',
     message: (d: { readonly step: string }) =>
-      `"${d.step}" was called on a handle from before the pivot; use the one that s.pivot returned`,
-    cause: 'The code used the context from before the pivot.',
+      `"${d.step}" was called on the context from before the pivot; use the context that s.pivot returned`,
+    cause: 'The saga function kept using its original context after `s.pivot`.',
     remedy: 'Use the context that `s.pivot` returned.',
   },
   STEP_TIMEOUT: {
     outcome: 'unknown',
     message: (d: { readonly subject: string; readonly timeoutMs: number }) =>
-      `${d.subject} gave no answer within ${d.timeoutMs} ms`,
+      `${d.subject} did not finish within ${d.timeoutMs} ms`,
     cause: 'An attempt took longer than `timeoutMs`.',
-    remedy: 'None. The runner retries the step.',
+    remedy: 'No action is needed. The runner retries the step.',
   },
   WAIT_TIMEOUT: {
     outcome: 'not-applied',
     message: (d: { readonly subject: string; readonly timeoutMs: number }) =>
-      `${d.subject} did not come within ${d.timeoutMs} ms`,
+      `${d.subject} did not arrive within ${d.timeoutMs} ms`,
     cause: 'A signal or a reply did not arrive in time.',
-    remedy: 'Catch it in the code of the saga, or let the saga compensate.',
+    remedy: 'Catch the error in the saga function, or let the saga compensate.',
   },
 } as const satisfies Record<string, ErrorKind>
 
@@ -715,7 +725,7 @@ const participants = {
     outcome: 'not-applied',
     message: (d: { readonly subject: string }) => `${d.subject}: the step was already undone or cancelled`,
     cause: 'A `do`, `try` or `confirm` arrived after the `undo` or `cancel` of its step.',
-    remedy: 'None. The call is too late and must not run.',
+    remedy: 'No action is needed. The call arrived too late and must not run.',
   },
   STEP_CONFIRMED: {
     outcome: 'not-applied',
@@ -802,24 +812,34 @@ const thrift = {
   UNAUTHORIZED: {
     outcome: 'not-applied',
     message: () => 'the token is missing or wrong',
-    cause: 'A Thrift client did not present the token of the server.',
+    cause: "A Thrift client did not send the server's access token.",
     remedy: 'Pass the token to the client, which calls `authenticate` on each connection.',
   },
   SERVER_UNAVAILABLE: {
     outcome: 'unknown',
     message: (d: { reason: string }) => `the server could not complete the call: ${d.reason}`,
     cause: 'The Thrift server is stopping, has reached a limit or did not reply in time.',
-    remedy: 'Retry. Use the same id for a saga or a signal.',
+    remedy: 'Retry. If the call starts a saga or sends a signal, reuse the same id.',
   },
   SERVER_FAILED: {
     outcome: 'unknown',
-    message: () => 'the call failed; the log of the server has the cause',
-    cause: 'The Thrift server met an error that it does not show to clients.',
-    remedy: 'Read the log of the server.',
+    message: () => 'the call failed; see the server log for the cause',
+    cause: 'The Thrift server had an internal error. It hides the details from clients.',
+    remedy: 'Read the server log.',
   },
 } satisfies Record<string, ErrorKind>
 
-/** All codes by section of `docs/reference/errors.md`, which `npm run errors-page` generates. */
+const testing = {
+  FAILPOINT: {
+    outcome: 'unknown',
+    message: (d: { readonly failpoint: string }) => `the failpoint ${d.failpoint} is armed to throw`,
+    cause:
+      'A test armed a failpoint with `throw`. The outcome is unknown, because a failpoint can come before or after a write.',
+    remedy: 'Call `failpoints.reset()` after the test.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
+/** The codes in each section of `docs/reference/errors.md`. `npm run errors-page` updates that page. */
 export const ERROR_SECTIONS = {
   General: general,
   Race: race,
@@ -836,6 +856,7 @@ export const ERROR_SECTIONS = {
   Participants: participants,
   'Two-phase commit': twoPhase,
   Thrift: thrift,
+  Testing: testing,
 } as const
 
 export const ERRORS = {
@@ -854,6 +875,7 @@ export const ERRORS = {
   ...participants,
   ...twoPhase,
   ...thrift,
+  ...testing,
 } as const
 
 export type ErrorCode = keyof typeof ERRORS

@@ -10,8 +10,8 @@ const error = new HoldfastError('STORE_UNAVAILABLE', { reason: 'PostgreSQL could
 
 afterEach(() => vi.restoreAllMocks())
 
-describe('the log of an application', () => {
-  it.each(['warn', 'error'] as const)('receives %s with fields that JSON can hold', (level) => {
+describe('toLog', () => {
+  it.each(['warn', 'error'] as const)('passes JSON-safe fields to %s', (level) => {
     const lines: string[] = []
     const write = (message: string, fields: object) => void lines.push(JSON.stringify({ message, ...fields }))
     const circular: Record<string, unknown> = {}
@@ -36,7 +36,7 @@ describe('the log of an application', () => {
     })
   })
 
-  it('may be pino, which takes the fields first', () => {
+  it('passes the fields to pino as the first argument', () => {
     let text = ''
     const out = new Writable({
       write(chunk, _encoding, done) {
@@ -55,7 +55,7 @@ describe('the log of an application', () => {
     })
   })
 
-  it('may be bunyan, or the logger of NestJS, which has no `info`', () => {
+  it('supports bunyan, and the NestJS logger without `info`', () => {
     const calls: unknown[][] = []
     const record = (...args: unknown[]) => void calls.push(args)
     const bunyan = { warn: record, error: record, addSerializers: () => {} }
@@ -67,7 +67,7 @@ describe('the log of an application', () => {
     ])
   })
 
-  it('has no effect on the work if it throws, rejects, or is given an error that throws', async () => {
+  it('does not throw if the logger fails or the logged error is unreadable', async () => {
     const failing = {
       warn: () => {
         throw new Error('disk full')
@@ -87,20 +87,20 @@ describe('the log of an application', () => {
     await new Promise(setImmediate)
   })
 
-  it('is the console by default, for warnings and errors in one line', () => {
+  it('prints a warning to the console as one line, and drops info lines', () => {
     const [warn, info] = [vi.spyOn(console, 'warn'), vi.spyOn(console, 'info')]
     warn.mockImplementation(() => {})
     consoleLog.warn('could not read the outbox; retrying', { outbox: 'default', epoch: 3n, error })
     consoleLog.info('started')
     expect(warn.mock.calls).toEqual([
       [
-        'holdfast: could not read the outbox; retrying (outbox=default, epoch="3"): PostgreSQL could not be reached: connect ECONNREFUSED 127.0.0.1:5432. Check the server, then retry. Background parts retry by themselves.',
+        'holdfast: could not read the outbox; retrying (outbox=default, epoch="3"): PostgreSQL could not be reached: connect ECONNREFUSED 127.0.0.1:5432. Check the server, then retry. Background parts retry automatically.',
       ],
     ])
     expect(info).not.toHaveBeenCalled()
   })
 
-  it('has no effect on the work if it is the console and the console throws', () => {
+  it('does not throw if the console throws', () => {
     vi.spyOn(console, 'warn').mockImplementation(() => {
       throw new Error('this test forbids warnings')
     })
@@ -112,7 +112,7 @@ describe('the log of an application', () => {
     ['the cause of a cause', new TypeError('fetch failed', { cause })],
     ['an error of another realm', runInNewContext(`new Error('${cause.message}')`)],
     ['an object with a message', { message: cause.message }],
-  ])('has the reason from %s', (_what, thrown) => {
+  ])('logs the reason from %s', (_what, thrown) => {
     const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
     const wrapped = new HoldfastError('STORE_UNAVAILABLE', { reason: 'down' }, { cause: thrown })
     for (const log of [toLog(), toLog(console)]) {

@@ -74,7 +74,7 @@ it('logs an unexpected error once, and does not show it to the client', async ()
   const log = { ...silentLog, warn: (...line: unknown[]) => void lines.push(line) }
   await using server = await serve(db.store, { log, ids: idsBy(() => Promise.reject(new Error('hunter2'))) })
   const client = await clientOf(server)
-  const failed = { code: 'SERVER_FAILED', message: 'the call failed; the log of the server has the cause' }
+  const failed = { code: 'SERVER_FAILED', message: 'the call failed; see the server log for the cause' }
   for (let i = 0; i < 5; i++) expect(await client.call(nextIds, { count: 1 })).toEqual({ failed })
   expect(lines).toHaveLength(1)
   expect(JSON.stringify(lines)).toContain('hunter2')

@@ -9,7 +9,7 @@ _MESSAGES = {
     "DEADLOCK": "deadlock with another transaction; retry the transaction",
     "STORE_BUSY": "another transaction holds the SQLite file",
     "LOCK_TIMEOUT": "a lock was not granted within the lock timeout of the server",
-    "TRANSACTION_TIMEOUT": "the database ended the statement because a timeout of the server passed",
+    "TRANSACTION_TIMEOUT": "the database cancelled the statement because it exceeded a server timeout",
     "TRANSACTION_ABORTED": "an earlier statement failed and its error was caught; roll back",
     "TRANSACTION_STATE": "the transaction has ended",
     "CONSTRAINT_VIOLATED": "row violates a constraint",

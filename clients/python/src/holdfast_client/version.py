@@ -191,7 +191,7 @@ class _Column:
 
 def _not_updated(table: str, expected: int | str, found: _Found | None) -> HoldfastError:
     if found is None:
-        message = f'the row of "{table}" with version {expected} is gone'
+        message = f'the row of "{table}" with version {expected} no longer exists'
     elif found.is_equal:
         message = f'the row of "{table}" has the expected version, but a trigger or row security skipped it'
         return HoldfastError("STATEMENT_FAILED", message, details={"table": table})
