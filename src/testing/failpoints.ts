@@ -1,56 +1,41 @@
-import {
-  type Check,
-  checkArguments,
-  checkOptions,
-  isName,
-  isObject,
-  isText,
-  show,
-} from '../core/arguments.ts'
-import { HoldfastError, OlderError } from '../core/errors.ts'
+import * as v from 'valibot'
+import { checkArguments, isName, isText, show } from '../core/arguments.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { setFailpointHook } from '../core/failpoint.ts'
+import { count, type EntriesOf, resolveOptions } from '../core/option-schemas.ts'
 
 /**
- * What happens at a failpoint.
+ * The action that runs when the code reaches an armed failpoint.
  *
- * `kill`: SIGKILL to this process, as a crash at this very line. `stop`: SIGSTOP; the process goes on at SIGCONT.
- * `throw`: a FailpointError. `pause`: waits for `resume()` (nothing happens where the place is synchronous).
- * A function runs and is waited for.
+ * - `kill` sends SIGKILL to this process, to simulate a crash.
+ * - `stop` sends SIGSTOP to this process. The process continues after SIGCONT.
+ * - `throw` throws a `HoldfastError` with the code `FAILPOINT`.
+ * - `pause` waits for `resume()`. It cannot pause synchronous code.
+ * - A function is called with the failpoint's name and awaited.
  */
 export type FailpointAction = 'kill' | 'stop' | 'throw' | 'pause' | ((name: string) => void | Promise<void>)
 
 export interface ArmOptions {
-  /** Hits that pass untouched before the first that acts. Default 0. */
+  /** The number of hits to ignore before the action first runs. Default 0. */
   readonly skip?: number
-  /** Hits that act, after which the place is harmless again. Default: all. */
+  /** The maximum number of times that the action runs. Unlimited by default. */
   readonly times?: number
 }
 
-/** One armed failpoint. */
+const Options = v.object({
+  skip: v.optional(count(0, Number.MAX_SAFE_INTEGER), 0),
+  times: v.optional(count(0, Number.MAX_SAFE_INTEGER)),
+} satisfies EntriesOf<ArmOptions>)
+
 export interface ArmedFailpoint {
   readonly name: string
-  /** Hits so far, skipped ones included. */
+  /** How often the code has reached the failpoint, including skipped hits. */
   readonly hits: number
-  /** Fulfils at the first hit that acts; never, when that hit kills. */
+  /** Resolves when the action first runs, unless the action kills the process. */
   readonly reached: Promise<void>
-  /** Lets all who wait at a `pause` go on, and later hits pass. */
+  /** Resumes all paused callers. Later hits no longer run the action. */
   resume(): void
   disarm(): void
-}
-
-/** Thrown at a place armed with `throw`. Its outcome is `unknown`, since it may stand after a write as well as before. */
-export class FailpointError extends OlderError {
-  static {
-    this.prototype.name = 'FailpointError'
-  }
-  readonly code = 'FAILPOINT'
-  readonly outcome = 'unknown'
-  readonly failpoint: string
-
-  constructor(failpoint: string) {
-    super(`the failpoint ${failpoint} is armed to throw`)
-    this.failpoint = failpoint
-  }
 }
 
 class Armed implements ArmedFailpoint {
@@ -60,20 +45,20 @@ class Armed implements ArmedFailpoint {
   readonly #action: FailpointAction
   readonly #skip: number
   #timesLeft: number
-  #announce!: () => void
+  #resolveReached!: () => void
   #paused: (() => void)[] = []
 
   constructor(
     name: string,
     action: FailpointAction,
-    { skip = 0, times = Number.POSITIVE_INFINITY }: ArmOptions,
+    { skip, times = Number.POSITIVE_INFINITY }: v.InferOutput<typeof Options>,
   ) {
     this.name = name
     this.#action = action
     this.#skip = skip
     this.#timesLeft = times
     this.reached = new Promise((resolve) => {
-      this.#announce = resolve
+      this.#resolveReached = resolve
     })
   }
 
@@ -81,7 +66,7 @@ class Armed implements ArmedFailpoint {
     this.hits += 1
     if (this.hits <= this.#skip || this.#timesLeft <= 0) return
     this.#timesLeft -= 1
-    this.#announce()
+    this.#resolveReached()
     if (typeof this.#action === 'function') return this.#action(this.name)
     switch (this.#action) {
       case 'kill':
@@ -90,7 +75,7 @@ class Armed implements ArmedFailpoint {
         process.kill(process.pid, 'SIGSTOP')
         return
       case 'throw':
-        throw new FailpointError(this.name)
+        throw new HoldfastError('FAILPOINT', { failpoint: this.name })
       case 'pause':
         return new Promise((resolve) => this.#paused.push(resolve))
     }
@@ -98,17 +83,17 @@ class Armed implements ArmedFailpoint {
 
   resume(): void {
     this.#timesLeft = 0
-    for (const go of this.#paused.splice(0)) go()
+    for (const resume of this.#paused.splice(0)) resume()
   }
 
   disarm(): void {
     if (armed.get(this.name) === this) armed.delete(this.name)
     this.resume()
-    settleHook()
+    updateHook()
   }
 }
 
-/** Nothing of this process may run after the signal is sent, not even the rest of this turn. */
+/** Kills this process. Blocks the thread, so that no more code runs before the signal arrives. */
 function die(): never {
   process.kill(process.pid, 'SIGKILL')
   for (;;) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)
@@ -117,7 +102,7 @@ function die(): never {
 const armed = new Map<string, Armed>()
 let recorded: Map<string, number> | undefined
 
-function settleHook(): void {
+function updateHook(): void {
   setFailpointHook(armed.size === 0 && recorded === undefined ? undefined : onHit)
 }
 
@@ -127,58 +112,52 @@ function onHit(name: string): void | Promise<void> {
 }
 
 /**
- * The failpoints of this process. Every place between two effects of Holdfast has a name, listed in
- * docs/reference/failpoints.md; your own code may call `failpoint` of `holdfast/testing` too.
+ * Controls the failpoints of this process. docs/reference/failpoints.md lists the built-in names. To add a
+ * failpoint to your own code, call `failpoint(name)`.
  */
 export const failpoints = {
-  /** Arms `name`, in place of what it was armed with before. */
+  /** Sets the action of a failpoint, and replaces any previous action. */
   arm(name: string, action: FailpointAction, options: ArmOptions = {}): ArmedFailpoint {
-    checkArguments('failpoints.arm', isName('name', name), isObject('options', options))
-    checkOptions(
+    checkArguments(
       'failpoints.arm',
-      options,
-      ['skip', 'times'],
-      [
-        typeof action === 'function' ||
-          ['kill', 'stop', 'throw', 'pause'].includes(action) ||
-          `the action must be kill, stop, throw, pause or a function, got ${show(action)}`,
-        isWhole('skip', options.skip),
-        isWhole('times', options.times),
-      ],
+      isName('name', name),
+      typeof action === 'function' ||
+        ['kill', 'stop', 'throw', 'pause'].includes(action) ||
+        `the action must be kill, stop, throw, pause or a function, got ${show(action)}`,
     )
+    const point = new Armed(name, action, resolveOptions('failpoints.arm', Options, options))
     armed.get(name)?.disarm()
-    const one = new Armed(name, action, options)
-    armed.set(name, one)
-    settleHook()
-    return one
+    armed.set(name, point)
+    updateHook()
+    return point
   },
 
-  /** Begins to count hits of every name, armed or not. */
+  /** Starts counting the hits of all failpoints, whether or not they are armed. */
   record(): void {
     recorded = new Map()
-    settleHook()
+    updateHook()
   },
 
-  /** The names reached since `record`, with how often, in order of first reach. */
+  /** Returns the number of hits per failpoint since `record`, ordered by first hit. */
   hits(): ReadonlyMap<string, number> {
     return new Map(recorded)
   },
 
-  /** Disarms all and stops counting; whoever waits at a `pause` goes on. */
+  /** Disarms all failpoints, resumes paused callers, and stops counting. */
   reset(): void {
-    for (const one of [...armed.values()]) one.disarm()
+    for (const point of [...armed.values()]) point.disarm()
     recorded = undefined
-    settleHook()
+    updateHook()
   },
 }
 
 const ENTRY = /^(?<name>[^=,@*\s]+)=(?<action>kill|stop|throw)(?:@(?<at>[1-9]\d*))?(?:\*(?<times>[1-9]\d*))?$/
 
 /**
- * Arms what a parent process asked for, usually in `HOLDFAST_FAILPOINTS`: names with an action each, separated by
- * commas. `outbox.relay.published=kill@3` acts at the third hit only, `store.commit.after=throw*2` at the first two,
- * `store.commit.after=throw` at every one. Undefined and empty text arm nothing.
- * @throws CONFIG_INVALID naming every entry that cannot be read; nothing is armed then
+ * Arms failpoints from a comma-separated list, usually the value of `HOLDFAST_FAILPOINTS`. `name=kill@3` acts
+ * on the third hit only, `name=throw*2` on the first two hits, and `name=throw` on every hit. Does nothing if
+ * `text` is undefined or empty.
+ * @throws CONFIG_INVALID with all malformed entries. In that case, no failpoint is armed.
  */
 export function armFailpointsFromEnv(text: string | undefined): ArmedFailpoint[] {
   checkArguments('armFailpointsFromEnv', text === undefined || isText('text', text))
@@ -189,9 +168,8 @@ export function armFailpointsFromEnv(text: string | undefined): ArmedFailpoint[]
     .map((entry) => ({ entry, groups: ENTRY.exec(entry)?.groups }))
   const problems = entries
     .filter(({ groups }) => groups === undefined)
-    .map(({ entry }) => `cannot read "${entry}"; write name=kill, name=stop@3 or name=throw*2`)
-  if (problems.length > 0)
-    throw new HoldfastError('CONFIG_INVALID', { subject: 'failpoints', problems: problems })
+    .map(({ entry }) => `cannot parse "${entry}"; use a form such as name=kill, name=stop@3 or name=throw*2`)
+  if (problems.length > 0) throw new HoldfastError('CONFIG_INVALID', { subject: 'failpoints', problems })
   return entries.map(({ groups }) => {
     const { name, action, at, times } = groups as {
       name: string
@@ -200,17 +178,9 @@ export function armFailpointsFromEnv(text: string | undefined): ArmedFailpoint[]
       times?: string
     }
     const options: ArmOptions = {
-      skip: at === undefined ? 0 : Number(at) - 1,
-      ...(times !== undefined ? { times: Number(times) } : at !== undefined ? { times: 1 } : {}),
+      ...(at !== undefined && { skip: Number(at) - 1, times: 1 }),
+      ...(times !== undefined && { times: Number(times) }),
     }
     return failpoints.arm(name, action, options)
   })
-}
-
-function isWhole(name: string, value: number | undefined): Check {
-  return (
-    value === undefined ||
-    (Number.isInteger(value) && value >= 0) ||
-    `${name} must be a whole number from 0, got ${show(value)}`
-  )
 }

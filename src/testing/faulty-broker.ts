@@ -1,4 +1,5 @@
 import { setMaxListeners } from 'node:events'
+import * as v from 'valibot'
 import type {
   Broker,
   Delivery,
@@ -8,63 +9,83 @@ import type {
   SubscribeOptions,
   Subscription,
 } from '../broker/index.ts'
-import {
-  type Check,
-  checkArguments,
-  checkOptions,
-  hasMethods,
-  isCount,
-  isDurationOrZero,
-  isFunction,
-  isObject,
-  isOneOf,
-  show,
-} from '../core/arguments.ts'
+import { checkArguments, hasMethods, isObject } from '../core/arguments.ts'
 import { type Clock, systemClock } from '../core/clock.ts'
-import { seededRandom } from './seeded-random.ts'
+import {
+  clock,
+  durationMs,
+  type EntriesOf,
+  functionOf,
+  oneOf,
+  resolveOptions,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { seededRandom, seedOption } from './seeded-random.ts'
 
 export interface FaultyBrokerOptions {
-  /** Chance that a delivery comes twice, the second time up to `delayMaxMs` later, whether or not it was acknowledged. */
+  /** The probability that a message is delivered again after a delay, even if it was acknowledged. */
   readonly duplicate?: number
-  /** Chance that a delivery is held back, for a random time up to `delayMaxMs`. Later ones of its key wait behind it. */
+  /** The probability that a delivery is delayed. Later messages with the same key wait for it. */
   readonly delay?: number
-  /** Default 50. */
+  /** The upper limit of each random delay. Default 50. */
   readonly delayMaxMs?: number
-  /** Chance that a delivery is held back, as with `delay`, and overtaken. */
+  /** The probability that a delivery is delayed so that other messages overtake it. */
   readonly reorder?: number
   /**
-   * What may overtake: `keys`, only messages of other keys (the default, which the Broker contract allows), or `all`,
-   * also later messages of the same key, which the contract forbids and a consumer may notice.
+   * With `keys` (the default), only messages with other keys can overtake a message. With `all`, messages
+   * with the same key can too, which violates the Broker contract.
    */
   readonly reorderWithin?: 'keys' | 'all'
-  /** Chance that a stored message is reported as `unknown`, as when the answer is lost. The relay sends it again. */
+  /** The probability that a stored message is reported as `unknown`. The relay then sends it again. */
   readonly loseAnswer?: number
-  /** Chance that a message is reported as stored and is not. Breaks the contract: it shows that an audit can see a loss. */
+  /**
+   * The probability that a message is dropped but reported as stored. This violates the Broker contract. Use
+   * it to verify that an audit detects lost messages.
+   */
   readonly lose?: number
-  /** Seed of the choices. Default 1. */
+  /** The seed for the random faults. Default 1. */
   readonly seed?: number
   /** Overrides `seed`. */
   readonly random?: () => number
   readonly clock?: Clock
-  /** Told of each fault as it is done, for a record of the run. */
+  /** Called for each injected fault. */
   readonly onFault?: (fault: Fault) => void
 }
 
 export interface Fault {
   readonly kind: 'duplicate' | 'delay' | 'reorder' | 'lose-answer' | 'lose'
   readonly message: Message
-  /** How long the delivery was held back, or how long after the first the copy comes; 0 for lost ones. */
+  /** The delay of the delivery or of its duplicate. 0 for `lose` and `lose-answer`. */
   readonly byMs: number
 }
 
-const CHANCES = ['duplicate', 'delay', 'reorder', 'loseAnswer', 'lose'] as const
+const probability = v.optional(
+  valueThat<number>(
+    'a probability from 0 to 1',
+    (value) => typeof value === 'number' && value >= 0 && value <= 1,
+  ),
+)
+
+const Options = v.object({
+  duplicate: probability,
+  delay: probability,
+  reorder: probability,
+  loseAnswer: probability,
+  lose: probability,
+  delayMaxMs: v.optional(durationMs({ min: 0 }), 50),
+  reorderWithin: v.optional(oneOf('keys', 'all'), 'keys'),
+  seed: seedOption,
+  random: v.optional(functionOf<() => number>()),
+  clock: v.optional(clock, systemClock),
+  onFault: v.optional(functionOf<(fault: Fault) => void>()),
+} satisfies EntriesOf<FaultyBrokerOptions>)
 
 /**
- * Wraps a broker so that deliveries come twice, late and out of order, and answers get lost.
+ * Wraps a broker to duplicate, delay and reorder deliveries, and to lose publish confirmations.
  *
- * Guarantee: with `lose` at 0 and `reorderWithin` left at `keys`, the result keeps the Broker contract, except that a
- * copy and its original may together exceed `prefetch`, and that a late copy of a message comes after its successors,
- * as after a redelivery. An acknowledgement counts when the first copy is acknowledged.
+ * With the defaults for `lose` and `reorderWithin`, the wrapper follows the Broker contract, with two
+ * exceptions. Duplicates do not count towards `prefetch`, and a duplicate can arrive after later messages.
+ * Only the acknowledgement of the original delivery reaches the wrapped broker.
  */
 export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Broker {
   checkArguments(
@@ -72,22 +93,15 @@ export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Brok
     hasMethods('broker', broker, 'a broker', 'publish', 'subscribe', 'close'),
     isObject('options', options),
   )
-  const { delayMaxMs = 50, reorderWithin = 'keys', seed = 1, clock = systemClock, onFault } = options
-  checkOptions(
-    'faultyBroker',
-    options,
-    [...CHANCES, 'delayMaxMs', 'reorderWithin', 'seed', 'random', 'clock', 'onFault'],
-    [
-      ...CHANCES.map((name) => isChance(name, options[name])),
-      isDurationOrZero('delayMaxMs', delayMaxMs),
-      isCount('seed', seed, 0, 2 ** 32 - 1),
-      isOneOf('reorderWithin', reorderWithin, ['keys', 'all']),
-      onFault === undefined || isFunction('onFault', onFault),
-    ],
-  )
+  const { delayMaxMs, reorderWithin, seed, clock, onFault } = resolveOptions('faultyBroker', Options, options)
   const random = options.random ?? seededRandom(seed)
 
-  const happens = (kind: Fault['kind'], chance: number | undefined, message: Message): number | undefined => {
+  /** Decides whether to inject a fault. Returns the fault's delay, or undefined for no fault. */
+  const drawFault = (
+    kind: Fault['kind'],
+    chance: number | undefined,
+    message: Message,
+  ): number | undefined => {
     if (chance === undefined || chance === 0 || random() >= chance) return undefined
     const byMs = kind === 'lose' || kind === 'lose-answer' ? 0 : random() * delayMaxMs
     onFault?.({ kind, message, byMs })
@@ -99,16 +113,16 @@ export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Brok
     partitions: broker.partitions,
 
     async publish(batch, given: { readonly signal: AbortSignal; readonly publisher?: Publisher }) {
-      const lost = new Set(batch.filter((m) => happens('lose', options.lose, m) !== undefined))
+      const lost = new Set(batch.filter((m) => drawFault('lose', options.lose, m) !== undefined))
       const results = await broker.publish(
         batch.filter((m) => !lost.has(m)),
         given,
       )
       let next = 0
-      const told = batch.map(
+      const reported = batch.map(
         (m): PublishResult => (lost.has(m) ? { kind: 'stored' } : (results[next++] as PublishResult)),
       )
-      return loseAnswers(batch, told)
+      return loseAnswers(batch, reported)
     },
 
     async subscribe(subscription, deliver) {
@@ -119,16 +133,16 @@ export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Brok
     [Symbol.asyncDispose]: () => broker.close(),
   }
 
-  /** Once an answer of a key is lost, so are the later ones of that key: what is known to be stored stays a prefix. */
+  /** Loses confirmations. After one is lost, later messages with the same key must be `unknown` too. */
   function loseAnswers(batch: readonly Message[], results: readonly PublishResult[]): PublishResult[] {
     const unknownKeys = new Set<string>()
     return results.map((result, i) => {
       const message = batch[i] as Message
       const follows = message.key !== null && unknownKeys.has(message.key)
       if (result.kind !== 'stored') return result
-      if (!follows && happens('lose-answer', options.loseAnswer, message) === undefined) return result
+      if (!follows && drawFault('lose-answer', options.loseAnswer, message) === undefined) return result
       if (message.key !== null) unknownKeys.add(message.key)
-      return { kind: 'unknown', error: new Error('the answer was lost') }
+      return { kind: 'unknown', error: new Error('faultyBroker dropped the publish confirmation') }
     })
   }
 
@@ -137,15 +151,15 @@ export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Brok
     deliver: (delivery: Delivery) => void,
   ): Promise<Subscription> {
     const ended = new AbortController()
-    setMaxListeners(0, ended.signal) // one for each delivery that is held back
-    /** The last delivery of each key that is held back; later ones of the key go behind it. */
+    setMaxListeners(0, ended.signal) // each delayed delivery adds a listener
+    /** The last delayed delivery of each key. Later deliveries with that key wait for it. */
     const held = new Map<string, Promise<void>>()
 
     const inner = await broker.subscribe(subscription, (delivery) => {
       const { message } = delivery
-      const copyMs = happens('duplicate', options.duplicate, message)
-      const overtakenMs = happens('reorder', options.reorder, message)
-      const delayMs = overtakenMs === undefined ? happens('delay', options.delay, message) : undefined
+      const copyMs = drawFault('duplicate', options.duplicate, message)
+      const overtakenMs = drawFault('reorder', options.reorder, message)
+      const delayMs = overtakenMs === undefined ? drawFault('delay', options.delay, message) : undefined
       if (copyMs !== undefined) later(copyMs, () => deliver(copyOf(delivery)))
       if (overtakenMs !== undefined && reorderWithin === 'all') later(overtakenMs, () => deliver(delivery))
       else inKeyOrder(message.key, overtakenMs ?? delayMs ?? 0, () => deliver(delivery))
@@ -164,13 +178,13 @@ export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Brok
         act()
         return
       }
-      const mine = Promise.all([ahead, clock.sleep(waitMs, ended.signal)]).then(
+      const delivered = Promise.all([ahead, clock.sleep(waitMs, ended.signal)]).then(
         () => void (ended.signal.aborted || act()),
         () => {},
       )
       if (key === null) return
-      held.set(key, mine)
-      mine.then(() => void (held.get(key) === mine && held.delete(key)))
+      held.set(key, delivered)
+      delivered.then(() => void (held.get(key) === delivered && held.delete(key)))
     }
 
     function later(waitMs: number, act: () => void): void {
@@ -182,15 +196,7 @@ export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Brok
   }
 }
 
-/** The broker does not know of the copy, so settling it says nothing to the broker. */
+/** Creates a duplicate. The wrapped broker does not know about it, so `ack` and `release` do nothing. */
 function copyOf({ message }: Delivery): Delivery {
   return { message, redelivered: true, ack: () => {}, release: () => {} }
-}
-
-function isChance(name: string, value: number | undefined): Check {
-  return (
-    value === undefined ||
-    (typeof value === 'number' && value >= 0 && value <= 1) ||
-    `${name} must be a chance from 0 to 1, got ${show(value)}`
-  )
 }

@@ -1,17 +1,19 @@
-import { checkArguments, checkOptions, isAge, isCount, optionsOf, show } from '../core/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments, show } from '../core/arguments.ts'
 import type { Clock } from '../core/clock.ts'
-import { seededRandom } from './seeded-random.ts'
+import { resolveOptions, valueThat } from '../core/option-schemas.ts'
+import { seededRandom, seedOption } from './seeded-random.ts'
 
-/** A clock that stands still until a test moves it. */
+/** A clock that advances only when a test moves it. */
 export interface ManualClock extends Clock {
-  /** Sleepers that have not been woken. */
+  /** The number of pending `sleep` calls. */
   readonly sleeping: number
   /**
-   * Moves both clocks on by `ms`, waking sleepers in order of their time; what a sleeper starts to wait for within the
-   * span is woken too. Fulfils when all that was woken has had its turn.
+   * Advances the wall and monotonic clocks by `ms`. Resolves each `sleep` that becomes due, in order,
+   * including sleeps that start during the call. Waits until their promise callbacks have run.
    */
   advance(ms: number): Promise<void>
-  /** Sets the wall clock alone, forwards or back, as an administrator or a time server does. Wakes nobody. */
+  /** Moves only the wall clock, forwards or backwards, as a time server would. Does not affect sleeps. */
   jump(ms: number): void
 }
 
@@ -20,20 +22,19 @@ interface Sleeper {
   readonly wake: () => void
 }
 
+const Options = v.object({
+  nowMs: v.optional(valueThat<number>('a number', Number.isFinite), Date.UTC(2026, 0, 1)),
+  seed: seedOption,
+})
+
 /**
- * Makes a clock that only `advance` moves, with randomness from a seed.
+ * Creates a manual clock with seeded random numbers.
  *
- * It governs what goes through `Clock`: back-off, polling, naming instants. The expiry of a lease is judged by the
- * store's clock and the time-out of a transaction by a real timer; neither follows this clock.
+ * The clock controls back-off, polling and timestamps. It does not control lease expiry, which uses the
+ * store's clock, or transaction timeouts, which use real timers.
  */
 export function manualClock(options: { readonly nowMs?: number; readonly seed?: number } = {}): ManualClock {
-  const { nowMs = Date.UTC(2026, 0, 1), seed = 1 } = optionsOf('manualClock', options)
-  checkOptions(
-    'manualClock',
-    options,
-    ['nowMs', 'seed'],
-    [Number.isFinite(nowMs) || 'nowMs must be a number', isCount('seed', seed, 0, 2 ** 32 - 1)],
-  )
+  const { nowMs, seed } = resolveOptions('manualClock', Options, options)
   let wallMs = nowMs
   let elapsedMs = 0
   const sleepers = new Set<Sleeper>()
@@ -65,16 +66,19 @@ export function manualClock(options: { readonly nowMs?: number; readonly seed?: 
       }),
 
     async advance(ms) {
-      checkArguments('manualClock.advance', isAge('ms', ms))
+      checkArguments(
+        'manualClock.advance',
+        (Number.isFinite(ms) && ms >= 0) || `ms must be a number of milliseconds, 0 or more, got ${show(ms)}`,
+      )
       const endMs = elapsedMs + ms
       for (let next = earliest(endMs); next !== undefined; next = earliest(endMs)) {
         moveTo(next.atMs)
         sleepers.delete(next)
         next.wake()
-        await turn()
+        await flushMicrotasks()
       }
       moveTo(endMs)
-      await turn()
+      await flushMicrotasks()
     },
 
     jump: (ms) => {
@@ -96,7 +100,7 @@ export function manualClock(options: { readonly nowMs?: number; readonly seed?: 
   }
 }
 
-/** All promise callbacks that are ready run before a macrotask does. */
-function turn(): Promise<void> {
+/** Waits until all queued promise callbacks have run. */
+function flushMicrotasks(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
 }

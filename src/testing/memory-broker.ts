@@ -1,34 +1,35 @@
 import { randomUUID } from 'node:crypto'
+import * as v from 'valibot'
 import type { Broker, Delivery, Message, SubscribeOptions, Subscription } from '../broker/index.ts'
 import { partitionOf } from '../broker/index.ts'
-import { checkArguments, checkOptions, isCount, isName, isObject, optionsOf } from '../core/arguments.ts'
+import { checkArguments, isName, isObject } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
+import { count, resolveOptions, storedName } from '../core/option-schemas.ts'
 
-/** A broker in the memory of this process, for tests: nothing survives the process. */
+/** An in-memory broker for tests. Its messages are lost when the process exits. */
 export interface MemoryBroker extends Broker {
   /** Every message stored so far, in order of arrival. */
   readonly messages: readonly Message[]
-  /** Messages of `topic` that `group` has not acknowledged. */
+  /** Returns the number of messages in `topic` that `group` has not acknowledged. */
   unsettled(topic: string, group: string): number
 }
 
 interface Cursor {
   readonly settled: Set<number>
   readonly deliveredBefore: Set<number>
-  /** The subscriber that is served; the newest one takes the partition over. */
+  /** Delivers messages to the current subscriber. A new subscriber takes over the partition. */
   serve: (() => void) | undefined
 }
+
+const Options = v.object({
+  partitions: v.optional(count(1, 1024), 8),
+  name: v.optional(storedName(), 'memory'),
+})
 
 export function memoryBroker(
   options: { readonly partitions?: number; readonly name?: string } = {},
 ): MemoryBroker {
-  const { partitions = 8, name = 'memory' } = optionsOf('memoryBroker', options)
-  checkOptions(
-    'memoryBroker',
-    options,
-    ['partitions', 'name'],
-    [isCount('partitions', partitions, 1, 1024), isName('name', name)],
-  )
+  const { partitions, name } = resolveOptions('memoryBroker', Options, options)
   const messages: Message[] = []
   const logs = new Map<string, Message[]>()
   const cursors = new Map<string, Cursor>()
@@ -103,7 +104,7 @@ export function memoryBroker(
       cursors.set(key, cursor)
     }
     const { settled, deliveredBefore } = cursor
-    const inHand = new Set<number>()
+    const inFlight = new Set<number>()
     let next = 0
     let ended = false
     let end!: () => void
@@ -112,10 +113,10 @@ export function memoryBroker(
     })
 
     const pump = (): void => {
-      while (!ended && inHand.size < prefetch && next < stored.length) {
+      while (!ended && inFlight.size < prefetch && next < stored.length) {
         const position = next++
-        if (settled.has(position) || inHand.has(position)) continue
-        inHand.add(position)
+        if (settled.has(position) || inFlight.has(position)) continue
+        inFlight.add(position)
         const redelivered = deliveredBefore.has(position)
         deliveredBefore.add(position)
         deliver({
@@ -127,7 +128,7 @@ export function memoryBroker(
       }
     }
     const settle = (position: number, handled: boolean): void => {
-      if (ended || !inHand.delete(position)) return
+      if (ended || !inFlight.delete(position)) return
       if (handled) settled.add(position)
       else next = Math.min(next, position)
       setImmediate(pump)
@@ -148,7 +149,7 @@ export function memoryBroker(
   }
 }
 
-/** A message with defaults for what a test does not care about. */
+/** Creates a message for a test. Fills in omitted fields, and encodes the payload as JSON. */
 export function testMessage(
   message: Partial<Omit<Message, 'payload'>> & { payload?: unknown } = {},
 ): Message {

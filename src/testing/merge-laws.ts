@@ -1,19 +1,12 @@
+import * as v from 'valibot'
 import { type Mergeable, sameState } from '../causality/index.ts'
-import {
-  type Check,
-  checkArguments,
-  checkOptions,
-  hasMethods,
-  isCount,
-  isFunction,
-  isList,
-  isObject,
-  optionsOf,
-  show,
-} from '../core/arguments.ts'
+import { checkArguments, hasMethods, isList } from '../core/arguments.ts'
 import { canonicalJson } from '../core/index.ts'
+import { count, functionOf, objectWith, resolveOptions, valueThat } from '../core/option-schemas.ts'
 
-/** A law that does not hold, with the states that show it, as JSON. */
+const MERGEABLE_METHODS = ['merge', 'encode', 'decode']
+
+/** A violated merge law. `states` holds the counterexample as JSON. */
 export interface BrokenLaw {
   readonly law:
     | 'identity'
@@ -29,18 +22,22 @@ export interface BrokenLaw {
 }
 
 /**
- * Looks for a law that the states break: every state, every pair, every triple. Undefined when all hold.
+ * Checks the merge laws for every state, pair and triple. Returns the first violation, or undefined.
  *
- * Bounds: n³ merges for n states. Give states that come from one run (`mergeRun`): a law may well fail for states that
- * cannot meet, such as two in which one dot has two values.
+ * Takes O(n³) merges for n states. All states must come from the same execution. The laws need not hold for
+ * states that can never coexist, such as two states that have different values for the same dot.
  */
 export function brokenMergeLaw<S>(kind: Mergeable<S>, states: readonly S[]): BrokenLaw | undefined {
-  checkArguments('brokenMergeLaw', isKind('kind', kind), isList('states', states))
+  checkArguments(
+    'brokenMergeLaw',
+    hasMethods('kind', kind, 'a mergeable type', ...MERGEABLE_METHODS),
+    isList('states', states),
+  )
   const same = (a: S, b: S) => sameState(kind, a, b)
   const { merge, empty } = kind
   const broken = (law: BrokenLaw['law'], ...states: S[]): BrokenLaw => ({
     law,
-    states: shown(kind, ...states),
+    states: encodeStates(kind, ...states),
   })
   for (const a of states) {
     if (!same(merge(empty, a), a) || !same(merge(a, empty), a)) return broken('identity', a)
@@ -59,49 +56,38 @@ export function brokenMergeLaw<S>(kind: Mergeable<S>, states: readonly S[]): Bro
   return undefined
 }
 
-/** One thing that happens in a run: an operation at a replica, the same operation at two replicas, or a merge. */
-export type RunStep<Op> =
+/** One step of a run: an operation at one replica, the same operation at two replicas, or a merge. */
+type RunStep<Op> =
   | { readonly at: number; readonly twin?: number; readonly op: Op }
   | { readonly from: number; readonly to: number }
 
-export interface MergeRun<S, Op> {
+interface MergeRun<S, Op> {
   readonly kind: Mergeable<S>
-  /** Names of the replicas; a step's numbers are places in this list, modulo its length. */
+  /** The replica names. Steps refer to replicas by their index in this list. */
   readonly replicas: readonly string[]
-  /** What the operation makes of the state at this replica. */
+  /** Returns the replica's state after the operation. */
   readonly apply: (state: S, replica: string, op: Op) => S
 }
 
 /**
- * Runs the steps over replicas that start empty, and checks what came about: the laws over the last states, that no
- * operation takes anything away from a state, and that all replicas agree once each has merged the others, in
- * different orders. Undefined when all holds.
+ * Runs the steps on replicas that start empty. Then checks that the final states obey the merge laws, that
+ * no operation lost information, and that the replicas converge when they merge in different orders.
+ * Returns the first violation, or undefined.
  */
-export function brokenMergeRun<S, Op>(
-  run: MergeRun<S, Op>,
-  steps: readonly RunStep<Op>[],
-): BrokenLaw | undefined {
-  checkArguments('brokenMergeRun', isObject('run', run), isList('steps', steps))
+function brokenMergeRun<S, Op>(run: MergeRun<S, Op>, steps: readonly RunStep<Op>[]): BrokenLaw | undefined {
   const { kind, replicas, apply } = run
-  checkArguments(
-    'brokenMergeRun',
-    isKind('kind', kind),
-    isList('replicas', replicas),
-    isFunction('apply', apply),
-  )
-  const place = (i: number) => i % replicas.length
   const states = replicas.map(() => kind.empty)
   const changes: { before: S; after: S }[] = []
   for (const step of steps) {
     if ('op' in step) {
       for (const at of step.twin === undefined ? [step.at] : [step.at, step.twin]) {
-        const before = states[place(at)] as S
-        const after = apply(before, replicas[place(at)] as string, step.op)
+        const before = states[at] as S
+        const after = apply(before, replicas[at] as string, step.op)
         changes.push({ before, after })
-        states[place(at)] = after
+        states[at] = after
       }
     } else {
-      states[place(step.to)] = kind.merge(states[place(step.to)] as S, states[place(step.from)] as S)
+      states[step.to] = kind.merge(states[step.to] as S, states[step.from] as S)
     }
   }
   return (
@@ -111,28 +97,28 @@ export function brokenMergeRun<S, Op>(
   )
 }
 
-/** The part of fast-check that the law kit calls. The application brings it. */
-export interface FastCheckLike {
-  // fast-check's arbitraries are generic in ways that a structural type cannot follow
-  // biome-ignore lint/suspicious/noExplicitAny: the driver's edge
-  readonly nat: any
-  // biome-ignore lint/suspicious/noExplicitAny: the driver's edge
-  readonly record: any
-  // biome-ignore lint/suspicious/noExplicitAny: the driver's edge
-  readonly oneof: any
-  // biome-ignore lint/suspicious/noExplicitAny: the driver's edge
-  readonly array: any
-  // biome-ignore lint/suspicious/noExplicitAny: the driver's edge
-  readonly property: any
-  // biome-ignore lint/suspicious/noExplicitAny: the driver's edge
-  readonly assert: any
-}
+/** The fast-check functions that `assertMergeLaws` calls. The application passes the module in. */
+export type FastCheckLike = Readonly<
+  // biome-ignore lint/suspicious/noExplicitAny: the generic signatures would require importing fast-check
+  Record<'nat' | 'record' | 'oneof' | 'array' | 'property' | 'assert', any>
+>
+
+const Options = v.object({
+  kind: objectWith('a mergeable type', ...MERGEABLE_METHODS),
+  operations: v.unknown(),
+  apply: functionOf(),
+})
+
+const RunParameters = v.object({
+  seed: v.optional(valueThat<number>('a whole number', Number.isInteger)),
+  numRuns: v.optional(count(1, 1_000_000_000)),
+})
 
 /**
- * Checks the laws of a kind with fast-check over random runs of three replicas. Ties are forced: the same operation at
- * two replicas at once is as likely as at one. Fails as `fc.assert` does, with the smallest run that breaks a law.
+ * Uses fast-check to test the merge laws of a type on random runs of three replicas. To provoke ties, half of
+ * the operations are applied at two replicas. Throws with the smallest run that violates a law.
  *
- * @param operations an arbitrary of the kind's operations, with few values so that they meet
+ * @param options.operations a fast-check arbitrary. Use few distinct values, so that operations conflict.
  */
 export function assertMergeLaws<S, Op>(
   fc: FastCheckLike,
@@ -143,38 +129,23 @@ export function assertMergeLaws<S, Op>(
   },
   parameters: { readonly seed?: number; readonly numRuns?: number } = {},
 ): void {
-  checkArguments(
-    'assertMergeLaws',
-    hasMethods('fc', fc, 'fast-check', 'nat', 'oneof', 'record', 'assert'),
-    isObject('options', options),
-  )
-  checkOptions(
-    'assertMergeLaws',
-    options,
-    ['kind', 'operations', 'apply'],
-    [isKind('kind', options.kind), isFunction('apply', options.apply)],
-  )
-  const { seed, numRuns } = optionsOf('assertMergeLaws', parameters)
-  checkOptions(
-    'assertMergeLaws',
-    parameters,
-    ['seed', 'numRuns'],
-    [
-      seed === undefined || Number.isInteger(seed) || `seed must be a whole number, got ${show(seed)}`,
-      numRuns === undefined || isCount('numRuns', numRuns, 1, 1_000_000_000),
-    ],
-  )
-  const place = fc.nat({ max: 2 })
+  checkArguments('assertMergeLaws', hasMethods('fc', fc, 'fast-check', 'nat', 'oneof', 'record', 'assert'))
+  resolveOptions('assertMergeLaws', Options, options)
+  resolveOptions('assertMergeLaws', RunParameters, parameters)
+  const replica = fc.nat({ max: 2 })
   const step = fc.oneof(
-    fc.record({ at: place, op: options.operations }),
-    fc.record({ at: place, twin: place, op: options.operations }),
-    fc.record({ from: place, to: place }),
+    fc.record({ at: replica, op: options.operations }),
+    fc.record({ at: replica, twin: replica, op: options.operations }),
+    fc.record({ from: replica, to: replica }),
   )
   const run = { kind: options.kind, replicas: ['a', 'b', 'c'], apply: options.apply }
   fc.assert(
     fc.property(fc.array(step, { maxLength: 30 }), (steps: RunStep<Op>[]) => {
       const broken = brokenMergeRun(run, steps)
-      if (broken) throw new Error(`${options.kind.kind} is not ${broken.law}: ${broken.states.join(' and ')}`)
+      if (broken)
+        throw new Error(
+          `${options.kind.kind} violates the merge law "${broken.law}": ${broken.states.join(' and ')}`,
+        )
     }),
     { includeErrorInReport: true, ...parameters },
   )
@@ -186,17 +157,19 @@ function brokenInflation<S>(
 ): BrokenLaw | undefined {
   for (const { before, after } of changes)
     if (!sameState(kind, kind.merge(before, after), after))
-      return { law: 'inflation', states: shown(kind, before, after) }
+      return { law: 'inflation', states: encodeStates(kind, before, after) }
   return undefined
 }
 
 function brokenConvergence<S>(kind: Mergeable<S>, states: readonly S[]): BrokenLaw | undefined {
   const ends = states.map((own, i) => [...states.slice(i), ...states.slice(0, i)].reduce(kind.merge, own))
-  const odd = ends.find((end) => !sameState(kind, end, ends[0] as S))
-  return odd === undefined ? undefined : { law: 'convergence', states: shown(kind, ends[0] as S, odd) }
+  const diverged = ends.find((end) => !sameState(kind, end, ends[0] as S))
+  return diverged === undefined
+    ? undefined
+    : { law: 'convergence', states: encodeStates(kind, ends[0] as S, diverged) }
 }
 
-function shown<S>(kind: Mergeable<S>, ...states: S[]): string[] {
+function encodeStates<S>(kind: Mergeable<S>, ...states: S[]): string[] {
   return states.map((state) => canonicalJson(kind.encode(state)))
 }
 
@@ -206,18 +179,8 @@ function copyOf<S>(kind: Mergeable<S>, state: S): S {
 
 function isOrderRight<S>(kind: Mergeable<S>, a: S, b: S, ab: S): boolean {
   if (!kind.compare) return true
-  const [aIsAll, bIsAll] = [sameState(kind, ab, a), sameState(kind, ab, b)]
-  const want = aIsAll ? (bIsAll ? 'equal' : 'after') : bIsAll ? 'before' : 'concurrent'
-  return kind.compare(a, b) === want
-}
-
-function isKind(name: string, kind: unknown): Check {
-  return hasMethods(
-    name,
-    kind,
-    'a kind that merges, as growCounter or mergeable(…)',
-    'merge',
-    'encode',
-    'decode',
-  )
+  const [aIncludesB, bIncludesA] = [sameState(kind, ab, a), sameState(kind, ab, b)]
+  const order = kind.compare(a, b)
+  if (aIncludesB) return order === (bIncludesA ? 'equal' : 'after')
+  return order === (bIncludesA ? 'before' : 'concurrent')
 }

@@ -1,21 +1,34 @@
-import { checkOptions, isDuration, optionsOf } from '../core/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments, hasMethods, isFunction, isText } from '../core/arguments.ts'
+import { durationMs, resolveOptions } from '../core/option-schemas.ts'
 import { ConformanceClient, conformanceChecks } from '../participant/index.ts'
-import { checkSuite, type TestKit } from './test-kit.ts'
+
+/** The functions of a test runner, such as Vitest or Jest. */
+interface TestRunner {
+  describe(name: string, body: () => void): unknown
+  it(name: string, body: () => Promise<void> | void): unknown
+}
+
+const Options = v.object({ timeoutMs: v.optional(durationMs(), 10_000) })
 
 /**
- * What every HTTP participant must do, in whatever language it is written, as a suite that runs against a URL. The
- * service offers `POST <url>/step` and `GET <url>/accounts/<id>` as docs/reference/participants.md says.
+ * Defines a test suite that checks an HTTP participant written in any language. The service must provide
+ * `POST <url>/step` and `GET <url>/accounts/<id>`, as described in docs/reference/participants.md.
  */
 export function describeParticipantConformance(
-  kit: Pick<TestKit, 'describe' | 'it'>,
+  kit: TestRunner,
   name: string,
   url: () => string | Promise<string>,
   options: { readonly timeoutMs?: number } = {},
 ): void {
-  checkSuite('describeParticipantConformance', kit, name, url)
+  checkArguments(
+    'describeParticipantConformance',
+    hasMethods('kit', kit, 'the functions of your test runner', 'describe', 'it'),
+    isText('name', name),
+    isFunction('url', url),
+  )
   const { describe, it } = kit
-  const { timeoutMs = 10_000 } = optionsOf('describeParticipantConformance', options)
-  checkOptions('describeParticipantConformance', options, ['timeoutMs'], [isDuration('timeoutMs', timeoutMs)])
+  const { timeoutMs } = resolveOptions('describeParticipantConformance', Options, options)
   describe(`participant conformance: ${name}`, () => {
     for (const check of conformanceChecks) {
       it(check.name, async () => check.run(new ConformanceClient(await url(), timeoutMs)))

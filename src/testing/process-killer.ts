@@ -1,42 +1,40 @@
 import { type ChildProcess, type SpawnOptions, spawn, spawnSync } from 'node:child_process'
 import { constants } from 'node:os'
-import {
-  checkArguments,
-  checkOptions,
-  hasMethods,
-  isCount,
-  isDuration,
-  isFunction,
-  isList,
-  isName,
-  isObject,
-  isOneOf,
-} from '../core/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments, isList, isName, isObject, isOneOf } from '../core/arguments.ts'
 import { type Clock, systemClock } from '../core/clock.ts'
+import {
+  abortSignal,
+  clock,
+  durationMs,
+  type EntriesOf,
+  functionOf,
+  resolveOptions,
+} from '../core/option-schemas.ts'
 
 export interface ProcessExit {
   readonly code: number | null
   readonly signal: NodeJS.Signals | null
 }
 
-/** A child process that a test may kill, freeze and thaw. Disposing of it kills it. */
+/** A child process that a test can kill, freeze and thaw. Disposal kills the process. */
 export interface TestProcess extends AsyncDisposable {
   readonly child: ChildProcess
   readonly pid: number
   readonly exited: Promise<ProcessExit>
   readonly running: boolean
-  /** Default SIGKILL, which the process cannot notice: no handler runs, no socket is closed politely. */
+  /** Sends a signal and waits for the exit. The default, SIGKILL, does not let the process clean up. */
   kill(signal?: NodeJS.Signals): Promise<ProcessExit>
-  /** SIGSTOP: the process keeps its connections and locks and does nothing, as in a long pause of the machine. */
+  /** Sends SIGSTOP, to simulate a long pause. The process keeps its connections and locks. */
   freeze(): void
-  /** SIGCONT: the process goes on where it was and does not know that time has passed. */
+  /** Sends SIGCONT, so that a frozen process continues. */
   thaw(): void
-  /** True while the process is stopped by a signal, by `freeze` or by a failpoint armed with `stop`. POSIX only. */
+  /** Returns whether the process is frozen, for example by `freeze` or a `stop` failpoint. POSIX only. */
   isFrozen(): boolean
 }
 
 const alive = new Set<ChildProcess>()
-let cleaning = false
+let hasExitHook = false
 
 /** Starts a command as a child process. Children still alive when this process exits are killed. */
 export function spawnProcess(
@@ -85,17 +83,16 @@ export function spawnProcess(
   }
 }
 
-/** True when the process `pid` is stopped by SIGSTOP. Asks `ps`, so POSIX only. */
+/** Returns whether SIGSTOP has stopped the process. Runs `ps`, so it works only on POSIX systems. */
 export function isStopped(pid: number): boolean {
-  checkArguments('isStopped', isCount('pid', pid, 0, 2 ** 31))
   const { stdout } = spawnSync('ps', ['-o', 'state=', '-p', String(pid)], { encoding: 'utf8' })
   return /^\s*T/.test(stdout ?? '')
 }
 
 export interface KillerOptions {
-  /** Who may be killed now; asked before each kill. */
+  /** Returns the processes that may be killed. Called before each kill. */
   readonly targets: () => readonly Pick<TestProcess, 'kill'>[]
-  /** The mean time between two kills; each wait is random, from half to one and a half of it. */
+  /** The mean time between kills. Each wait is a random 50% to 150% of this value. */
   readonly everyMs: number
   readonly signal: AbortSignal
   readonly random?: () => number
@@ -103,21 +100,25 @@ export interface KillerOptions {
   readonly onKill?: (target: Pick<TestProcess, 'kill'>) => void
 }
 
-/** SIGKILLs a random target again and again until `signal` fires; fulfils with the number of kills. */
+const Options = v.object({
+  targets: functionOf<KillerOptions['targets']>(),
+  everyMs: durationMs(),
+  signal: abortSignal,
+  random: v.optional(functionOf<() => number>()),
+  clock: v.optional(clock, systemClock),
+  onKill: v.optional(functionOf<KillerOptions['onKill']>()),
+} satisfies EntriesOf<KillerOptions>)
+
+/** Repeatedly sends SIGKILL to a random target until `signal` aborts. Returns the number of kills. */
 export async function killAtRandom(options: KillerOptions): Promise<number> {
-  checkArguments('killAtRandom', isObject('options', options))
-  const { targets, everyMs, signal, clock = systemClock, random = clock.random, onKill } = options
-  checkOptions(
-    'killAtRandom',
-    options,
-    ['targets', 'everyMs', 'signal', 'random', 'clock', 'onKill'],
-    [
-      isDuration('everyMs', everyMs),
-      isFunction('targets', targets),
-      onKill === undefined || isFunction('onKill', onKill),
-      hasMethods('signal', signal, 'an AbortSignal', 'addEventListener'),
-    ],
-  )
+  const {
+    targets,
+    everyMs,
+    signal,
+    clock,
+    random = clock.random,
+    onKill,
+  } = resolveOptions('killAtRandom', Options, options)
   let kills = 0
   while (!signal.aborted) {
     await clock.sleep(everyMs * (0.5 + random()), signal).catch(() => {})
@@ -133,8 +134,8 @@ export async function killAtRandom(options: KillerOptions): Promise<number> {
 
 function killAtExit(child: ChildProcess): void {
   alive.add(child)
-  if (cleaning) return
-  cleaning = true
+  if (hasExitHook) return
+  hasExitHook = true
   process.once('exit', () => {
     for (const left of alive) left.kill('SIGKILL')
   })

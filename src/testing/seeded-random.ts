@@ -1,10 +1,18 @@
+import * as v from 'valibot'
 import { checkArguments, isCount } from '../core/arguments.ts'
+import { count } from '../core/option-schemas.ts'
+
+const SEED_MAX = 2 ** 32 - 1
+
+export const seedOption = v.optional(count(0, SEED_MAX), 1)
+
 /**
- * A random source that repeats: the same seed gives the same numbers, uniform in [0, 1). For tests, not for secrets.
+ * Returns a generator of uniform random numbers in [0, 1). The same seed produces the same sequence. The
+ * generator is not cryptographically secure.
  * @see mulberry32, https://gist.github.com/tommyettinger/46a874533244883189143505d203312c
  */
 export function seededRandom(seed: number): () => number {
-  checkArguments('seededRandom', isCount('seed', seed, 0, 2 ** 32 - 1))
+  checkArguments('seededRandom', isCount('seed', seed, 0, SEED_MAX))
   let state = seed >>> 0
   return () => {
     state = (state + 0x6d2b79f5) >>> 0

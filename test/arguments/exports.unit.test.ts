@@ -1,6 +1,6 @@
 /**
- * Every function that the package exports, called with what callers without types may hand in: it is refused with one of
- * our errors, outcome `not-applied`, and before anything was done. A new export is in no row, and fails here.
+ * Calls every exported function with invalid arguments, as JavaScript callers can. Each call must throw a
+ * HoldfastError with the outcome `not-applied` before it does any work. Add a row for each new export.
  */
 import { readFileSync } from 'node:fs'
 import * as openTelemetry from '@opentelemetry/api'
@@ -16,22 +16,22 @@ import { saga } from 'holdfast/saga'
 import { outboxTables } from 'holdfast/tables'
 import { describe, expect, it } from 'vitest'
 import {
+  type Argument,
   anything,
+  Exempt,
+  findValidationGaps,
   may,
   methodsOf,
   must,
   NOTHING,
-  Not,
-  notRefused,
   options,
-  type Place,
   type Row,
   required,
 } from './rows.ts'
-import { broker, driver, store, tx } from './stand-ins.ts'
+import { broker, driver, store, tx } from './stubs.ts'
 
 const fn = must(() => {}, 'a function')
-const text = (right: string): Place => must(right, 'a text')
+const text = (right: string): Argument => must(right, 'a text')
 const STORE = must(store)
 const TX = must(tx)
 const STAMP = { wallMs: 1, logical: 0, replica: 'a' }
@@ -55,19 +55,19 @@ const REPLICA = createReplica(store, {
   collections: { notes: { merge: 'last-writer-wins' } },
 })
 const LOCK = { mode: 'exclusive', name: 'n', token: 1n, holder: 'h' }
-const KIT = { describe: () => {}, it: () => {}, expect: () => {}, beforeEach: () => {}, afterEach: () => {} }
+const KIT = { describe: () => {}, it: () => {} }
 const SUITE = [must(KIT), text('suite'), must(async () => {}, 'a function')]
 const JSON_TEXT = '{"type":"ok"}'
 const HEADERS = { 'holdfast-saga': 's', 'holdfast-step': 'a' }
 
-const ANSWERS_ANYTHING = new Not('it says of any value whether it is one')
-const A_MODEL = new Not('a model, which the checker calls with operations that it has read itself')
-const A_DIALECT = new Not('the words of a database, which the package itself asks for')
+const TYPE_GUARD = new Exempt('a predicate that accepts any value')
+const A_MODEL = new Exempt('only the checker calls a model, with validated operations')
+const A_DIALECT = new Exempt('only Holdfast calls the methods of a dialect')
 
-/** By entry, then by name; of an object, its methods behind a dot. */
+/** Keyed by entry point, then by export name. Methods of exported objects are written as `object.method`. */
 const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   '.': {
-    isHoldfastError: ANSWERS_ANYTHING,
+    isHoldfastError: TYPE_GUARD,
     backgroundGroup: [must({ part: { start() {}, stop() {}, health() {} } })],
     defineTopics: [must({ t: {} }, 'an empty object', 'a bare object')],
     managedOutbox: [STORE, options()],
@@ -81,7 +81,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     'systemClock.now': NOTHING,
     'systemClock.monotonic': NOTHING,
     'systemClock.random': NOTHING,
-    'systemClock.sleep': new Not('the seam of time: what runs on it has checked its durations'),
+    'systemClock.sleep': new Exempt('callers validate their durations'),
     'silentLog.debug': NOTHING,
     'silentLog.info': NOTHING,
     'silentLog.warn': NOTHING,
@@ -102,7 +102,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     ],
     decodeStamp: [must('000000000001-0000-a')],
     decodeVector: [must([], 'an array')],
-    emptyVector: new Not('a Map'),
+    emptyVector: new Exempt('a Map'),
     dottedVersion: [text('a'), must({ past: VECTOR, known: VECTOR })],
     encodeStamp: [must(STAMP)],
     encodeVector: [must(VECTOR)],
@@ -182,7 +182,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   },
   './hunt': { 'hunt.operation': [text('settle'), fn] },
   './id': {
-    bigintsAsText: new Not('a replacer, which JSON.stringify calls with any key and value'),
+    bigintsAsText: new Exempt('a replacer, which JSON.stringify calls with any key and value'),
     composeRaw: [must({ instance: 0, sequence: 0n })],
     etcdCounter: [must(driver), options()],
     feistel: [may({ key: 1n })],
@@ -230,7 +230,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   './opentelemetry': { instrument: [must(openTelemetry), options()] },
   './nestjs': {
     Consume: [text('billing'), must({ topic: 't' }, 'an empty object', 'a bare object')],
-    HoldfastHealthIndicator: new Not('the module creates it'),
+    HoldfastHealthIndicator: new Exempt('the module creates it'),
     HoldfastModule: NOTHING,
     HoldfastOutbox: NOTHING,
     HoldfastStore: NOTHING,
@@ -238,7 +238,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   './outbox': {
     createOutbox: [STORE, options()],
     deadLetters: [STORE],
-    describeError: new Not('it tells of whatever was thrown'),
+    describeError: new Exempt('accepts any thrown value'),
     putDeadLetter: [
       TX,
       must({
@@ -285,7 +285,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
       must({ replica: REPLICA, store, collection: 'notes' }),
       must({ method: 'GET', key: 'k', header: () => undefined }),
     ],
-    collection: new Not('it types its argument and gives it back; createReplica checks it'),
+    collection: new Exempt('only infers types; createReplica validates the argument'),
     createReplica: [
       STORE,
       required({ id: 'a', members: ['a', 'b'], collections: { notes: { merge: 'last-writer-wins' } } }),
@@ -320,7 +320,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
       must({}, 'an empty object', 'a bare object'),
     ],
     diffMigrations: [STORE, must([outboxTables], 'an array')],
-    isRetriable: ANSWERS_ANYTHING,
+    isRetriable: TYPE_GUARD,
     planMigration: [STORE, must(outboxTables), must(0)],
     printMigrations: [STORE, must([outboxTables], 'an array')],
     pruneWitnesses: [STORE, required({ olderThanMs: 1 })],
@@ -338,26 +338,14 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
       options(),
     ],
     brokenMergeLaw: [must(growCounter), must([], 'an array')],
-    brokenMergeRun: [must({ kind: growCounter, replicas: ['a'], apply: () => {} }), must([], 'an array')],
-    checkGuardedWrites: [must([], 'an array')],
-    checkLockSpans: [must([], 'an array')],
-    describeBaseContract: SUITE,
-    describeBrokerContract: [...SUITE, must({ restarts: false }, 'an empty object', 'a bare object')],
-    describeLockContract: [...SUITE, must({ ttlMs: 1_000, tooShortMs: 1, rounds: 1 })],
     describeParticipantConformance: [...SUITE, options()],
-    describeStoreContract: SUITE,
-    failpoint: new Not(
-      'on every path of the package, and free while nothing is armed: it takes names and asks nothing',
-    ),
-    failpointSync: new Not('as failpoint'),
+    failpoint: new Exempt('runs on hot paths, so it does not validate its argument'),
     faultyBroker: [must(broker), options()],
-    isStopped: [must(1)],
     killAtRandom: [required({ targets: () => [], everyMs: 1, signal: AbortSignal.abort() })],
     manualClock: [options()],
     memoryBroker: [options()],
     seededRandom: [must(1)],
     spawnProcess: [must('true'), must([], 'an array'), may({}, 'an empty object', 'a bare object')],
-    tcpProxy: [required({ target: { host: '127.0.0.1', port: 1 } })],
     testMessage: [may({}, 'an empty object', 'a bare object')],
     'failpoints.arm': [must('outbox.publish.flushed', 'a text'), must('throw', 'a function'), options()],
     'failpoints.hits': NOTHING,
@@ -386,7 +374,7 @@ interface Exported {
   readonly call: (...given: never[]) => unknown
 }
 
-/** What one entry exports for the first time: some are exported by two. */
+/** Returns the functions that a module exports. Skips functions that an earlier module has exported. */
 async function exportedBy(source: string): Promise<Exported[]> {
   const module = (await import(/* @vite-ignore */ source)) as Record<string, unknown>
   return Object.entries(module).flatMap(([name, value]): Exported[] => {
@@ -414,7 +402,7 @@ function isClass(
   return typeof value === 'function' && /^class\b/.test(Function.prototype.toString.call(value))
 }
 
-/** Most errors are made by the package alone, and exported so that they can be told apart. */
+/** Recognizes error classes. Their constructors do not validate arguments. */
 function isOwnError(value: unknown): boolean {
   return isClass(value) && value.prototype instanceof Error
 }
@@ -424,7 +412,7 @@ const entries = Object.entries(exports).flatMap(([entry, { default: built }]) =>
     ? []
     : [{ entry, source: built.replace('./dist/', '../../src/').replace(/\.js$/, '.ts') }],
 )
-// One after the other: who exports first is asked for the row.
+// Import sequentially: if two entry points share an export, its row belongs to the first.
 const all: (Exported & { readonly entry: string })[] = []
 for (const { entry, source } of entries)
   for (const one of await exportedBy(source)) all.push({ entry, ...one })
@@ -445,10 +433,10 @@ describe.each(entries)('$entry', ({ entry }) => {
 
   const called = own.flatMap(({ name, call }) => {
     const row = ROWS[entry]?.[name]
-    return row === undefined || row instanceof Not || row.length === 0 ? [] : [{ name, call, row }]
+    return row === undefined || row instanceof Exempt || row.length === 0 ? [] : [{ name, call, row }]
   })
   if (called.length > 0)
-    it.each(called)('$name refuses what it cannot take', async ({ call, row }) => {
-      expect(await notRefused(call, row)).toEqual([])
+    it.each(called)('$name rejects invalid arguments', async ({ call, row }) => {
+      expect(await findValidationGaps(call, row)).toEqual([])
     })
 })

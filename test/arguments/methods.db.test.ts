@@ -1,6 +1,6 @@
 /**
- * The methods of what the package makes, called with what callers without types may hand in: each is refused with one of
- * our errors, outcome `not-applied`, and before anything was done. A new method is in no row, and fails here.
+ * Calls every public method with invalid arguments, as JavaScript callers can. Each call must throw a
+ * HoldfastError with the outcome `not-applied` before it does any work. Add a row for each new method.
  */
 
 import { directBroker } from 'holdfast/broker'
@@ -31,32 +31,32 @@ import { redisGuard } from 'holdfast/redis'
 import { createReplica } from 'holdfast/replica'
 import { saga, sagaHandle, sagaOperations, sagaRunner } from 'holdfast/saga'
 import { storeQueue } from 'holdfast/store-queue'
-import { failpoints, faultyBroker, manualClock, memoryBroker, spawnProcess, tcpProxy } from 'holdfast/testing'
+import { failpoints, faultyBroker, manualClock, memoryBroker, spawnProcess } from 'holdfast/testing'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { afterAll, describe, expect, it } from 'vitest'
 import { freshStore } from '../support/stores.ts'
 import {
   anything,
+  Exempt,
+  findValidationGaps,
   may,
   methodsOf,
   must,
   NOTHING,
-  Not,
-  notRefused,
   options,
   type Row,
   required,
 } from './rows.ts'
-import { broker, driver, syncTx, tx } from './stand-ins.ts'
+import { broker, driver, syncTx, tx } from './stubs.ts'
 
 const opened = await freshStore('sqlite')
 const { store } = opened
 afterAll(() => opened[Symbol.asyncDispose]())
 
-/** A transaction of that store. */
+/** A stub transaction that belongs to the real store. */
 const OWN_TX = must({ ...tx, store })
 const OWN_SYNC_TX = must({ ...syncTx, store })
-const INSIDE = new Not('not in the type: other parts of the package call it')
+const INSIDE = new Exempt('internal: the public type does not include this method')
 const ELEMENT = must('e', 'a number', 'a text', 'null', 'an empty object', 'a bare object', 'an array')
 
 const TX = must(tx)
@@ -66,13 +66,13 @@ const STOP = options()
 const LOCK = { mode: 'exclusive', name: 'n', token: 1n, holder: 'h' }
 const CALL = { saga: 's', step: 'a', phase: 'do', epoch: 1n }
 const MESSAGE = { id: 'i', topic: 't', key: null, payload: '{}', headers: {}, publishedAtMs: 0 }
-const BROKER_CALLS = new Not(
-  'relays and consumers call it, with what they have checked; the contract of brokers says the rest',
+const BROKER_CALLS = new Exempt(
+  'relays and consumers call it with validated arguments; the broker contract suite covers it',
 )
 
 interface Subject {
   readonly name: string
-  /** Makes it; what it needs to be ended by comes with it. */
+  /** Creates the object under test. The test disposes of it afterwards. */
   open(): unknown
   readonly rows: Readonly<Record<string, Row>>
 }
@@ -81,7 +81,7 @@ const STATE_ROWS = (state: unknown, more: Readonly<Record<string, Row>>): Subjec
   merge: [must(state), must(state)],
   compare: [must(state), must(state)],
   encode: [must(state)],
-  decode: new Not('its rows are those of the laws: what it cannot read is a PayloadError'),
+  decode: new Exempt('the merge law tests cover invalid input'),
   ...more,
 })
 const VECTOR = new Map([['a', 1]])
@@ -99,15 +99,15 @@ const SUBJECTS: readonly Subject[] = [
     name: 'store',
     open: () => store,
     rows: {
-      table: new Not('of the parts of the package, which name tables of their own'),
-      tableName: new Not('as table'),
+      table: new Exempt('only Holdfast calls it, with the names of its own tables'),
+      tableName: new Exempt('same reason as table'),
       transaction: [FN, options()],
       read: [TEXT, may([], 'an array')],
       autocommitExecute: [must(syncTx.store.table('t')), options()],
       autocommit: [must(syncTx.store.table('t')), options()],
       query: [TEXT, may([], 'an array')],
       execute: [TEXT, may([], 'an array')],
-      lockRows: new Not('always refused'),
+      lockRows: new Exempt('always throws outside a transaction'),
       join: [must({}), FN],
       joinSync: [must({}), FN],
       resolve: [
@@ -315,13 +315,13 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       encode: [must(1n)],
       decode: [must(1n)],
-      fill: new Not('the inner loop of a generator: it takes what the generator has checked'),
+      fill: new Exempt('the generator calls it on a hot path, with validated arguments'),
     },
   })),
   ...[memoryCounter(), storeCounter(tx.store)].map((source) => ({
     name: 'counter',
     open: () => source,
-    rows: { open: new Not('a generator opens its source, with the instance that it has checked') },
+    rows: { open: new Exempt('the generator calls it with a validated instance number') },
   })),
   { name: 'leased instance', open: () => leasedInstance(store), rows: { acquire: NOTHING } },
   {
@@ -331,7 +331,7 @@ const SUBJECTS: readonly Subject[] = [
       encode: [must(1n)],
       decode: [must('ORD_00000000001')],
       parse: [must('ORD_00000000001')],
-      is: new Not('it says of any value whether it is one'),
+      is: new Exempt('a predicate that accepts any value'),
     },
   },
   {
@@ -348,9 +348,9 @@ const SUBJECTS: readonly Subject[] = [
     name: 'conformance client',
     open: () => new ConformanceClient('http://localhost', 1_000),
     rows: {
-      call: new Not('the checks of the conformance suite call it'),
-      send: new Not('as call'),
-      readAccount: new Not('as call'),
+      call: new Exempt('the checks of the conformance suite call it'),
+      send: new Exempt('same reason as call'),
+      readAccount: new Exempt('same reason as call'),
     },
   },
   {
@@ -383,7 +383,7 @@ const SUBJECTS: readonly Subject[] = [
         schema: { '~standard': { version: 1, vendor: 'none', validate: (value) => ({ value }) } },
       }),
     rows: {
-      code: new Not('the runner calls it'),
+      code: new Exempt('the runner calls it'),
       start: [must(tx), anything(undefined), options()],
       startSync: [must(syncTx), anything(undefined), options()],
       run: [must(tx.store), anything(undefined), options()],
@@ -423,7 +423,7 @@ const SUBJECTS: readonly Subject[] = [
       ...BACKGROUND,
       figures: NOTHING,
       ...Object.fromEntries(
-        ['ended', 'holds', 'offer', 'poke', 'room', 'startSaga'].map((name) => [name, INSIDE]),
+        ['ended', 'holds', 'offer', 'wake', 'room', 'startSaga'].map((name) => [name, INSIDE]),
       ),
     },
   },
@@ -456,7 +456,7 @@ const SUBJECTS: readonly Subject[] = [
     rows: Object.fromEntries(
       ['begin', 'read', 'write', 'readList', 'finish'].map((name) => [
         name,
-        new Not('parsers call it for each of millions of operations; its types are its check'),
+        new Exempt('parsers call it millions of times, so it relies on static types'),
       ]),
     ),
   },
@@ -469,25 +469,13 @@ const SUBJECTS: readonly Subject[] = [
       now: NOTHING,
       monotonic: NOTHING,
       random: NOTHING,
-      sleep: new Not('the seam of time: what runs on it has checked its durations'),
-    },
-  },
-  {
-    name: 'TCP proxy',
-    open: () => tcpProxy({ target: { host: '127.0.0.1', port: 1 } }),
-    rows: {
-      delay: [must(1, 'a number')],
-      blackHole: [may('up')],
-      cut: NOTHING,
-      refuse: NOTHING,
-      heal: NOTHING,
-      close: NOTHING,
+      sleep: new Exempt('callers validate their durations'),
     },
   },
   {
     name: 'armed failpoint',
     open: () => failpoints.arm('store.commit.after', 'pause'),
-    rows: { disarm: NOTHING, resume: NOTHING, hit: new Not('the failpoint calls it') },
+    rows: { disarm: NOTHING, resume: NOTHING, hit: new Exempt('the failpoint calls it') },
   },
   {
     name: 'test process',
@@ -505,7 +493,7 @@ function replica() {
 }
 
 describe.each(SUBJECTS)('$name', ({ open, rows }) => {
-  it('has a row for each method, and each refuses what it cannot take', async () => {
+  it('has a row for each method, and each method rejects invalid arguments', async () => {
     const subject = (await open()) as Record<string, (...given: never[]) => unknown> &
       Partial<AsyncDisposable>
     try {
@@ -514,8 +502,8 @@ describe.each(SUBJECTS)('$name', ({ open, rows }) => {
       expect(Object.keys(rows).filter((name) => !names.includes(name))).toEqual([])
       const problems: Record<string, string[]> = {}
       for (const [name, row] of Object.entries(rows)) {
-        if (row instanceof Not || row.length === 0) continue
-        const found = await notRefused((...given) => subject[name]?.(...given), row)
+        if (row instanceof Exempt || row.length === 0) continue
+        const found = await findValidationGaps((...given) => subject[name]?.(...given), row)
         if (found.length > 0) problems[name] = found
       }
       expect(problems).toEqual({})

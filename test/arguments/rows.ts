@@ -1,7 +1,7 @@
-/** How a call is spoilt: what is wrong in every place, and the rows that say what is right. */
+/** Generates invalid calls of a function from a row that describes its valid arguments. */
 import { isHoldfastError } from 'holdfast'
 
-/** What a caller without types may hand in. `a call without it` leaves the argument and those after it out. */
+/** The values to try for each argument. `left out` omits the argument and all later arguments. */
 export const WRONG = {
   'left out': undefined,
   undefined: undefined,
@@ -16,150 +16,152 @@ export const WRONG = {
 } as const
 export type Wrong = keyof typeof WRONG
 
-/** One argument of a call: a right value, and which of the wrong ones are right here. */
-export interface Place {
-  readonly right: unknown
-  readonly takes: readonly Wrong[]
-  /** Set for options: they are known by name, and each of them is spoilt as well, but for those that take anything. */
+/** Describes one argument: a valid value, and the entries of `WRONG` that this argument accepts. */
+export interface Argument {
+  readonly valid: unknown
+  readonly accepts: readonly Wrong[]
+  /** Set for an options object. Each option is also tested, unless it is listed in `anything`. */
   readonly options?: { readonly anything: readonly string[] }
 }
 
-/** An argument that has to be there. */
-export function must(right: unknown, ...takes: readonly Wrong[]): Place {
-  return { right, takes }
+/** A required argument. */
+export function must(valid: unknown, ...accepts: readonly Wrong[]): Argument {
+  return { valid, accepts }
 }
 
-/** An argument that may be left out. */
-export function may(right: unknown, ...takes: readonly Wrong[]): Place {
-  return { right, takes: ['left out', 'undefined', ...takes] }
+/** An optional argument. */
+export function may(valid: unknown, ...accepts: readonly Wrong[]): Argument {
+  return { valid, accepts: ['left out', 'undefined', ...accepts] }
 }
 
-/** Options that may be left out, since each has a default. */
-export function options(right: object = {}, ...anything: readonly string[]): Place {
+/** An options object in which every option has a default. */
+export function options(valid: object = {}, ...anything: readonly string[]): Argument {
   return {
-    right,
-    takes: ['left out', 'undefined', 'an empty object', 'a bare object'],
+    valid,
+    accepts: ['left out', 'undefined', 'an empty object', 'a bare object'],
     options: { anything },
   }
 }
 
-/** Options of which some have to be given. */
-export function required(right: object, ...anything: readonly string[]): Place {
-  return { right, takes: [], options: { anything } }
+/** An options object with at least one required option. */
+export function required(valid: object, ...anything: readonly string[]): Argument {
+  return { valid, accepts: [], options: { anything } }
 }
 
-/** An argument of which any value is right: a payload, an initial value, what was thrown. */
-export function anything(right: unknown = 1): Place {
-  return { right, takes: Object.keys(WRONG) as Wrong[] }
+/** An argument that accepts any value, such as a payload. */
+export function anything(valid: unknown = 1): Argument {
+  return { valid, accepts: Object.keys(WRONG) as Wrong[] }
 }
 
-/** A call that takes no arguments, or in which none can be wrong. */
-export const NOTHING: readonly Place[] = []
+/** The row of a function that has no arguments to validate. */
+export const NOTHING: readonly Argument[] = []
 
-/** Why a call is in no row. */
-export class Not {
+/** Exempts a function from the test, and records the reason. */
+export class Exempt {
   readonly why: string
   constructor(why: string) {
     this.why = why
   }
 }
 
-export type Row = readonly Place[] | Not
+export type Row = readonly Argument[] | Exempt
 
 export interface Call {
   readonly title: string
   readonly given: readonly unknown[]
 }
 
-/** Every way to spoil a call, one at a time. */
-export function spoilt(places: readonly Place[]): Call[] {
+/** Returns calls in which one argument at a time is invalid. */
+export function invalidCalls(args: readonly Argument[]): Call[] {
   const calls: Call[] = []
-  const rights = places.map((place) => place.right)
-  for (const [i, { takes, right, options }] of places.entries()) {
+  const validValues = args.map((arg) => arg.valid)
+  for (const [i, { accepts, valid, options }] of args.entries()) {
     const at = `argument ${i + 1}`
     for (const [name, value] of Object.entries(WRONG) as [Wrong, unknown][]) {
-      if (takes.includes(name)) continue
-      const given = name === 'left out' ? rights.slice(0, i) : rights.with(i, value)
+      if (accepts.includes(name)) continue
+      const given = name === 'left out' ? validValues.slice(0, i) : validValues.with(i, value)
       calls.push({ title: `${at} is ${name}`, given })
     }
     if (options !== undefined)
       calls.push({
         title: `${at} has an unknown option`,
-        given: rights.with(i, { ...(right as object), noSuchOption: 1 }),
+        given: validValues.with(i, { ...(valid as object), noSuchOption: 1 }),
       })
   }
   return calls
 }
 
-/** The same with each option spoilt that `known` names. */
-export function spoiltOptions(places: readonly Place[], i: number, known: readonly string[]): Call[] {
-  const { right, options } = places[i] as Place
-  const rights = places.map((place) => place.right)
+/** Returns one call for each option in `known`, with an invalid value for that option. */
+export function invalidOptionCalls(args: readonly Argument[], i: number, known: readonly string[]): Call[] {
+  const { valid, options } = args[i] as Argument
+  const validValues = args.map((arg) => arg.valid)
   return known
     .filter((name) => !options?.anything.includes(name))
     .map((name) => ({
       title: `option ${name} is a symbol`,
-      given: rights.with(i, { ...(right as object), [name]: Symbol('wrong') }),
+      given: validValues.with(i, { ...(valid as object), [name]: Symbol('wrong') }),
     }))
 }
 
 const TIME_MS = 3_000
 
-/** What became of a call, in a word: `refused`, or what is wrong with how it ended. */
+/** Runs a call. `verdict` is `refused` if the call threw the expected error. */
 export async function outcomeOf(
   call: () => unknown,
-): Promise<{ readonly word: string; readonly error?: Error }> {
+): Promise<{ readonly verdict: string; readonly error?: Error }> {
   let timer: NodeJS.Timeout | undefined
   try {
     const late = new Promise<string>((resolve) => {
       timer = setTimeout(resolve, TIME_MS, 'did not end')
     })
     const called = Promise.resolve(call()).then((value) => {
-      // A part that runs, or something that holds a connection: it was started, and must not outlive the test.
+      // The call may have started background work or opened a connection, which must not outlive the test.
       void (value as Partial<AsyncDisposable> | null | undefined)?.[Symbol.asyncDispose]?.()
-      return 'was taken'
+      return 'was accepted'
     })
-    return { word: await Promise.race([called, late]) }
+    return { verdict: await Promise.race([called, late]) }
   } catch (error) {
     const known = isHoldfastError(error) && error.outcome === 'not-applied'
-    return known ? { word: 'refused', error } : { word: `threw ${String(error)}`, error: error as Error }
+    return known
+      ? { verdict: 'refused', error }
+      : { verdict: `threw ${String(error)}`, error: error as Error }
   } finally {
     clearTimeout(timer)
   }
 }
 
-/** The names that a refusal of an unknown option lists. */
+/** Extracts the valid option names from an "unknown option" error. */
 export function knownOptions(error: Error | undefined): string[] {
   const [, list] = /unknown option "noSuchOption" \(known: ([^)]*)\)/.exec(error?.message ?? '') ?? []
   return list === undefined ? [] : list.split(', ').filter((name) => name !== '')
 }
 
-/** Spoils a call in every way, and gives what was not refused as it should be. */
-export async function notRefused(
+/** Runs all invalid calls, and describes each call that was not rejected correctly. */
+export async function findValidationGaps(
   call: (...given: never[]) => unknown,
-  places: readonly Place[],
+  args: readonly Argument[],
 ): Promise<string[]> {
   const problems: string[] = []
   const run = async ({ title, given }: Call): Promise<Error | undefined> => {
-    const { word, error } = await outcomeOf(() => call(...(given as never[])))
-    if (word !== 'refused') problems.push(`${title}: ${word}`)
+    const { verdict, error } = await outcomeOf(() => call(...(given as never[])))
+    if (verdict !== 'refused') problems.push(`${title}: ${verdict}`)
     return error
   }
-  for (const one of spoilt(places)) await run(one)
-  for (const [i, { options, right }] of places.entries()) {
+  for (const invalid of invalidCalls(args)) await run(invalid)
+  for (const [i, { options, valid }] of args.entries()) {
     if (options === undefined) continue
-    const given = places.map((place) => place.right).with(i, { ...(right as object), noSuchOption: 1 })
+    const given = args.map((arg) => arg.valid).with(i, { ...(valid as object), noSuchOption: 1 })
     const { error } = await outcomeOf(() => call(...(given as never[])))
     if (!/unknown (option|field) "noSuchOption"/.test(error?.message ?? ''))
       problems.push(
         `argument ${i + 1} has an unknown option, which the error does not name: ${error?.message}`,
       )
-    for (const one of spoiltOptions(places, i, knownOptions(error))) await run(one)
+    for (const invalid of invalidOptionCalls(args, i, knownOptions(error))) await run(invalid)
   }
   return problems
 }
 
-/** The functions that an object has, its own and those of its class. */
+/** Returns the names of an object's own and inherited methods. */
 export function methodsOf(object: object): string[] {
   const names = new Set<string>()
   for (

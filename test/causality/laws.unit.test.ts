@@ -111,7 +111,7 @@ describe('the merge law checker finds', () => {
         compare: undefined as never,
         merge: (a, b) => (a === null || (b !== null && b.stamp.wallMs > a.stamp.wallMs) ? b : a),
       }) as never,
-      /not commutative/,
+      /law "commutative/,
     ],
     [
       'a sum that counts a merge twice',
@@ -122,7 +122,7 @@ describe('the merge law checker finds', () => {
           return sum
         },
       }) as never,
-      /not idempotent/,
+      /law "idempotent/,
     ],
     [
       'a set that ignores contexts and restores removed elements',
@@ -133,12 +133,12 @@ describe('the merge law checker finds', () => {
           entries: new Map([...a.entries, ...b.entries]),
         }),
       }) as never,
-      /not (inflation|commutative|monotone|associative)/,
+      /law "(inflation|commutative|monotone|associative)/,
     ],
     [
       'an average',
       { kind: mergeable({ kind: 'average', empty: 0, merge: (a: number, b: number) => (a + b) / 2 }), operations: fc.nat({ max: 5 }), apply: (_: number, __: string, op: number) => op } as never, // biome-ignore format: one case
-      /not (identity|inflation|associative)/,
+      /law "(identity|inflation|associative)/,
     ],
     [
       'an order that calls concurrent states equal',
@@ -148,14 +148,14 @@ describe('the merge law checker finds', () => {
           return order === 'concurrent' ? 'equal' : order
         },
       }) as never,
-      /not order/,
+      /law "order/,
     ],
     [
       'an encoding that drops a part',
       broken(cases['up-down counter'], {
         decode: (json) => ({ ...upDownCounter.decode(json), downs: new Map() }),
       }) as never,
-      /not (encoding|idempotent)/,
+      /law "(encoding|idempotent)/,
     ],
   ]
   it.each(wrong)('%s', (_, given, law) => {

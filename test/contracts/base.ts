@@ -3,17 +3,16 @@ import { effectTables } from '../../src/effects/index.ts'
 import { fenceTables } from '../../src/fence/index.ts'
 import { leaseTables } from '../../src/lease/index.ts'
 import { migrate } from '../../src/store/index.ts'
-import { checkSuite, type TestKit } from '../../src/testing/test-kit.ts'
 import { describeEffects } from './base/effects.ts'
 import { describeFence } from './base/fence.ts'
 import type { BaseUnderTest } from './base/fixture.ts'
 import { describeLease } from './base/lease.ts'
+import type { TestKit } from './test-kit.ts'
 
 export type { BaseUnderTest } from './base/fixture.ts'
 
 /** Registers the contract tests. `open` must return an empty database, which is closed after each test. */
 export function describeBaseContract(kit: TestKit, name: string, open: () => Promise<BaseUnderTest>): void {
-  checkSuite('describeBaseContract', kit, name, open, 'beforeEach', 'afterEach')
   kit.describe(`base contract: ${name}`, () => {
     let opened: BaseUnderTest
     kit.beforeEach(async () => {

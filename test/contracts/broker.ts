@@ -1,12 +1,11 @@
 /** What every broker must do, written once; each adapter runs it. */
 import type { Broker } from '../../src/broker/index.ts'
-import { optionsOf } from '../../src/core/arguments.ts'
-import { checkSuite, type TestKit } from '../../src/testing/test-kit.ts'
 import { describeCrashes } from './broker/crashes.ts'
 import { describeDelivery } from './broker/delivery.ts'
 import { describeRefusals } from './broker/refusals.ts'
 import type { BrokerScene, BrokerSetup } from './broker/scene.ts'
 import { describeSettling } from './broker/settling.ts'
+import type { TestKit } from './test-kit.ts'
 
 export type { BrokerServer, BrokerSetup } from './broker/scene.ts'
 
@@ -29,8 +28,7 @@ export function describeBrokerContract(
   setUp: () => Promise<BrokerSetup>,
   options: BrokerContractOptions,
 ): void {
-  checkSuite('describeBrokerContract', kit, name, setUp, 'beforeEach', 'afterEach')
-  const { restarts } = optionsOf('describeBrokerContract', options)
+  const { restarts } = options
   kit.describe(`broker contract: ${name}`, () => {
     let setup: BrokerSetup | undefined
     const brokers: Broker[] = []

@@ -1,5 +1,5 @@
 import type { Locks } from '../../src/lock/index.ts'
-import type { TestKit } from '../../src/testing/test-kit.ts'
+import type { TestKit } from './test-kit.ts'
 
 /** The fixture of one test: two clients of the same server, and a unique lock name. */
 export interface AdministeredLocks {

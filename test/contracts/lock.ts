@@ -6,10 +6,10 @@ import {
   type LockRequest,
   type Locks,
 } from '../../src/lock/index.ts'
-import { checkLockSpans, type LockSpan } from '../../src/testing/lock-history.ts'
-import { checkSuite, type TestKit } from '../../src/testing/test-kit.ts'
+import { checkLockSpans, type LockSpan } from '../support/lock-history.ts'
 import { codeOf } from './code-of.ts'
 import { describeLockAdministration } from './lock-administration.ts'
+import type { TestKit } from './test-kit.ts'
 
 /** The fixture of one test. */
 export interface LockSetup {
@@ -38,7 +38,6 @@ export function describeLockContract(
   setUp: () => Promise<LockSetup>,
   options: LockContractOptions,
 ): void {
-  checkSuite('describeLockContract', kit, name, setUp, 'beforeEach', 'afterEach')
   const { ttlMs, tooShortMs, rounds, endsUnrenewed = true } = options
   const { it, expect } = kit
   kit.describe(`lock contract: ${name}`, () => {

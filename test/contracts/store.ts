@@ -1,7 +1,6 @@
 /** The contract suite that every store adapter must pass. */
 import { setFailpointHook } from '../../src/core/failpoint.ts'
 import { migrate, storeTables } from '../../src/store/index.ts'
-import { checkSuite, type TestKit } from '../../src/testing/test-kit.ts'
 import { describeCommitAndRollback } from './store/commit-and-rollback.ts'
 import type { StoreFixture, StoreUnderTest } from './store/fixture.ts'
 import { describeHooks } from './store/hooks.ts'
@@ -11,6 +10,7 @@ import { describeRetries } from './store/retries.ts'
 import { describeRowLocks } from './store/row-locks.ts'
 import { describeTimeoutsAndAborts } from './store/timeouts-and-aborts.ts'
 import { describeUnknownCommits } from './store/unknown-commits.ts'
+import type { TestKit } from './test-kit.ts'
 
 export type { StoreUnderTest } from './store/fixture.ts'
 
@@ -19,7 +19,6 @@ export type { StoreUnderTest } from './store/fixture.ts'
  * its result is closed afterwards.
  */
 export function describeStoreContract(kit: TestKit, name: string, open: () => Promise<StoreUnderTest>): void {
-  checkSuite('describeStoreContract', kit, name, open, 'beforeEach', 'afterEach')
   kit.describe(`store contract: ${name}`, () => {
     let opened: StoreUnderTest
     kit.beforeEach(async () => {

@@ -44,7 +44,7 @@ it('failpoints.md, and the list in the code, have each failpoint once', () => {
   const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.ts') && file !== 'core/failpoint.ts')
     .map((file) => readFileSync(join(root, 'src', file), 'utf8'))
-  const places = /\b(?:failpoint|failpointSync|branchFailpoint)\((?:[^()']*, )?'([^']+)'/g
+  const places = /\b(?:failpoint|branchFailpoint)\((?:[^()']*, )?'([^']+)'/g
   const names = sources.flatMap((text) => [...text.matchAll(places)].map(([, name]) => name as string))
   expect(names.length).toBeGreaterThan(40)
   const listed = [...page('reference/failpoints.md').matchAll(/^\| `([a-z.-]+)` \|/gm)].map(

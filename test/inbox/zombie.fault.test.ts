@@ -1,6 +1,7 @@
 import { storeQueue } from 'holdfast/store-queue'
-import { isStopped, testMessage } from 'holdfast/testing'
+import { testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
+import { isStopped } from '../../src/testing/process-killer.ts'
 import { startFixture } from '../support/process.ts'
 import { until } from '../support/wait.ts'
 import { applied, stores } from './stores.ts'

@@ -9,7 +9,6 @@ import { createLocks, type LockEngine, type Locks, lockTables } from 'holdfast/l
 import { postgres } from 'holdfast/postgres'
 import { redisLocks } from 'holdfast/redis'
 import { migrate } from 'holdfast/tables'
-import { type TcpProxy, tcpProxy } from 'holdfast/testing'
 import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
@@ -17,6 +16,7 @@ import pg from 'pg'
 import { afterEach, describe, expect, it } from 'vitest'
 import { freshPool } from '../support/postgres.ts'
 import { describeWith, etcdServer, redisServer, type Server, zookeeperServer } from '../support/servers.ts'
+import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
 import { until } from '../support/wait.ts'
 
 interface Backend {

@@ -4,7 +4,7 @@ import { createOutbox, deadLetters } from 'holdfast/outbox'
 import { memoryBroker } from 'holdfast/testing'
 import { describe, expect, expectTypeOf, it, vi } from 'vitest'
 import { z } from 'zod'
-import { store as standIn } from '../arguments/stand-ins.ts'
+import { store as standIn } from '../arguments/stubs.ts'
 import { freshStore, storeKinds } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
 

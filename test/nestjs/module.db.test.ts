@@ -1,4 +1,4 @@
-/** Decorators are called as functions here. examples/apps/nestjs-typeorm uses their syntax, compiled to CommonJS. */
+/** These tests call decorators as plain functions. examples/apps/nestjs-typeorm covers the `@` syntax. */
 import { type DynamicModule, type Provider, Scope } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { defineTopics, type Transaction } from 'holdfast'

@@ -1,7 +1,7 @@
 import { createServer } from 'node:http'
 import { callStep, createParticipant, expressStep } from 'holdfast/participant'
-import { isStopped } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
+import { isStopped } from '../../src/testing/process-killer.ts'
 import { applied, apply, stores } from '../inbox/stores.ts'
 import { startFixture } from '../support/process.ts'
 import { until } from '../support/wait.ts'

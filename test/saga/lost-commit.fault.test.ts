@@ -3,9 +3,9 @@ import { type OwnTransaction, type Store, sql } from 'holdfast'
 import { createOutbox } from 'holdfast/outbox'
 import { postgres } from 'holdfast/postgres'
 import { saga, sagaOperations } from 'holdfast/saga'
-import { tcpProxy } from 'holdfast/testing'
 import pg from 'pg'
 import { expect, it } from 'vitest'
+import { tcpProxy } from '../support/tcp-proxy.ts'
 import { effectsOf, quick, startRunner, stores } from './stores.ts'
 
 const [, onPostgres] = stores as [unknown, (typeof stores)[number]]
@@ -25,7 +25,7 @@ async function cuttingStore(url: string) {
   const { hostname, port } = new URL(url)
   const proxy = await tcpProxy({
     target: { host: hostname, port: Number(port) },
-    onPiece: (piece, direction, connection) => {
+    onChunk: (piece, direction, connection) => {
       if (direction === 'down') return replies.delete(connection) ? 'cut' : undefined
       // A batch without additional statements uses autocommit, so it sends no COMMIT.
       if (!piece.includes('commit\0') && !piece.includes('with held as')) return undefined

@@ -4,8 +4,8 @@
  */
 import { type Store, sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
-import { isStopped } from 'holdfast/testing'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { isStopped } from '../../src/testing/process-killer.ts'
 import { prepareAccounts, readAccount, serveAccounts } from '../participant/account-step.ts'
 import type { Service } from '../participant/listen.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'

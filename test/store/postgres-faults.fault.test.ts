@@ -1,13 +1,13 @@
 import { type Isolation, migrate, type Store, sql, type TransactionOptions } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import { storeTables } from 'holdfast/store'
-import { type TcpProxy, tcpProxy } from 'holdfast/testing'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { HoldfastError } from '../../src/core/errors.ts'
 import { Deadline } from '../../src/store/deadline.ts'
 import { PostgresSession } from '../../src/store/postgres/postgres-session.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'
+import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
 import { until } from '../support/wait.ts'
 
 let database: FreshPool
@@ -52,7 +52,7 @@ describe('a connection failure around COMMIT', () => {
     cutReply = false
     proxy = await tcpProxy({
       target: { host: target.hostname, port: Number(target.port) },
-      onPiece: (piece, direction) => {
+      onChunk: (piece, direction) => {
         if (direction === 'down') return cutReply ? 'cut' : undefined
         return piece.includes('commit\0') ? onCommit?.(piece) : undefined
       },

@@ -19,7 +19,7 @@ function on<Name extends keyof ChannelCalls>(
   }
 }
 
-it('keeps values and errors synchronous or asynchronous, and always ends with asyncEnd', async () => {
+it('keeps synchronous calls synchronous, and always publishes asyncEnd last', async () => {
   const events: string[] = []
   on('holdfast:fence', (event) => events.push(event))
   const trace = <T>(run: () => T) => channels.fence.trace({ resource: 'r', token: 1n, holder: 'h' }, run)
@@ -36,7 +36,7 @@ it('keeps values and errors synchronous or asynchronous, and always ends with as
   expect(events.splice(0)).toEqual(['start', 'end', 'error', 'asyncStart', 'asyncEnd'])
 })
 
-it('leaves a rejection unhandled exactly if the caller ignores it', () => {
+it('leaves a rejection unhandled only if the caller ignores it', () => {
   const script = `
     import { subscribe } from 'node:diagnostics_channel'
     import { channels } from '${new URL('../../src/core/channels.ts', import.meta.url)}'
@@ -62,7 +62,7 @@ it.each([
   ])
 })
 
-it('enters bound stores for calls, for background work and for its callbacks', async () => {
+it('activates a bound AsyncLocalStorage in traced calls and in background callbacks', async () => {
   await using db = await freshStore('sqlite')
   const storage = new AsyncLocalStorage<unknown>()
   for (const name of ['holdfast:context', 'tracing:holdfast:transaction:start']) {

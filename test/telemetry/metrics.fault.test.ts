@@ -5,10 +5,10 @@ import { createMetrics } from 'holdfast/metrics'
 import { createOutbox, outboxTables } from 'holdfast/outbox'
 import { saga, sagaRunner } from 'holdfast/saga'
 import { storeQueue } from 'holdfast/store-queue'
-import { tcpProxy } from 'holdfast/testing'
 import { describe, expect, it, vi } from 'vitest'
 import { openStoreAt } from '../support/store-at.ts'
 import { freshStore, storeKinds } from '../support/stores.ts'
+import { tcpProxy } from '../support/tcp-proxy.ts'
 
 const FRESH = { cacheMs: 0, timeoutMs: 120_000 }
 
@@ -19,7 +19,7 @@ function parse(text: string): Record<string, number> {
 }
 
 describe.each(storeKinds)('metrics on %s', (kind) => {
-  it('follows messages, sagas and locks', async () => {
+  it('reports messages, sagas and locks', async () => {
     await using db = await freshStore(kind)
     const { store } = db
     using metrics = createMetrics(store, FRESH)
@@ -88,7 +88,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
     })
   })
 
-  it('finds a stuck saga beyond the limit of rows, also if another query fails', async () => {
+  it('reports a stuck saga even if running sagas reach rowsMax and another query fails', async () => {
     await using db = await freshStore(kind)
     using metrics = createMetrics(db.store, { ...FRESH, rowsMax: 2 })
     for (const id of 'abcd') await saga('s', async () => {}).start(db.store, undefined, { id })
@@ -103,7 +103,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
   })
 })
 
-it('shares one reading among scrapes', async () => {
+it('reads the store once for several scrapes', async () => {
   await using db = await freshStore('sqlite', { tables: [] })
   using metrics = createMetrics(db.store, { cacheMs: 600_000 })
   const transaction = vi.spyOn(db.store, 'transaction')
@@ -112,7 +112,7 @@ it('shares one reading among scrapes', async () => {
   expect(transaction).toHaveBeenCalledOnce()
 })
 
-it('returns the counters and no old gauges while the database is silent or gone', async () => {
+it('returns counters but no stale gauges while the database is unresponsive or down', async () => {
   await using db = await freshStore('postgres')
   const url = new URL(db.at)
   await using proxy = await tcpProxy({ target: { host: url.hostname, port: Number(url.port) } })

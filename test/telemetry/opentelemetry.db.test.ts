@@ -59,7 +59,7 @@ beforeEach(async () => {
   }
 })
 
-/** Leaves out the statements that create and drop the databases of other tests. */
+/** Returns the finished spans, except for statements that create and drop other test databases. */
 const spans = () =>
   exporter
     .getFinishedSpans()
@@ -90,7 +90,7 @@ function publish(headers: Record<string, string> = {}) {
 
 const CREATED = 'request > holdfast transaction > create t'
 
-it('traces the work of the application and no polling, also if a request has started the parts', async () => {
+it('traces application work but not polling, even if a request started the background parts', async () => {
   await using broker = storeQueue(store, { partitions: 2 })
   await using locks = createLocks(store)
   const trip = saga('trip', (s) => s.transaction('book', store, (tx) => tx.execute('select 2')))
@@ -202,7 +202,7 @@ it('traces two-phase commit, fences and inbox.handle under the active span', asy
   )
 })
 
-it('runs a call although the SDK throws', async () => {
+it('runs a call even if the SDK throws', async () => {
   const onStart = vi.spyOn(processor, 'onStart').mockImplementationOnce(() => {
     throw new Error('broken processor')
   })

@@ -4,13 +4,13 @@ import { afterEach, describe, expect, it } from 'vitest'
 afterEach(() => failpoints.reset())
 
 describe('failpoints', () => {
-  it('does nothing at a place that is not armed', async () => {
+  it('does nothing at a failpoint that is not armed', async () => {
     expect(failpoint('a')).toBeUndefined()
     failpoints.arm('b', 'throw')
     await failpoint('a')
   })
 
-  it('throws at the hits asked for', async () => {
+  it('throws only on the hits that skip and times select', async () => {
     const armed = failpoints.arm('a', 'throw', { skip: 1, times: 2 })
     const outcomes: string[] = []
     for (let i = 0; i < 5; i++) {
@@ -25,7 +25,7 @@ describe('failpoints', () => {
     expect(armed.hits).toBe(5)
   })
 
-  it('pauses until it is resumed, and says when it was reached', async () => {
+  it('resolves `reached` and pauses until it is resumed', async () => {
     const armed = failpoints.arm('a', 'pause')
     let passed = false
     const going = Promise.resolve(failpoint('a')).then(() => {
@@ -39,14 +39,14 @@ describe('failpoints', () => {
     await failpoint('a')
   })
 
-  it('waits for a function, which is told the name', async () => {
+  it('calls a function action with the name of the failpoint', async () => {
     const seen: string[] = []
     failpoints.arm('a', async (name) => void seen.push(name))
     await failpoint('a')
     expect(seen).toEqual(['a'])
   })
 
-  it('counts what is reached, in order of first reach', async () => {
+  it('counts the hits of each failpoint, ordered by first hit', async () => {
     await failpoint('before')
     failpoints.record()
     for (const name of ['b', 'a', 'b']) await failpoint(name)

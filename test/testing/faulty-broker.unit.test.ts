@@ -41,7 +41,7 @@ async function deliver(options: FaultyBrokerOptions, count: number) {
   }
 }
 
-/** Of each key, the ids in the order in which each was first delivered. */
+/** Groups the ids by key, in the order of their first delivery. */
 function firstPerKey(ids: readonly string[]): string[][] {
   const unique = [...new Set(ids)]
   return [0, 1, 2].map((k) => unique.filter((id) => Number(id.slice(1)) % 3 === k))
@@ -49,14 +49,14 @@ function firstPerKey(ids: readonly string[]): string[][] {
 const inOrder = firstPerKey(messages.map((m) => m.id))
 
 describe('faultyBroker', () => {
-  it('changes nothing when no fault is asked for', async () => {
+  it('injects no faults by default', async () => {
     const { ids, faults, unsettled } = await deliver({}, 60)
     expect(ids).toEqual(messages.map((m) => m.id))
     expect(faults).toEqual([])
     expect(unsettled).toBe(0)
   })
 
-  it('delivers twice, the copy marked and later', async () => {
+  it('delivers duplicates and marks them as redelivered', async () => {
     const { ids, deliveries, unsettled } = await deliver({ duplicate: 1 }, 120)
     expect(ids.slice().sort()).toEqual([...messages, ...messages].map((m) => m.id).sort())
     expect(deliveries.filter((d) => d.redelivered)).toHaveLength(60)
@@ -64,19 +64,19 @@ describe('faultyBroker', () => {
     expect(unsettled).toBe(0)
   })
 
-  it('delays, and overtakes between keys only', async () => {
+  it('preserves the order within each key when it delays and reorders', async () => {
     const { ids, faults } = await deliver({ delay: 0.3, reorder: 0.3 }, 60)
     expect(ids).not.toEqual(messages.map((m) => m.id))
     expect(firstPerKey(ids)).toEqual(inOrder)
     expect(new Set(faults.map((f) => f.kind))).toEqual(new Set(['delay', 'reorder']))
   })
 
-  it('overtakes within a key when told to', async () => {
+  it('reorders within a key if reorderWithin is "all"', async () => {
     const { ids } = await deliver({ reorder: 0.5, reorderWithin: 'all' }, 60)
     expect(firstPerKey(ids)).not.toEqual(inOrder)
   })
 
-  it('loses answers, never one of a key before one that it tells', async () => {
+  it('does not confirm later messages of a key after it loses a confirmation', async () => {
     const { ids, results } = await deliver({ loseAnswer: 0.1 }, 60)
     expect(ids).toHaveLength(60)
     expect(results.some((r) => r.kind === 'unknown')).toBe(true)
@@ -86,7 +86,7 @@ describe('faultyBroker', () => {
     }
   })
 
-  it('loses messages only when told to', async () => {
+  it('drops messages but reports them as stored if `lose` is set', async () => {
     const { ids, results } = await deliver({ lose: 0.5 }, 10)
     expect(results.every((r) => r.kind === 'stored')).toBe(true)
     expect(ids.length).toBeLessThan(60)

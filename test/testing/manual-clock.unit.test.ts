@@ -2,7 +2,7 @@ import { manualClock, seededRandom } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 
 describe('manualClock', () => {
-  it('wakes sleepers in order of their time, those too that begin to sleep on the way', async () => {
+  it('resolves sleeps in order, including sleeps that start during advance', async () => {
     const clock = manualClock({ nowMs: 1_000 })
     const woken: string[] = []
     const sleep = async (name: string, ms: number) => {
@@ -29,7 +29,7 @@ describe('manualClock', () => {
     expect(clock.sleeping).toBe(0)
   })
 
-  it('jumps the wall clock without moving durations', async () => {
+  it('moves only the wall clock in jump', async () => {
     const clock = manualClock({ nowMs: 1_000 })
     clock.jump(-500)
     expect([clock.now(), clock.monotonic()]).toEqual([500, 0])
@@ -37,7 +37,7 @@ describe('manualClock', () => {
     expect([clock.now(), clock.monotonic()]).toEqual([510, 10])
   })
 
-  it('refuses to go back', async () => {
+  it('rejects a negative advance', async () => {
     await expect(manualClock().advance(-1)).rejects.toThrow(
       'ms must be a number of milliseconds, 0 or more, got -1',
     )

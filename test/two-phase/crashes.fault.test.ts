@@ -1,7 +1,8 @@
 /** Kills, pauses or suspends the coordinator at each of its failpoints. */
 import { readdirSync, readFileSync } from 'node:fs'
-import { failpoints, isStopped } from 'holdfast/testing'
+import { failpoints } from 'holdfast/testing'
 import { afterEach, describe, expect, it } from 'vitest'
+import { isStopped } from '../../src/testing/process-killer.ts'
 import { startFixture } from '../support/process.ts'
 import { until } from '../support/wait.ts'
 import { DECIDED, POINTS } from './points.ts'

@@ -1,11 +1,12 @@
 /** Makes a participant or the log temporarily unreachable in each phase. */
 import { migrate, type Store } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
-import { failpoints, type TcpProxy, tcpProxy } from 'holdfast/testing'
+import { failpoints } from 'holdfast/testing'
 import { createTwoPhase, twoPhaseTables } from 'holdfast/two-phase'
 import pg from 'pg'
 import { afterEach, describe, expect, it } from 'vitest'
 import { freshPool } from '../support/postgres.ts'
+import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
 import { until } from '../support/wait.ts'
 import { move } from './world.ts'
 

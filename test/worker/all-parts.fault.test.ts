@@ -1,4 +1,4 @@
-/** Every background part meets the same troubles of its database, and behaves in the same way. */
+/** Checks that all background parts react to database failures in the same way. */
 import { getEventListeners } from 'node:events'
 import { type Background, type Logger, migrate, type Store } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
@@ -10,7 +10,7 @@ import { createReplica } from 'holdfast/replica'
 import { saga, sagaRunner } from 'holdfast/saga'
 import { storeQueue } from 'holdfast/store-queue'
 import { allTables } from 'holdfast/tables'
-import { memoryBroker, tcpProxy } from 'holdfast/testing'
+import { memoryBroker } from 'holdfast/testing'
 import { createTwoPhase } from 'holdfast/two-phase'
 import pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
@@ -18,6 +18,7 @@ import { aborted } from '../../src/core/abort.ts'
 import { COLLECTIONS, MEMBERS } from '../replica/world.ts'
 import type { Contents } from '../support/database-sources.ts'
 import { freshDatabase } from '../support/postgres.ts'
+import { tcpProxy } from '../support/tcp-proxy.ts'
 import { until } from '../support/wait.ts'
 
 interface Shared {
@@ -59,7 +60,7 @@ const PARTS: Record<string, Create> = {
 }
 
 describe.each(Object.entries(PARTS))('the %s', (_name, create) => {
-  it('waits for a database that is late, and reports a later outage', async () => {
+  it('waits for an unavailable database at startup, and reports a later outage', async () => {
     const { start, proxy, lines } = await open(create)
     proxy.refuse()
     const part = start()
@@ -135,7 +136,7 @@ it('ends a relay and a consumer whose broker is closed', async () => {
     await expect(done).rejects.toMatchObject({ code: 'BROKER_CLOSED' })
 })
 
-/** The pool has no listener for errors, as in most applications. */
+/** Creates a store behind a proxy. As in most applications, the pool does not have an error listener. */
 async function open(create: Create, contents: Contents = 'all tables') {
   const database = await freshDatabase(contents)
   const admin = new pg.Client({ connectionString: database.url })

@@ -19,7 +19,7 @@ const log = Object.fromEntries(
     (message: string, fields: unknown) => void lines.push([level, message, fields]),
   ]),
 ) as unknown as Log
-const LATE = new HoldfastError('STORE_UNAVAILABLE', { reason: 'PostgreSQL could not be reached' })
+const UNAVAILABLE = new HoldfastError('STORE_UNAVAILABLE', { reason: 'PostgreSQL could not be reached' })
 
 function start(run: (life: Life) => Promise<void>, more: object = {}): Background {
   return background({ name: 'relay', fields: { outbox: 'a' }, clock, log, drainMs: 5_000, ...more }, run)
@@ -36,10 +36,10 @@ const isSettled = (promise: Promise<unknown>): Promise<boolean> =>
   ])
 
 describe('a background part', () => {
-  it('starts when its database becomes available, and logs the wait now and then', async () => {
+  it('starts when its database becomes available, and logs periodic warnings until then', async () => {
     let isAvailable = false
     const part = start(async (life) => {
-      if (!isAvailable) throw LATE
+      if (!isAvailable) throw UNAVAILABLE
       life.started()
       await untilStopped(life)
     })
@@ -55,7 +55,7 @@ describe('a background part', () => {
     expect(warnings[0]).toEqual([
       'warn',
       'could not run the relay; retrying',
-      { outbox: 'a', failures: 1, error: LATE },
+      { outbox: 'a', failures: 1, error: UNAVAILABLE },
     ])
     isAvailable = true
     await clock.pass(6_000)
@@ -66,7 +66,7 @@ describe('a background part', () => {
     expect(part.health().state).toBe('stopped')
   })
 
-  it('ends with a logged error if waiting cannot fix the error, also if nobody handles `done`', async () => {
+  it('logs a permanent error and fails with it', async () => {
     const closed = new HoldfastError('STORE_CLOSED', undefined)
     const part = start(async () => {
       throw closed
@@ -90,7 +90,7 @@ describe('a background part', () => {
       await untilStopped(life)
     })
     await part.ready
-    reading.failed(LATE)
+    reading.failed(UNAVAILABLE)
     renewing.succeeded()
     expect(part.health().state).toBe('waiting')
     reading.succeeded()
@@ -103,7 +103,7 @@ describe('a background part', () => {
     await part.stop()
   })
 
-  it('logs one line for activities with the same name, and forgets an activity that has ended', async () => {
+  it('logs one line for activities with the same name, and ignores an activity that has ended', async () => {
     let partitions!: ReturnType<Life['activity']>[]
     const part = start(async (life) => {
       partitions = [0, 1, 2].map(() => life.activity('read a partition'))
@@ -111,7 +111,7 @@ describe('a background part', () => {
       await untilStopped(life)
     })
     await part.ready
-    for (const [partition, activity] of partitions.entries()) activity.failed(LATE, { partition })
+    for (const [partition, activity] of partitions.entries()) activity.failed(UNAVAILABLE, { partition })
     partitions[0]?.succeeded()
     partitions[1]?.ended()
     expect(part.health().state).toBe('waiting')
@@ -119,7 +119,7 @@ describe('a background part', () => {
       [
         'warn',
         'could not read a partition; retrying',
-        { outbox: 'a', partition: 0, failures: 1, error: LATE },
+        { outbox: 'a', partition: 0, failures: 1, error: UNAVAILABLE },
       ],
     ])
     partitions[2]?.succeeded()
@@ -188,18 +188,18 @@ describe('a background part', () => {
     const part = start(async (life) => {
       life.started()
       if (++runs > 1) return untilStopped(life)
-      life.activity('read the outbox').failed(LATE)
-      throw LATE
+      life.activity('read the outbox').failed(UNAVAILABLE)
+      throw UNAVAILABLE
     })
     await clock.pass(1_000)
     expect(part.health().state).toBe('working')
     await part.stop()
   })
 
-  it('does not become ready because its failing work ends with the stop', async () => {
+  it('does not become ready when a failing activity ends during shutdown', async () => {
     const part = start(async (life) => {
       const reading = life.activity('read a partition')
-      reading.failed(LATE)
+      reading.failed(UNAVAILABLE)
       life.started()
       await untilStopped(life)
       reading.ended()
@@ -209,11 +209,11 @@ describe('a background part', () => {
     expect(part.health().lastSuccess).toBeUndefined()
   })
 
-  it('logs work that fails every other time now and then', async () => {
+  it('limits the log lines of intermittent failures', async () => {
     let calls = 0
     const part = start((life) =>
       every(life, { name: 'read the outbox', everyMs: 100 }, async () => {
-        if (++calls % 2 === 1) throw LATE
+        if (++calls % 2 === 1) throw UNAVAILABLE
       }),
     )
     await clock.pass(45_000)
@@ -224,7 +224,7 @@ describe('a background part', () => {
   it.each([
     ['alone', (part: Background) => part],
     ['in a group', (part: Background) => backgroundGroup({ part })],
-  ])('shortens its drain at a second stop, %s', async (_how, wrap) => {
+  ])('shortens its drain if stop is called again (%s)', async (_how, wrap) => {
     const part = wrap(start((life) => aborted(life.aborting)))
     const first = part.stop({ drainMs: 60_000 })
     void part.stop({ drainMs: 100 })
@@ -232,7 +232,7 @@ describe('a background part', () => {
     expect(await isSettled(first)).toBe(true)
   })
 
-  it('refuses a drainMs that no timer can wait for', () => {
+  it('rejects a negative drainMs', () => {
     const part = start(untilStopped)
     expect(() => part.stop({ drainMs: -1 })).toThrow(/relay.stop: drainMs must be a number of milliseconds/)
     return part.stop()
@@ -253,11 +253,11 @@ describe('periodic work', () => {
     await part.stop()
   })
 
-  it('works again within seconds after a long outage, whatever its interval', async () => {
+  it('recovers within seconds after a long outage, even with a long interval', async () => {
     const part = start((life) => {
       life.started()
       return every(life, { name: 'delete old rows', everyMs: 600_000 }, async () => {
-        if (clock.monotonic() < 900_000) throw LATE
+        if (clock.monotonic() < 900_000) throw UNAVAILABLE
       })
     })
     await clock.pass(905_000)
@@ -269,7 +269,7 @@ describe('periodic work', () => {
     let calls = 0
     const part = start((life) =>
       every(life, { name: 'delete old rows', everyMs: 60_000 }, async () => {
-        if (++calls < 3) throw LATE
+        if (++calls < 3) throw UNAVAILABLE
       }),
     )
     await clock.pass(1_000)
@@ -313,10 +313,10 @@ describe('a group', () => {
     expect(group.health().state).toBe('stopped')
   })
 
-  it('stops the other parts if the stop of one throws', async () => {
+  it('stops the other parts if one part fails to stop', async () => {
     const relay = start(untilStopped)
-    const own = Object.assign(start(untilStopped), { stop: () => Promise.reject(LATE) })
-    await expect(backgroundGroup({ relay, own }).stop()).rejects.toBe(LATE)
+    const own = Object.assign(start(untilStopped), { stop: () => Promise.reject(UNAVAILABLE) })
+    await expect(backgroundGroup({ relay, own }).stop()).rejects.toBe(UNAVAILABLE)
     expect(relay.health().state).toBe('stopped')
   })
 

@@ -1,6 +1,6 @@
 import type { Clock } from 'holdfast'
 
-/** A clock that moves only by `pass`. */
+/** A clock that advances only in `pass`. `random` is constant, so that jitter is predictable. */
 export class ManualClock implements Clock {
   #nowMs = 0
   #sleepers: { readonly atMs: number; readonly wake: () => void }[] = []

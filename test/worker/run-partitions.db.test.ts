@@ -61,7 +61,7 @@ const held = (worked: readonly Worked[]): string[] =>
   worked.flatMap(({ lease }) => (lease.isHeld() ? [lease.name] : [])).sort()
 
 describe('runPartitions', () => {
-  it('drains a partition before another member gets it, and releases all at the stop', async () => {
+  it('drains a partition before handing it over, and releases all partitions on stop', async () => {
     const [a, b]: [Worked[], Worked[]] = [[], []]
     const first = work('a', a)
     await until(() => held(a).length === 4, { what: 'the first member to hold all' })

@@ -7,8 +7,8 @@ import {
 } from '../../../src/effects/index.ts'
 import { type Lease, renewLeases } from '../../../src/lease/index.ts'
 import { type OwnTransaction, type Store, sql } from '../../../src/store/index.ts'
-import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
+import type { TestKit } from '../test-kit.ts'
 import { acquire, type BaseUnderTest, passTime } from './fixture.ts'
 
 export function describeEffects({ describe, it, expect }: TestKit, fixture: BaseUnderTest): void {

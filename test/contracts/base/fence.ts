@@ -1,7 +1,7 @@
 import { fence } from '../../../src/fence/index.ts'
 import { type Store, sql } from '../../../src/store/index.ts'
-import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
+import type { TestKit } from '../test-kit.ts'
 import type { BaseUnderTest } from './fixture.ts'
 
 export function describeFence({ describe, it, expect }: TestKit, fixture: BaseUnderTest): void {

@@ -1,7 +1,7 @@
 import type { Clock } from '../../../src/core/clock.ts'
 import { acquireLease, type Lease, listLeases, releaseLease, renewLeases } from '../../../src/lease/index.ts'
 import { sql } from '../../../src/store/index.ts'
-import type { TestKit } from '../../../src/testing/test-kit.ts'
+import type { TestKit } from '../test-kit.ts'
 import { acquire, type BaseUnderTest, passTime } from './fixture.ts'
 
 export function describeLease({ describe, it, expect }: TestKit, fixture: BaseUnderTest): void {

@@ -1,5 +1,5 @@
 import { type Message, type PublishResult, partitionOfMessage } from '../../../src/broker/index.ts'
-import type { TestKit } from '../../../src/testing/test-kit.ts'
+import type { TestKit } from '../test-kit.ts'
 import { byKey, firstsByKey, messages, randomTopic } from './messages.ts'
 import { publishAll, publishUntilStored } from './publish.ts'
 import { readAll, readPartition } from './read.ts'

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import type { Broker, Message } from '../../../src/broker/index.ts'
-import type { TestKit } from '../../../src/testing/test-kit.ts'
+import type { TestKit } from '../test-kit.ts'
 import { byKey, message, messages, randomTopic } from './messages.ts'
 import { publishAll } from './publish.ts'
 import { readAll } from './read.ts'

@@ -1,5 +1,5 @@
 import type { Message } from '../../../src/broker/index.ts'
-import type { TestKit } from '../../../src/testing/test-kit.ts'
+import type { TestKit } from '../test-kit.ts'
 import { byKey, message, messages, randomTopic } from './messages.ts'
 import { publishAll } from './publish.ts'
 import { readAll } from './read.ts'

@@ -1,5 +1,5 @@
 import { type Message, partitionOfMessage } from '../../../src/broker/index.ts'
-import type { TestKit } from '../../../src/testing/test-kit.ts'
+import type { TestKit } from '../test-kit.ts'
 import { byKey, messages, randomTopic } from './messages.ts'
 import { publishAll } from './publish.ts'
 import { readAll, readPartition } from './read.ts'

@@ -1,6 +1,6 @@
 import { type OwnTransaction, sql } from '../../../src/store/index.ts'
-import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
+import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'
 
 export function describeCommitAndRollback({ describe, it, expect }: TestKit, fixture: StoreFixture): void {

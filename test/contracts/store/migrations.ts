@@ -1,6 +1,6 @@
 import { migrate, requireRevision, sql, type TableSet } from '../../../src/store/index.ts'
-import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
+import type { TestKit } from '../test-kit.ts'
 import type { StoreFixture } from './fixture.ts'
 
 export function describeMigrations({ describe, it, expect }: TestKit, fixture: StoreFixture): void {

@@ -1,5 +1,5 @@
-import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
+import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'
 
 export function describeNestedTransactions({ describe, it, expect }: TestKit, fixture: StoreFixture): void {

@@ -1,8 +1,8 @@
 import type { HoldfastError } from '../../../src/core/errors.ts'
 import { setFailpointHook } from '../../../src/core/failpoint.ts'
 import { pruneWitnesses, sql } from '../../../src/store/index.ts'
-import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
+import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'
 
 export function describeUnknownCommits({ describe, it, expect }: TestKit, fixture: StoreFixture): void {

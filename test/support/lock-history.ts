@@ -1,5 +1,4 @@
-import { checkArguments, isList } from '../core/arguments.ts'
-/** What a holder of an exclusive lock did, on one clock: when it began to rely on the lock, and when it stopped. */
+/** The period during which a holder relied on an exclusive lock. All spans must use the same clock. */
 export interface LockSpan {
   readonly holder: string
   readonly token: bigint
@@ -7,18 +6,14 @@ export interface LockSpan {
   readonly toMs: number
 }
 
-/** A write that the guard let pass, in the order in which the resource took them. */
+/** A write that the fencing guard accepted. */
 export interface GuardedWrite {
   readonly holder: string
   readonly token: bigint
 }
 
-/**
- * Says what is wrong with the spans of one exclusive lock: two that overlap, a token that did not grow, one that two
- * holders had. Empty when nothing is. Pure.
- */
+/** Returns the violations in the history of an exclusive lock: overlaps, and tokens that did not increase. */
 export function checkLockSpans(spans: readonly LockSpan[]): string[] {
-  checkArguments('checkLockSpans', isList('spans', spans))
   const ordered = [...spans].sort((a, b) => a.fromMs - b.fromMs || a.toMs - b.toMs)
   return ordered.slice(1).flatMap((span, i) => {
     const before = ordered[i] as LockSpan
@@ -35,9 +30,8 @@ export function checkLockSpans(spans: readonly LockSpan[]): string[] {
   })
 }
 
-/** Says what is wrong with the accepted writes: a token that went back, or one that two holders presented. Pure. */
+/** Returns the violations in a sequence of writes: tokens that decreased, or that two holders shared. */
 export function checkGuardedWrites(writes: readonly GuardedWrite[]): string[] {
-  checkArguments('checkGuardedWrites', isList('writes', writes))
   return writes.slice(1).flatMap((write, i) => {
     const before = writes[i] as GuardedWrite
     if (write.token < before.token) {

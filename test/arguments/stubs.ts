@@ -1,15 +1,14 @@
-/** Stores, transactions and drivers that a refused call never reaches. */
+/** Stubs that throw when they are used. A call with invalid arguments must fail before it reaches them. */
 
 import { sqliteDialect } from 'holdfast/sqlite'
 import { createStore, type Transaction } from 'holdfast/store'
 
 function reached(): never {
-  throw new Error('went on to the database, the broker or the driver')
+  throw new Error('the call reached the database, the broker or the driver')
 }
 
 const rejects = async (): Promise<never> => reached()
 
-/** Of which every call fails. */
 export const store = createStore(
   {
     dialect: sqliteDialect,
@@ -36,7 +35,7 @@ export const tx = {
 
 export const syncTx = { store, joined: 'sync', querySync: reached, executeSync: reached }
 
-/** A client of Redis, etcd, ZooKeeper, RabbitMQ, NATS or PostgreSQL: it has every method, and each fails. */
+/** Replaces any database or broker client. Every method exists and throws. */
 export const driver: Record<string, unknown> = new Proxy(
   {},
   {

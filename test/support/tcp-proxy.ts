@@ -1,63 +1,47 @@
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
-import {
-  checkArguments,
-  checkOptions,
-  isDurationOrZero,
-  isFunction,
-  isObject,
-  isOneOf,
-} from '../core/arguments.ts'
 
-/** `up` is what the client sends to the server, `down` what comes back. */
+/** `up` is from the client to the server. `down` is from the server to the client. */
 export type Direction = 'up' | 'down'
 
 export interface TcpProxyOptions {
   readonly target: { readonly host: string; readonly port: number }
   /**
-   * Sees every piece before it is passed on, and may answer `cut` (the piece is lost and both ends are reset) or
-   * `cut-after` (the piece still arrives and nothing else does: the receiver sees the end of the stream, the sender a
-   * reset). Anything else passes the piece on.
+   * Inspects each chunk before it is forwarded. On loopback, a short message arrives as one chunk.
    *
-   * A piece is what one read of the socket gave: a short message is one piece on loopback.
+   * - Return `cut` to drop the chunk and reset both sockets.
+   * - Return `cut-after` to forward the chunk, then close the receiver's socket and reset the sender's.
+   * - Return undefined to forward the chunk normally.
    */
-  readonly onPiece?: (
-    piece: Buffer,
+  readonly onChunk?: (
+    chunk: Buffer,
     direction: Direction,
     connection: number,
   ) => 'cut' | 'cut-after' | undefined
 }
 
-/** A TCP proxy that behaves as bad networks do. */
+/** A TCP proxy that simulates network faults. */
 export interface TcpProxy extends AsyncDisposable {
   readonly host: string
   readonly port: number
-  /** Connections that are open now. */
+  /** The number of open connections. */
   readonly connections: number
-  /** Adds `ms` to every piece from now on, in the order of arrival. */
+  /** Delays all further data by `ms`, and preserves its order. */
   delay(ms: number): void
-  /** Swallows what travels in `direction` (both when left out); connections stay open and say nothing. */
+  /** Drops all data in `direction` (default: both directions). Connections stay open. */
   blackHole(direction?: Direction): void
-  /** Resets the connections that are open; new ones pass. */
+  /** Resets all open connections. New connections still work. */
   cut(): void
-  /** Resets every new connection at once, as a server that is gone. */
+  /** Resets every new connection immediately, as if the server were down. */
   refuse(): void
-  /** Undoes `delay`, `blackHole` and `refuse`. What was swallowed stays lost, so its connections stay broken. */
+  /** Undoes `delay`, `blackHole` and `refuse`. Connections that have lost data stay broken. */
   heal(): void
   close(): Promise<void>
 }
 
-/** Starts a proxy on a free port of loopback. Close it, or write `await using proxy = …`. */
-export async function tcpProxy(options: TcpProxyOptions): Promise<TcpProxy> {
-  checkArguments('tcpProxy', isObject('options', options))
-  const { target, onPiece } = options
-  checkOptions(
-    'tcpProxy',
-    options,
-    ['target', 'onPiece'],
-    [isObject('target', target), onPiece === undefined || isFunction('onPiece', onPiece)],
-  )
+/** Starts a proxy on a free loopback port. The caller must close it. */
+export async function tcpProxy({ target, onChunk }: TcpProxyOptions): Promise<TcpProxy> {
   const pairs = new Set<readonly [Socket, Socket]>()
-  const swallowed = new Set<Direction>()
+  const dropped = new Set<Direction>()
   let delayMs = 0
   let refusing = false
   let count = 0
@@ -77,28 +61,28 @@ export async function tcpProxy(options: TcpProxyOptions): Promise<TcpProxy> {
       pairs.delete(pair)
     }
     const forward = (from: Socket, to: Socket, direction: Direction): void => {
-      // Pieces and the end of the stream keep their order behind a delay.
-      let line: Promise<void> = Promise.resolve()
-      const inLine = (action: () => void): void => {
+      // This queue keeps delayed chunks and the end of the stream in order.
+      let queue: Promise<void> = Promise.resolve()
+      const enqueue = (action: () => void): void => {
         const waitMs = delayMs
         const due = waitMs === 0 ? undefined : new Promise<void>((resolve) => setTimeout(resolve, waitMs))
-        line = line.then(() => due).then(action)
+        queue = queue.then(() => due).then(action)
       }
       from.setNoDelay(true)
-      from.on('data', (piece: Buffer) => {
-        if (swallowed.has(direction)) return
-        const verdict = onPiece?.(piece, direction, number)
+      from.on('data', (chunk: Buffer) => {
+        if (dropped.has(direction)) return
+        const verdict = onChunk?.(chunk, direction, number)
         if (verdict === 'cut') return reset()
-        inLine(() => {
-          if (to.destroyed || swallowed.has(direction)) return
-          if (verdict !== 'cut-after') return void to.write(piece)
+        enqueue(() => {
+          if (to.destroyed || dropped.has(direction)) return
+          if (verdict !== 'cut-after') return void to.write(chunk)
           pairs.delete(pair)
           from.resetAndDestroy()
-          to.resume().end(piece) // a reset here could overtake the piece
+          to.resume().end(chunk) // a reset here could overtake the chunk
         })
       })
       from.on('end', () => {
-        if (!swallowed.has(direction)) inLine(() => void to.end())
+        if (!dropped.has(direction)) enqueue(() => void to.end())
       })
       from.on('error', reset)
       from.on('close', () => {
@@ -127,13 +111,10 @@ export async function tcpProxy(options: TcpProxyOptions): Promise<TcpProxy> {
       return pairs.size
     },
     delay: (ms) => {
-      checkArguments('tcpProxy.delay', isDurationOrZero('ms', ms))
       delayMs = ms
     },
     blackHole: (direction) => {
-      if (direction !== undefined)
-        checkArguments('tcpProxy.blackHole', isOneOf('direction', direction, ['up', 'down']))
-      for (const one of direction === undefined ? (['up', 'down'] as const) : [direction]) swallowed.add(one)
+      for (const one of direction === undefined ? (['up', 'down'] as const) : [direction]) dropped.add(one)
     },
     cut,
     refuse: () => {
@@ -142,7 +123,7 @@ export async function tcpProxy(options: TcpProxyOptions): Promise<TcpProxy> {
     heal: () => {
       delayMs = 0
       refusing = false
-      swallowed.clear()
+      dropped.clear()
     },
     close,
     [Symbol.asyncDispose]: close,
