@@ -1,15 +1,14 @@
-// The parts have entries of their own: holdfast/outbox, holdfast/inbox, holdfast/version, holdfast/lease, …
-// Stores: holdfast/postgres, holdfast/sqlite. Brokers: holdfast/store-queue, holdfast/rabbitmq, holdfast/nats, holdfast/kafka.
+// Capabilities, stores and brokers have their own entry points, such as holdfast/outbox, holdfast/postgres
+// and holdfast/rabbitmq. `exports` in package.json lists them all.
 
-// Subscribers of `node:diagnostics_channel` receive these.
+// Events of the diagnostics channels.
 export type { ChannelCalls, ContextChange, TracedMessage } from './core/channel-calls.ts'
-// What every part takes or gives.
+// Clocks, errors, logging and schemas, which all capabilities share.
 export { type Clock, systemClock } from './core/clock.ts'
-// Errors: match `code`, read `outcome`.
 export { HoldfastError, isHoldfastError, type Outcome, type PayloadIssue } from './core/errors.ts'
 export { type Log, type Logger, silentLog } from './core/log.ts'
 export type { StandardSchemaV1 } from './core/standard-schema.ts'
-// Events.
+// Topics and the managed outbox.
 export { defineTopics, type TopicName, type TopicOptions, type Topics } from './core/topics.ts'
 export {
   type ManagedConsumerOptions,

@@ -1,9 +1,9 @@
-/** Throws `signal.reason` unchanged if the signal has fired. Call it before anything is sent. */
+/** Throws `signal.reason` unchanged if the signal is aborted. Call it before sending a request. */
 export function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted) throw signal.reason
 }
 
-/** Returns a signal that fires with the first of `signals`, and ignores undefined entries. */
+/** Returns a signal that aborts as soon as any of `signals` aborts. Ignores undefined entries. */
 export function anySignal(...signals: readonly (AbortSignal | undefined)[]): AbortSignal | undefined {
   const present = signals.filter((s) => s !== undefined)
   if (present.length <= 1) return present[0]
@@ -12,10 +12,13 @@ export function anySignal(...signals: readonly (AbortSignal | undefined)[]): Abo
   return combined
 }
 
-/** `AbortSignal.any` holds its sources weakly. This keeps a source such as `AbortSignal.timeout` alive while it is needed. */
+/**
+ * `AbortSignal.any` holds its sources weakly. Without this map, the garbage collector could remove a source
+ * such as `AbortSignal.timeout`, and the timeout would never fire.
+ */
 const sources = new WeakMap<AbortSignal, readonly AbortSignal[]>()
 
-/** Resolves if `signal` has fired. Removes its listener if `done` fires first, and then never settles. */
+/** Resolves when `signal` aborts. If `done` aborts first, removes the listener and never settles. */
 export function aborted(signal: AbortSignal, done?: AbortSignal): Promise<void> {
   if (signal.aborted) return Promise.resolve()
   return new Promise((resolve) => {
@@ -23,7 +26,7 @@ export function aborted(signal: AbortSignal, done?: AbortSignal): Promise<void> 
   })
 }
 
-/** Rejects with `signal.reason` if it fires before `promise` settles. The call behind the promise continues. */
+/** Rejects with `signal.reason` if the signal aborts before `promise` settles. Does not cancel the work. */
 export function orAbort<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (!signal) return promise
   if (signal.aborted) {

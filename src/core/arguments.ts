@@ -1,6 +1,7 @@
+/** Checks for the positional arguments of public functions. For options, see `option-schemas.ts`. */
 import { HoldfastError } from './errors.ts'
 
-/** `true`, or the sentence that says what is wrong. */
+/** The result of a check: `true`, or a message that describes the problem. */
 export type Check = true | string
 
 /** The options that mean the same wherever they are taken, so that each is checked here. */
@@ -41,28 +42,21 @@ export function checkOptions(
     problems ??= []
     problems.push(check)
   }
-  if (problems !== undefined)
-    throw new HoldfastError('CONFIG_INVALID', { subject: subject, problems: problems })
+  if (problems !== undefined) throw new HoldfastError('CONFIG_INVALID', { subject, problems })
 }
 
-/** Refuses arguments that cannot be what they are for, all at once and before a property of one is read. */
+/** Throws CONFIG_INVALID with the messages of all failed checks. Call it before using the arguments. */
 export function checkArguments(subject: string, ...checks: readonly Check[]): void {
   for (const check of checks)
     if (check !== true)
-      throw new HoldfastError('CONFIG_INVALID', { subject: subject, problems: checks.filter(isProblem) })
-}
-
-/** The options of a call, `undefined` for none, when they can be options at all. */
-export function optionsOf<T extends object>(subject: string, given: T): T {
-  checkArguments(subject, isObject('options', given))
-  return given
+      throw new HoldfastError('CONFIG_INVALID', { subject, problems: checks.filter(isProblem) })
 }
 
 function isProblem(check: Check): check is string {
   return check !== true
 }
 
-/** Something with properties by name: no list, and no function. */
+/** Accepts any object except an array, a function or null. */
 export function isObject(name: string, value: unknown): Check {
   return (
     (typeof value === 'object' && value !== null && !Array.isArray(value)) ||
@@ -78,12 +72,11 @@ export function isFunction(name: string, value: unknown): Check {
   return typeof value === 'function' || `${name} must be a function, got ${show(value)}`
 }
 
-/** A text of any length, empty too. */
+/** Accepts any string, including the empty string. */
 export function isText(name: string, value: unknown): Check {
   return typeof value === 'string' || `${name} must be a string, got ${show(value)}`
 }
 
-/** An absolute address. */
 export function isUrl(name: string, value: unknown): Check {
   const fits = (typeof value === 'string' || value instanceof URL) && URL.canParse(String(value))
   return fits || `${name} must be an absolute URL, got ${show(value)}`
@@ -93,14 +86,14 @@ export function isBytes(name: string, value: unknown): Check {
   return value instanceof Uint8Array || `${name} must be a Uint8Array, got ${show(value)}`
 }
 
-/** A schema of zod, valibot, arktype or any other library that has the Standard Schema form. */
+/** Accepts a schema from any library that implements Standard Schema, such as zod, valibot or arktype. */
 export function isSchema(name: string, value: unknown): Check {
   const { validate } =
     (value as Record<string, { validate?: unknown } | undefined> | null)?.['~standard'] ?? {}
-  return typeof validate === 'function' || `${name} must have the Standard Schema form, got ${show(value)}`
+  return typeof validate === 'function' || `${name} must implement Standard Schema, got ${show(value)}`
 }
 
-/** Something of another part or of a driver, known by its methods and not by its class: two copies of a package can meet. */
+/** Recognizes an object by its methods. `instanceof` would fail if a package is installed twice. */
 export function hasMethods(name: string, value: unknown, what: string, ...methods: readonly string[]): Check {
   const missing =
     value === undefined || value === null
@@ -111,7 +104,7 @@ export function hasMethods(name: string, value: unknown, what: string, ...method
   return `${name} must be ${what}, got ${show(value)}${lacking}`
 }
 
-/** A finite number of milliseconds above zero and at most 2^31 - 1, the longest that a timer can wait. */
+/** Accepts a positive number of milliseconds, up to the longest delay that `setTimeout` supports. */
 export function isDuration(name: string, value: unknown): Check {
   return (
     (typeof value === 'number' && value > 0 && value <= 2_147_483_647) ||
@@ -119,26 +112,9 @@ export function isDuration(name: string, value: unknown): Check {
   )
 }
 
-/** Like `isDuration`, zero allowed. */
-export function isDurationOrZero(name: string, value: unknown): Check {
-  return (
-    value === 0 ||
-    isDuration(name, value) === true ||
-    `${name} must be a number of milliseconds from 0 to 2147483647, got ${show(value)}`
-  )
-}
-
-/** An age in milliseconds: 0 or more, as long as you like, since no timer waits for it. */
-export function isAge(name: string, value: unknown): Check {
-  return (
-    (Number.isFinite(value) && (value as number) >= 0) ||
-    `${name} must be a number of milliseconds, 0 or more, got ${show(value)}`
-  )
-}
-
 const TOKEN_END = 2n ** 63n
 
-/** A fencing token or an epoch: a whole number that a 64-bit column holds. */
+/** Accepts a fencing token or an epoch: a non-negative bigint that fits in a signed 64-bit column. */
 export function isToken(name: string, value: unknown): Check {
   return (
     (typeof value === 'bigint' && value >= 0n && value < TOKEN_END) ||
@@ -146,19 +122,8 @@ export function isToken(name: string, value: unknown): Check {
   )
 }
 
-/** A relation between two options; where one of them is no number, that is told by another check. */
-export function isAtMost(name: string, value: unknown, maxName: string, max: unknown): Check {
-  const related = typeof value !== 'number' || typeof max !== 'number' || value <= max
-  return related || `${name} (${value}) must be at most ${maxName} (${max})`
-}
-
-/** One of a few words. */
 export function isOneOf(name: string, value: unknown, words: readonly string[]): Check {
   return words.some((word) => word === value) || `${name} must be ${words.join(' or ')}, got ${show(value)}`
-}
-
-export function isBoolean(name: string, value: unknown): Check {
-  return typeof value === 'boolean' || `${name} must be true or false, got ${show(value)}`
 }
 
 export function isCount(name: string, value: unknown, min: number, max: number): Check {
@@ -169,8 +134,8 @@ export function isCount(name: string, value: unknown, min: number, max: number):
 }
 
 /**
- * A name that is stored: topic, group, scope. Quotes and any script are fine, since names travel as parameters;
- * a NUL is not (PostgreSQL cannot store it), nor is an unpaired surrogate (no UTF-8 form).
+ * Accepts a name that can be stored, such as a topic, group or scope. Quotes are safe, because names are sent
+ * as SQL parameters. PostgreSQL cannot store NUL, and UTF-8 cannot encode an unpaired surrogate.
  */
 export function isName(name: string, value: unknown, lengthMax = 200): Check {
   if (typeof value !== 'string' || value.length === 0)
@@ -182,7 +147,7 @@ export function isName(name: string, value: unknown, lengthMax = 200): Check {
   return true
 }
 
-/** A value in an error's words. Never its contents, and it never throws: an object may have no text. */
+/** Describes a value for an error message. Truncates strings, hides object contents, and never throws. */
 export function show(value: unknown): string {
   if (typeof value === 'string') return JSON.stringify(value.slice(0, 40))
   if (Array.isArray(value)) return 'an array'

@@ -1,14 +1,14 @@
 import type { Clock } from './clock.ts'
 
-/** Exponential back-off: the first wait is about `baseMs`, each further one doubles, none exceeds `capMs`. */
+/** Exponential back-off: the delay starts at about `baseMs` and doubles with each retry, up to `capMs`. */
 export interface Backoff {
   readonly baseMs: number
   readonly capMs: number
 }
 
 /**
- * The wait before retry number `attempt` (1 for the first). "Equal jitter": half of the exponential step is kept,
- * so that a retry is never at once, and half is random, so that contenders part.
+ * Returns the delay before retry number `attempt`, which starts at 1. Uses "equal jitter". Half of the delay
+ * is fixed, so a retry is never immediate. The other half is random, so competing clients spread out.
  *
  * @see Brooker, "Exponential Backoff and Jitter", AWS Architecture Blog, 2015
  */

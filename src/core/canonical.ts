@@ -1,6 +1,6 @@
 /**
- * A text that two values share exactly when they are equal: same type, same contents, the order of object keys, map
- * entries and set elements aside. Collision-free, so it can be the key of a cache. `undefined` and `null` are one.
+ * Serializes a value for use as a cache key. Two values produce the same string only if they are deeply
+ * equal. Ignores the order of object keys, map entries and set elements, and treats `undefined` as `null`.
  */
 export function canonical(value: unknown): string {
   switch (typeof value) {
@@ -9,7 +9,7 @@ export function canonical(value: unknown): string {
     case 'number':
       return Object.is(value, -0) ? '0' : String(value)
     case 'bigint':
-      // A whole number is the same number whether a format has two ways to write it or one.
+      // 1n equals 1, because only some input formats distinguish bigints from numbers.
       return String(value)
     case 'boolean':
       return value ? 'true' : 'false'
@@ -18,7 +18,7 @@ export function canonical(value: unknown): string {
     case 'object':
       break
     default:
-      throw new TypeError(`a ${typeof value} has no canonical text`)
+      throw new TypeError(`cannot serialize a ${typeof value}`)
   }
   if (value === null) return 'null'
   if (Array.isArray(value)) return `[${value.map(canonical).join(',')}]`

@@ -1,10 +1,10 @@
-/** The objects that subscribers of the channels receive. Public API: docs/reference/channels.md. */
+/** The event objects of the diagnostics channels. They are public API: see docs/reference/channels.md. */
 
 /** All events of one call receive the same object. */
 interface Call<Result = undefined> {
-  /** Set from `asyncStart` on, if the call has succeeded. */
+  /** Set before the `asyncStart` event if the call succeeded. */
   readonly result?: Result
-  /** Exists if the call has failed. Test with `'error' in call`, because code can throw undefined. */
+  /** Set if the call failed. Test with `'error' in call`, because code can throw undefined. */
   readonly error?: unknown
 }
 
@@ -13,11 +13,11 @@ export interface TracedMessage {
   readonly topic: string
   readonly key: string | null
   readonly headers: Readonly<Record<string, string>>
-  /** On the clock of the publishing store. */
+  /** The time of publishing, according to the clock of the publisher's store. */
   readonly publishedAtMs: number
 }
 
-/** The call of each tracing channel, by the name of the channel. */
+/** Maps the name of each tracing channel to its event object. */
 export interface ChannelCalls {
   'holdfast:transaction': Call & {
     readonly dialect: string
@@ -29,7 +29,7 @@ export interface ChannelCalls {
   'holdfast:publish': Call<{ readonly id: string }> & {
     readonly outbox: string
     readonly topic: string
-    /** A copy of the message's headers. Headers that a subscriber adds in `start` are stored with the message. */
+    /** A copy of the message's headers. Headers that a subscriber adds in `start` are stored too. */
     readonly headers: Record<string, string>
   }
   'holdfast:relay': Call<
@@ -62,7 +62,7 @@ export interface ChannelCalls {
     readonly engine: string
   }
   'holdfast:two-phase': Call & {
-    /** The name of the log of decisions. */
+    /** The name of the decision log. */
     readonly name: string
     readonly participants: readonly string[]
     readonly attempt: number
@@ -74,9 +74,9 @@ export interface ChannelCalls {
   }
 }
 
-/** Published on `holdfast:context` before work that does not belong to its caller's request. */
+/** Published on `holdfast:context` before work that must not inherit the request context of its caller. */
 export interface ContextChange {
   readonly owner: 'holdfast' | 'application'
-  /** The message for which a direct broker calls the application. */
+  /** Set if a direct broker is about to pass this message to the application's handler. */
   readonly message?: TracedMessage | undefined
 }

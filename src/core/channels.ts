@@ -1,16 +1,16 @@
 /**
- * The channels of `node:diagnostics_channel`, through which all metrics and traces leave.
+ * Holdfast's channels in `node:diagnostics_channel`. The metrics and tracing adapters subscribe to them.
  *
- * Invariant: a call behaves the same with and without subscribers. A value stays a value, a synchronous error stays
- * synchronous, and a rejection is unhandled exactly if the caller ignores it. Node's `tracePromise` turns values into
- * promises, so `trace` publishes the events itself.
+ * Invariant: a call behaves the same with and without subscribers. Synchronous results and errors stay
+ * synchronous, and a rejection is unhandled only if the caller ignores it. Node's `tracePromise` wraps every
+ * result in a promise, so `trace` publishes the events itself.
  */
 import { channel } from 'node:diagnostics_channel'
 import type { ChannelCalls, ContextChange } from './channel-calls.ts'
 
 /**
- * Holdfast's own subscribers put a function under this key to run the call in their context. `bindStore` cannot do that
- * for OpenTelemetry, whose AsyncLocalStorage is private.
+ * A built-in subscriber can store a wrapper function under this key of an event. The call then runs inside
+ * the wrapper. OpenTelemetry needs this instead of `bindStore`, because its AsyncLocalStorage is private.
  */
 export const AROUND = Symbol.for('holdfast.channels.around')
 
@@ -54,7 +54,7 @@ class Tracing<Name extends keyof ChannelCalls> {
     )
   }
 
-  /** Calls `run` between the events of `call`. Subscribers see only what `resultOf` returns, not the value itself. */
+  /** Calls `run` and publishes its events. `resultOf` selects the part of the result that subscribers see. */
   trace<T>(
     call: ChannelCalls[Name],
     run: () => T,
@@ -107,12 +107,12 @@ export const channels = {
 export const CONTEXT_CHANNEL = 'holdfast:context'
 const contextChannel = open(CONTEXT_CHANNEL)
 
-/** Runs polling, renewal or cleanup. Tracers ignore it, and all that it starts. */
+/** Runs internal work, such as polling. Tracers ignore this work and everything that it starts. */
 export function asOwnWork<T>(run: () => T): T {
   return changeContext({ owner: 'holdfast' }, run)
 }
 
-/** Runs a callback of the application from within Holdfast's own work, so that tracers see the callback. */
+/** Runs an application callback from within `asOwnWork`, and turns tracing back on for the callback. */
 export function asApplicationWork<T>(run: () => T, message?: ContextChange['message']): T {
   return changeContext({ owner: 'application', message }, run)
 }

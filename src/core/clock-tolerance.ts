@@ -1,6 +1,6 @@
 /**
- * A stored time that is further ahead than its writer can have intended, by more than this, shows that a clock was wrong.
- * Smaller differences are normal between machines, and their effect ends within this time.
+ * The clock skew that counts as normal between machines. If a stored time exceeds its latest plausible value
+ * by more than this, a clock was wrong. A smaller skew needs no repair, because its effect passes quickly.
  * @see docs/explanation/wrong-clocks.md
  */
 export const CLOCK_TOLERANCE_MS = 60_000

@@ -1,17 +1,17 @@
 import { setTimeout as delay } from 'node:timers/promises'
 
 /**
- * The one reader of time and randomness, so that tests and the explorer can govern both.
+ * The source of time and randomness. Tests and the race explorer replace it to control both.
  *
- * Units: milliseconds. `now` is for instants that people read; `monotonic` is for durations and deadlines and
- * never jumps. Whether a lease has ended is never judged by this clock but by the store's.
+ * All values are in milliseconds. Use `now` for timestamps. Use `monotonic`, which never jumps, for durations
+ * and deadlines. The store's clock, not this clock, decides whether a lease has expired.
  */
 export interface Clock {
   now(): number
   monotonic(): number
-  /** Resolves after `ms`; rejects with `signal.reason` when aborted first. */
+  /** Resolves after `ms`. Rejects with `signal.reason` if the signal aborts first. */
   sleep(ms: number, signal?: AbortSignal): Promise<void>
-  /** Uniform in [0, 1). */
+  /** Returns a uniformly distributed number in [0, 1). */
   random(): number
 }
 

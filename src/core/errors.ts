@@ -8,8 +8,8 @@ export interface HoldfastErrorOptions extends ErrorOptions {
 }
 
 /**
- * Every error that Holdfast throws. `code` is stable, `outcome` states what is known about the write, and `details` has
- * the values of the message.
+ * The class of all Holdfast errors. `code` is a stable identifier, `outcome` states whether the write took
+ * effect, and `details` holds the values that appear in the message. `error-table.ts` defines the codes.
  *
  * ```ts
  * if (isHoldfastError(error, 'CONSTRAINT_VIOLATED')) log.info({ constraint: error.details.constraint })
@@ -22,7 +22,7 @@ export class HoldfastError<Code extends ErrorCode = ErrorCode> extends Error {
   readonly code: Code
   readonly outcome: Outcome
   readonly details: ErrorDetails<Code>
-  /** A second error, which occurred during the cleanup after this one. */
+  /** Set if the cleanup after this error also failed. Holds the cleanup's error. */
   declare suppressed?: unknown
 
   constructor(code: Code, details: ErrorDetails<Code>, options: HoldfastErrorOptions = {}) {
@@ -35,27 +35,27 @@ export class HoldfastError<Code extends ErrorCode = ErrorCode> extends Error {
   }
 }
 
-/** An error of any code, as a union: a comparison with `code` narrows `details`. */
+/** The union of all errors. Comparing `code` narrows the type of `details`. */
 export type AnyHoldfastError = { [Code in ErrorCode]: HoldfastError<Code> }[ErrorCode]
 
 /**
- * Returns whether `error` is an error of Holdfast, and of this code if one is given. Use it instead of `instanceof`,
- * because a process may contain two copies of the package.
+ * Returns whether `error` is a Holdfast error, optionally with the given code. Use this function instead of
+ * `instanceof`, because a process may contain two copies of the package.
  */
 export function isHoldfastError<Code extends ErrorCode>(
   error: unknown,
   code: Code,
 ): error is HoldfastError<Code>
-export function isHoldfastError(error: unknown): error is HoldfastError | OlderError
+export function isHoldfastError(error: unknown): error is HoldfastError
 export function isHoldfastError(error: unknown, code?: string): boolean {
   if (!(error instanceof Error)) return false
-  const { code: found, outcome } = error as Partial<OlderError>
+  const { code: found, outcome } = error as Partial<HoldfastError>
   return typeof found === 'string' && OUTCOMES.has(outcome) && (code === undefined || found === code)
 }
 
 const OUTCOMES: ReadonlySet<unknown> = new Set(['applied', 'not-applied', 'unknown'])
 
-/** Returns whether waiting cannot fix the error, so that a background part ends with it. */
+/** Returns true if a retry cannot fix the error. A background part stops after such an error. */
 export function isPermanent(error: unknown): boolean {
   return kindOf(error)?.permanent === true
 }
@@ -66,11 +66,4 @@ export function remedyOf(error: unknown): string | undefined {
 
 function kindOf(error: unknown): ErrorKind | undefined {
   return isHoldfastError(error) ? (ERRORS as Record<string, ErrorKind>)[error.code] : undefined
-}
-
-/** The base of error classes in folders that are not converted to the table of codes yet. */
-export abstract class OlderError extends Error {
-  abstract readonly code: string
-  abstract readonly outcome: Outcome
-  suppressed?: unknown
 }

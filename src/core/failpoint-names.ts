@@ -1,4 +1,4 @@
-/** Every failpoint of Holdfast, in the order of docs/reference/failpoints.md, which says when each is reached. */
+/** All built-in failpoints. docs/reference/failpoints.md describes them in the same order. */
 export const failpointNames: readonly string[] = [
   'store.commit.before',
   'store.commit.after',
@@ -22,7 +22,7 @@ export const failpointNames: readonly string[] = [
   'inbox.consume.counted',
   'inbox.consume.committed',
   'inbox.consume.acked',
-  'inbox.consume.buried',
+  'inbox.consume.dead-lettered',
   'inbox.retry.begun',
   'inbox.retry.committed',
   'store-queue.append.inserted',

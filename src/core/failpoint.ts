@@ -1,21 +1,16 @@
-/**
- * A named place between two effects. Production code calls `failpoint('outbox.relay.published')`; nothing happens
- * unless `holdfast/testing` has armed the name, so the cost is one comparison.
- */
 export type FailpointHook = (name: string) => void | Promise<void>
 
 let hook: FailpointHook | undefined
 
-/** Installs the hook that `holdfast/testing` arms failpoints with; `undefined` disarms all. */
+/** Installs the function that runs at every failpoint. Pass `undefined` to remove it. */
 export function setFailpointHook(next: FailpointHook | undefined): void {
   hook = next
 }
 
+/**
+ * Marks a point at which a test can inject a crash, an error or a pause. Does nothing unless a test has armed
+ * the name through `holdfast/testing`. In production, the cost is one comparison.
+ */
 export function failpoint(name: string): void | Promise<void> {
   return hook === undefined ? undefined : hook(name)
-}
-
-/** For code that must stay synchronous; an asynchronous reaction to this place is not waited for. */
-export function failpointSync(name: string): void {
-  hook?.(name)
 }

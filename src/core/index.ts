@@ -6,19 +6,17 @@ export {
   hasMethods,
   isCount,
   isDuration,
-  isDurationOrZero,
   isFunction,
   isList,
   isName,
   isObject,
   isText,
-  optionsOf,
   show,
 } from './arguments.ts'
 export { type Backoff, backoffMs } from './backoff.ts'
 export { type Clock, systemClock } from './clock.ts'
-export { HoldfastError, isHoldfastError, isPermanent, OlderError, type Outcome } from './errors.ts'
-export { type FailpointHook, failpoint, failpointSync, setFailpointHook } from './failpoint.ts'
+export { HoldfastError, isHoldfastError, isPermanent, type Outcome } from './errors.ts'
+export { type FailpointHook, failpoint, setFailpointHook } from './failpoint.ts'
 export { canonicalJson, encodeJson } from './json.ts'
 export { type Log, silentLog } from './log.ts'
 export { PIPELINED_CONTROL, type PipelinedControl } from './pipelined-control.ts'

@@ -1,45 +1,52 @@
+/**
+ * Delays the creation of timers for long timeouts.
+ *
+ * Every transaction and request has a timeout, but most finish within milliseconds. Creating and clearing a
+ * timer for each caused a third of the overhead of a SQLite transaction. New alarms therefore wait in a list.
+ * One shared timer fires after `LAZY_DELAY_MS`, and only the alarms that are still active get a real timer.
+ */
 import { asOwnWork } from './channels.ts'
 
-/** One of this length may be `YOUNG_MS` late; a shorter one has its timer at once. */
+/** Timeouts shorter than this get their timer immediately, because a delay would be noticeable. */
 const LONG_MS = 1_000
 
-/** How old an alarm gets before it is given a timer, and so how late it may be. */
+/** The longest time that an alarm waits for its timer. The alarm may fire this much too late. */
 export const LAZY_DELAY_MS = 10
 
 interface Armable {
   arm(): void
 }
 
-let young: Armable[] = []
-let sweeping = false
-const plainSetTimeout = globalThis.setTimeout
+let pending: Armable[] = []
+let isScheduled = false
+const originalSetTimeout = globalThis.setTimeout
 
 /**
- * Calls `arm` of what is still there in `YOUNG_MS`, by one timer for all of that time. Most transactions and answers are
- * over before, and a timer of its own was a third of what a transaction of SQLite runs beside its statements; after each
- * wait for the disk that code is slow, since the caches are cold by then.
- *
- * False for a short one, and where timers are replaced (fake ones of a test, those of the explorer): there each has its own, in its own context.
+ * Schedules a call of `alarm.arm` within `LAZY_DELAY_MS`. Returns false if the caller must arm the alarm
+ * itself: the timeout is short, or a test or the race explorer has replaced `setTimeout`.
  */
-export function armLazily(one: Armable, ms: number): boolean {
-  if (ms < LONG_MS || globalThis.setTimeout !== plainSetTimeout) return false
-  young.push(one)
-  if (!sweeping) {
-    sweeping = true
-    // The alarms of all callers inherit the context of this timer.
-    asOwnWork(() => setTimeout(sweep, LAZY_DELAY_MS))
+export function armLazily(alarm: Armable, ms: number): boolean {
+  if (ms < LONG_MS || globalThis.setTimeout !== originalSetTimeout) return false
+  pending.push(alarm)
+  if (!isScheduled) {
+    isScheduled = true
+    // All pending alarms inherit this timer's async context, so it must not belong to a request.
+    asOwnWork(() => setTimeout(armPending, LAZY_DELAY_MS))
   }
   return true
 }
 
-/** Lets go of it where that costs nothing; else it must do nothing when it is armed after its end. */
-export function cancelLazyArming(one: Armable): void {
-  if (young.at(-1) === one) young.pop()
+/**
+ * Removes the alarm only if it is the newest, to avoid a search. Other cancelled alarms stay in the list, so
+ * their `arm` must do nothing.
+ */
+export function cancelLazyArming(alarm: Armable): void {
+  if (pending.at(-1) === alarm) pending.pop()
 }
 
-function sweep(): void {
-  sweeping = false
-  const grown = young
-  young = []
-  for (const one of grown) one.arm()
+function armPending(): void {
+  isScheduled = false
+  const alarms = pending
+  pending = []
+  for (const alarm of alarms) alarm.arm()
 }

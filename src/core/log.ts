@@ -4,7 +4,7 @@ import { isError, reasonOf, toInspectable } from './thrown.ts'
 
 export type LogFields = Readonly<Record<string, unknown>>
 
-/** The log of Holdfast's own code. `toLog` makes one from the logger of the application. */
+/** The logging interface that Holdfast uses internally. `toLog` adapts an application's logger to it. */
 export interface Log {
   debug(message: string, fields?: LogFields): void
   info(message: string, fields?: LogFields): void
@@ -13,7 +13,7 @@ export interface Log {
 }
 
 /**
- * The logger of an application: `console`, pino, winston, bunyan, the logger of NestJS, or any object with these methods.
+ * An application's logger: `console`, pino, winston, bunyan, NestJS, or any object with these methods.
  * Holdfast calls pino and bunyan as `warn(fields, message)` and all others as `warn(message, fields)`.
  */
 export interface Logger {
@@ -34,7 +34,7 @@ const nothing = (): void => {}
 /** Discards everything. Pass it as `log` to switch off the warnings that are printed by default. */
 export const silentLog: Log = { debug: nothing, info: nothing, warn: nothing, error: nothing }
 
-/** The only use of `console` outside the command line: warnings and errors must not disappear by default. */
+/** The default log. Prints warnings and errors, so that failures are visible without configuration. */
 export const consoleLog: Log = {
   debug: nothing,
   info: nothing,
@@ -45,10 +45,10 @@ export const consoleLog: Log = {
 const converted = new WeakMap<object, Log>()
 
 /**
- * Returns the log that writes to `logger`, by default warnings and errors to the console.
+ * Adapts an application's logger. Without a logger, warnings and errors go to the console.
  *
- * Fields are safe for `JSON.stringify`. The field `error` arrives as `err`, with message, stack, cause and remedy. A
- * logger that throws or rejects has no effect on the caller.
+ * The logger receives fields that are safe for `JSON.stringify`. The field `error` is renamed to `err` and
+ * contains the message, stack, cause and remedy. Errors thrown by the logger itself are ignored.
  */
 export function toLog(logger: Logger = consoleLog): Log {
   if (logger === consoleLog) return consoleLog
@@ -60,7 +60,10 @@ export function toLog(logger: Logger = consoleLog): Log {
   return log
 }
 
-/** Returns the log for a part within another part, whose start and stop are not worth a line. `log` is a result of `toLog`. */
+/**
+ * Lowers `info` lines to `debug`, so that a nested background part does not announce its start and stop.
+ * `log` must come from `toLog`.
+ */
 export function withInfoAsDebug(log: Log): Log {
   const quiet = { ...log, info: log.debug }
   converted.set(quiet, quiet)
@@ -84,7 +87,7 @@ function guarded(write: () => unknown): void {
     const result = write()
     if (result !== undefined) Promise.resolve(result).catch(nothing)
   } catch {
-    // The work goes on without the line.
+    // A failing logger must not interrupt the caller.
   }
 }
 
@@ -100,7 +103,7 @@ function toFields({ error, ...fields }: LogFields): Record<string, unknown> {
 
 const DEPTH_MAX = 5
 
-/** Converts what `JSON.stringify` rejects or loses: big integers, errors and deep or circular objects. */
+/** Converts values that `JSON.stringify` cannot handle: bigints, errors, and deep or circular objects. */
 function toJsonValue(value: unknown, depth: number): unknown {
   if (typeof value === 'bigint' || typeof value === 'symbol') return String(value)
   if (typeof value !== 'object' || value === null || value instanceof Date) return value
@@ -112,11 +115,11 @@ function toJsonValue(value: unknown, depth: number): unknown {
   )
 }
 
-/** The text of an error and its causes. Not its other fields, because they may hold rows. */
+/** Copies the standard fields of an error and its causes. Omits other fields, which may contain row data. */
 function describeThrown(thrown: Error, depth: number): object {
   const { name, message, stack, cause, code } = toInspectable(thrown) as Error & { readonly code?: unknown }
   return {
-    __proto__: null, // pino then takes the type from `name`
+    __proto__: null, // without a constructor, pino reads the error type from `name`
     name,
     message: message || reasonOf(thrown),
     ...((typeof code === 'string' || typeof code === 'number') && { code }),
@@ -126,7 +129,7 @@ function describeThrown(thrown: Error, depth: number): object {
   }
 }
 
-/** One line for the console, and the stack of errors that are not from Holdfast. Names and messages are escaped. */
+/** Formats a console line and escapes control characters. Adds the stack trace of non-Holdfast errors. */
 function toLine(message: string, { error, ...fields }: LogFields = {}): string {
   const details = Object.entries(fields)
     .filter(([, value]) => value !== undefined)

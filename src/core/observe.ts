@@ -4,12 +4,12 @@ import { systemClock } from './clock.ts'
 
 type OnEnd = (seconds: number) => void
 
-/** Each observer is called at the start of a call, and returns the function that is called at its end. */
+/** An observer runs when a traced call starts. It returns a function that runs when the call ends. */
 export type Observers = {
   readonly [Name in keyof ChannelCalls]?: (call: ChannelCalls[Name]) => OnEnd | undefined
 }
 
-/** Subscribes to tracing channels, and ignores calls that have started before. Returns the function that unsubscribes. */
+/** Subscribes to tracing channels, ignoring calls already in flight. Returns a function that unsubscribes. */
 export function observe(observers: Observers, onError: (error: unknown) => void): () => void {
   const stops = Object.entries(observers).flatMap(([name, observer]) => {
     const running = new WeakMap<object, { readonly onEnd: OnEnd; readonly startMs: number }>()
@@ -31,7 +31,10 @@ export function observe(observers: Observers, onError: (error: unknown) => void)
   }
 }
 
-/** Passes errors of `listener` to `onError`, because Node would end the process. Returns the function that unsubscribes. */
+/**
+ * Subscribes to a channel, and returns a function that unsubscribes. Errors of `listener` go to `onError`,
+ * because Node would treat them as uncaught exceptions.
+ */
 export function subscribeSafely<Event>(
   name: string,
   listener: (event: Event) => void,

@@ -1,5 +1,5 @@
 /**
- * Options are declared once, as a valibot schema: names, types, defaults, ranges and messages follow from it.
+ * Each options type is declared once, as a valibot schema that defines names, types, defaults and ranges.
  *
  * ```ts
  * const AcquireOptions = v.object({
@@ -21,14 +21,14 @@ type Entries = Readonly<Record<string, AnySchema>>
 type OptionsSchema = AnySchema & { readonly entries: Entries }
 
 /**
- * The entries of a schema for a handwritten interface, for options with functions or type parameters. With `satisfies`,
- * the compiler reports names that only one of the two has.
+ * Keeps a schema in sync with a handwritten options interface. With `satisfies EntriesOf<Options>`, the
+ * compiler reports any option that is missing from either the schema or the interface.
  */
 export type EntriesOf<Options> = { readonly [Name in keyof Required<Options>]: AnySchema }
 
 /**
- * Returns the options with their defaults.
- * @throws CONFIG_INVALID with all problems, unknown names included
+ * Validates the options and fills in their defaults.
+ * @throws CONFIG_INVALID with a list of all problems, including unknown option names
  */
 export function resolveOptions<Schema extends OptionsSchema>(
   subject: string,
@@ -49,7 +49,7 @@ function fail(subject: string, problems: readonly string[]): never {
 function problemOf(issue: v.BaseIssue<unknown>, schema: AnySchema): string {
   const path = v.getDotPath(issue)
   if (path === null) return issue.message
-  // valibot reports a missing entry without asking its schema, which has the better message.
+  // valibot's message for a missing entry is generic. The entry's own schema has a more helpful message.
   const isMissing = issue.type === 'object' && issue.input === undefined
   const entry = isMissing ? path.split('.').reduce(entryOf, schema as AnySchema | undefined) : undefined
   const message = entry && v.safeParse(entry, undefined).issues?.[0].message
@@ -70,7 +70,7 @@ function unknownNames(entries: Entries, given: object, prefix: string): string[]
   })
 }
 
-/** Returns the entries of a nested object, also if it is optional. */
+/** Returns the entries of an object schema, even if it is wrapped in `v.optional`. */
 function entriesOf(schema: AnySchema): Entries | undefined {
   const { entries, wrapped } = schema as { readonly entries?: Entries; readonly wrapped?: AnySchema }
   return entries ?? (wrapped && entriesOf(wrapped))
@@ -80,7 +80,7 @@ function isRecord(value: unknown): value is object {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
-/** A schema for one value. The message follows the name of the option: "ttlMs must be …, got …". */
+/** Creates a schema from a predicate. Its error reads "<option> must be <expected>, got <value>". */
 export function valueThat<T>(
   expected: string,
   isValid: (value: unknown) => boolean,
@@ -88,10 +88,10 @@ export function valueThat<T>(
   return v.custom<T>(isValid, ({ input }) => `must be ${expected}, got ${show(input)}`) as never
 }
 
-/** The longest time that a timer of Node can wait. */
+/** The longest delay that `setTimeout` supports. */
 export const TIMER_MAX_MS = 2_147_483_647
 
-/** A number of milliseconds for which a timer can wait. */
+/** A duration in milliseconds. By default, it must be positive and short enough for `setTimeout`. */
 export function durationMs({
   min,
   max = TIMER_MAX_MS,
@@ -106,7 +106,7 @@ export function durationMs({
   )
 }
 
-/** An age of any length, because no timer waits for it. */
+/** An age in milliseconds. It has no upper limit, because it is never passed to a timer. */
 export const ageMs = valueThat<number>(
   'a number of milliseconds, 0 or more',
   (value) => Number.isFinite(value) && (value as number) >= 0,
@@ -119,7 +119,7 @@ export function count(min: number, max: number) {
   )
 }
 
-/** A name that is stored, such as a topic. PostgreSQL cannot store NUL, and an unpaired surrogate has no UTF-8 form. */
+/** A stored name, such as a topic. PostgreSQL cannot store NUL; UTF-8 cannot encode unpaired surrogates. */
 export function storedName(lengthMax = 200) {
   return valueThat<string>(
     `a string of 1 to ${lengthMax} characters without NUL and unpaired surrogates`,
@@ -132,7 +132,7 @@ export function storedName(lengthMax = 200) {
   )
 }
 
-/** A fencing token or an epoch, which a 64-bit column holds. */
+/** A fencing token or an epoch. It must fit in a signed 64-bit column. */
 export const storedToken = valueThat<bigint>(
   'a bigint from 0 to 2^63 - 1',
   (value) => typeof value === 'bigint' && BigInt.asUintN(63, value) === value,
@@ -147,12 +147,12 @@ export function oneOf<const Word extends string>(...words: readonly Word[]) {
   )
 }
 
-/** A function. Its type is stated by the caller, because it cannot be checked. */
+/** Accepts any function. The signature `T` cannot be checked at run time. */
 export function functionOf<T>() {
   return valueThat<T>('a function', (value) => typeof value === 'function')
 }
 
-/** An object of another part or of a driver. It is recognized by its methods, because two copies of a package can meet. */
+/** Recognizes an object by its methods. `instanceof` would fail if a package is installed twice. */
 export function objectWith<T>(what: string, ...methods: readonly string[]) {
   return valueThat<T>(
     `${what} with ${methods.map((name) => `${name}()`).join(', ')}`,
@@ -175,7 +175,7 @@ export const log = v.optional(
   consoleLog,
 )
 
-/** Reports if option `name` is greater than option `maxName`. Both must be numbers with a default or required. */
+/** Checks that the option `name` does not exceed the option `maxName`. Ignores non-numeric values. */
 export function isAtMost<Options extends Readonly<Record<string, unknown>>>(
   name: keyof Options & string,
   maxName: keyof Options & string,

@@ -1,8 +1,11 @@
-/** What a driver's query object sends along with its own statement, in one flight: BEGIN before it, COMMIT behind it. */
+/** Statements that are sent in the same round trip as a query: BEGIN before the query, COMMIT after it. */
 export interface PipelinedControl {
   readonly before: string | undefined
   readonly after: string | undefined
 }
 
-/** Where such a query object says so, for those who watch what a connection sends and would see the statement alone. */
-export const PIPELINED_CONTROL: unique symbol = Symbol('holdfast.companions')
+/**
+ * The key under which a query object exposes its `PipelinedControl`. Code that intercepts a connection's
+ * queries would otherwise miss the BEGIN and the COMMIT.
+ */
+export const PIPELINED_CONTROL: unique symbol = Symbol('holdfast.pipelinedControl')

@@ -1,8 +1,8 @@
-/** How long to keep looking at the quickest pace after something was found. */
+/** How long polling stays at the shortest interval after a poll has found work. */
 export const LINGER_MS = 200
 
-/** A pause is at most this part of the silence before it. */
-export const SILENCE_PART = 5
+/** After `LINGER_MS`, the interval is the idle time divided by this number. */
+export const IDLE_DIVISOR = 5
 
 export interface PollBounds {
   readonly minMs: number
@@ -10,37 +10,40 @@ export interface PollBounds {
 }
 
 /**
- * How often to look for what nothing announces: messages of other processes.
+ * Decides how often relays and the store queue poll for messages from other processes.
  *
- * While they come, every `minMs`, and so for `LINGER_MS` after the last one: a trickle of 200 a second has gaps of 5 ms,
- * and backing off inside them would make each message wait. Then a pause is a fifth of the silence so far, up to
- * `maxMs`: what comes after a gap waits a tenth of that gap on average, whether gaps are of a second or of ten, and the
- * looks that a gap costs grow only with its logarithm. The start counts as something found a lingering ago. What this
- * process wrote itself must not count as found, announced or not: it would keep the quick pace up for nothing.
- * Times are on the monotonic clock. No I/O, no clock.
+ * - Busy: the interval is `minMs` until `LINGER_MS` after the last message. Even a steady stream has short
+ *   gaps, and backing off during these gaps would delay every message.
+ * - Idle: the interval is a fifth of the time since the last message, up to `maxMs`. The next message then
+ *   waits a tenth of the idle time on average. Below `maxMs`, the number of polls grows only logarithmically.
+ *
+ * A new instance starts at the beginning of the idle phase. Callers must not report messages of their own
+ * process as found. Those messages need no polling, and would keep the interval short for no benefit.
+ *
+ * The class does no I/O. Callers pass in times from the monotonic clock.
  */
 export class PollInterval {
   nextAtMs = 0
   #lastFoundMs: number | undefined
   #pauseMs = 0
 
-  /** The pause that follows the last look. */
+  /** The time between the last poll and the next. */
   get pauseMs(): number {
     return this.#pauseMs
   }
 
-  /** After each look. */
-  looked(found: boolean, nowMs: number, { minMs, maxMs }: PollBounds): void {
+  /** Records whether a poll found work, and schedules the next poll. */
+  recordPoll(found: boolean, nowMs: number, { minMs, maxMs }: PollBounds): void {
     if (found) this.#lastFoundMs = nowMs
     this.#lastFoundMs ??= nowMs - LINGER_MS
-    const silenceMs = nowMs - this.#lastFoundMs
-    const wantedMs = silenceMs < LINGER_MS ? minMs : silenceMs / SILENCE_PART
+    const idleMs = nowMs - this.#lastFoundMs
+    const wantedMs = idleMs < LINGER_MS ? minMs : idleMs / IDLE_DIVISOR
     this.#pauseMs = Math.min(maxMs, Math.max(minMs, wantedMs))
     this.nextAtMs = nowMs + this.#pauseMs
   }
 
-  /** Looks at once. */
-  lookNow(): void {
+  /** Makes the next poll due immediately. */
+  pollNow(): void {
     this.nextAtMs = 0
   }
 }

@@ -1,4 +1,4 @@
-/** A duration for people: the largest unit that keeps two digits or more of meaning. */
+/** Formats a duration in a readable unit, such as "250 ms", "1.5 s" or "3 h". */
 export function printAge(ms: number): string {
   const sign = ms < 0 ? '-' : ''
   const n = Math.abs(ms)

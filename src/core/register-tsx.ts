@@ -10,8 +10,9 @@ interface TsxManifest {
 }
 
 /**
- * Has this thread run TypeScript by the `tsx` that the file's project has installed; false where it has none. Each thread
- * does so for itself: before Node 22 a worker does not inherit what its parent registered, nor does `--import tsx` reach it.
+ * Lets this thread import TypeScript, using the `tsx` of the project that contains `path`. Returns false if
+ * `tsx` is not installed. Every thread must call this function: before Node 22, a worker thread inherits
+ * neither its parent's loader hooks nor `--import tsx`.
  */
 export async function registerTsx(path: string): Promise<boolean> {
   let manifest: string
@@ -20,9 +21,9 @@ export async function registerTsx(path: string): Promise<boolean> {
   } catch {
     return false
   }
-  // Loaded as a module, since the face of tsx for require() looks for its loader in the wrong place.
+  // Import the ES module build of tsx. Its CommonJS build searches for the loader in the wrong folder.
   const { exports } = JSON.parse(readFileSync(manifest, 'utf8')) as TsxManifest
-  // Both: a file is CommonJS where its package does not say "type": "module".
+  // Register both loaders, because a package without "type": "module" uses CommonJS.
   for (const entry of ['./cjs/api', './esm/api'] as const) {
     const api = new URL(exports[entry].import.default, pathToFileURL(manifest))
     const { register } = (await import(api.href)) as { register(): unknown }

@@ -1,8 +1,8 @@
 import { HoldfastError, type PayloadIssue } from './errors.ts'
 
 /**
- * The Standard Schema interface, version 1, which zod, valibot and arktype implement. Copied, as its authors advise,
- * so that Holdfast depends on no schema library.
+ * Version 1 of the Standard Schema interface, which zod, valibot and arktype implement. It is copied here, as
+ * its authors advise. Applications can use any library that implements it.
  *
  * @see https://standardschema.dev
  */
@@ -28,32 +28,32 @@ export type SchemaInput<S> = S extends StandardSchemaV1<infer Input, unknown> ? 
 export type SchemaOutput<S> = S extends StandardSchemaV1<unknown, infer Output> ? Output : never
 
 /**
- * Checks `value` and returns the schema's output (defaults filled, values transformed).
- * Stays synchronous where the schema does.
+ * Validates `value` and returns the schema's output, with defaults and transformations applied. Returns a
+ * promise only if the schema is asynchronous.
  *
- * @throws PAYLOAD_INVALID with the path of every field that does not fit, and no contents of `value`: valibot and arktype
- * quote what they met, so their words are in `detail` alone
+ * @throws PAYLOAD_INVALID with the path of every invalid field. The schema library's own messages may quote
+ * the value, so they appear only in the `detail` of each issue.
  */
 export function checkSchema<Output>(
   subject: string,
   schema: StandardSchemaV1<unknown, Output>,
   value: unknown,
 ): Output | Promise<Output> {
-  const settle = (result: StandardResult<Output>): Output => {
+  const unwrap = (result: StandardResult<Output>): Output => {
     if (result.issues === undefined) return result.value
     throw new HoldfastError('PAYLOAD_INVALID', {
-      subject: subject,
+      subject,
       issues: result.issues.map((issue) => new SchemaIssue(issue, value)),
     })
   }
   const result = schema['~standard'].validate(value)
-  return result instanceof Promise ? result.then(settle) : settle(result)
+  return result instanceof Promise ? result.then(unwrap) : unwrap(result)
 }
 
 class SchemaIssue implements PayloadIssue {
   readonly path: string
   readonly message: string
-  /** Private, so that logs and JSON show it only where somebody asks for it. */
+  /** May quote the value. A private field keeps it out of logs and JSON. */
   readonly #detail: string
 
   constructor({ path = [], message }: StandardIssue, value: unknown) {
@@ -63,7 +63,7 @@ class SchemaIssue implements PayloadIssue {
       '$',
     )
     const kind = kindOf(keys.reduce(fieldOf, value))
-    // Not "missing": the path may name what a transformation of the schema makes, which the value need not have.
+    // "Missing" would be misleading: the path may refer to a field that the schema's transformation creates.
     this.message = kind === undefined ? 'not given' : `${kind} that does not fit the schema`
     this.#detail = message
   }
@@ -77,7 +77,7 @@ function fieldOf(value: unknown, key: PropertyKey): unknown {
   return (value as Record<PropertyKey, unknown> | null | undefined)?.[key]
 }
 
-/** What a value is, without what it says; undefined where there is none. */
+/** Describes the value's type without its content. Returns undefined if the value is undefined. */
 function kindOf(value: unknown): string | undefined {
   if (value === undefined || value === null) return value === null ? 'a null' : undefined
   if (Array.isArray(value)) return 'an array'

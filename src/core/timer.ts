@@ -1,21 +1,20 @@
 import { type Clock, systemClock } from './clock.ts'
 import { armLazily, cancelLazyArming } from './lazy-timers.ts'
 
-/** Something that happens once, unless it is cancelled first. */
+/** A scheduled call that can be cancelled. */
 export interface Alarm {
   cancel(): void
 }
 
 /**
- * Calls `act` after `ms`, unless cancelled first. On the system clock, one of a second or more is given its timer when it has
- * lived for a while, and may be that much late: every lock and every answer that is waited for has one, and most are over before.
- * It does not keep the process alive when `idle` is set.
+ * Calls `act` after `ms`, unless the alarm is cancelled first. On the system clock, a long alarm may fire up
+ * to `LAZY_DELAY_MS` late (see `lazy-timers.ts`). With `idle`, the alarm does not keep the process alive.
  */
 export function after(clock: Clock, ms: number, act: () => void, { idle = false } = {}): Alarm {
   if (clock === systemClock) return new TimerAlarm(ms, act, idle)
-  const over = new AbortController()
-  clock.sleep(ms, over.signal).then(act, () => {})
-  return { cancel: () => over.abort() }
+  const cancelled = new AbortController()
+  clock.sleep(ms, cancelled.signal).then(act, () => {})
+  return { cancel: () => cancelled.abort() }
 }
 
 class TimerAlarm implements Alarm {
@@ -23,7 +22,7 @@ class TimerAlarm implements Alarm {
   readonly #act: () => void
   readonly #idle: boolean
   #timer: NodeJS.Timeout | undefined
-  #over = false
+  #isCancelled = false
 
   constructor(ms: number, act: () => void, idle: boolean) {
     this.#ms = ms
@@ -33,27 +32,27 @@ class TimerAlarm implements Alarm {
   }
 
   arm(): void {
-    if (this.#over) return
+    if (this.#isCancelled) return
     this.#timer = setTimeout(this.#act, this.#ms)
     if (this.#idle) this.#timer.unref()
   }
 
   cancel(): void {
-    this.#over = true
+    this.#isCancelled = true
     if (this.#timer === undefined) cancelLazyArming(this)
     else clearTimeout(this.#timer)
   }
 }
 
-/** Rejects with `late()` when `promise` has not settled after `ms`. The promise itself goes on. */
+/** Rejects with `timeoutError()` if `promise` has not settled after `ms`. Does not cancel the work. */
 export function within<T>(
   clock: Clock,
   ms: number,
   promise: Promise<T>,
-  late: () => unknown = () => new Error(`no answer within ${ms} ms`),
+  timeoutError: () => unknown = () => new Error(`no answer within ${ms} ms`),
 ): Promise<T> {
   return new Promise<T>((resolve, reject) => {
-    const alarm = after(clock, ms, () => reject(late()))
+    const alarm = after(clock, ms, () => reject(timeoutError()))
     promise.then(
       (value) => {
         alarm.cancel()

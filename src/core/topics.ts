@@ -4,19 +4,22 @@ import { count, type EntriesOf, oneOf, resolveOptions, storedName, valueThat } f
 import type { StandardSchemaV1 } from './standard-schema.ts'
 
 export interface TopicOptions {
-  /** A Standard Schema (zod, valibot, arktype). `publish` accepts its input, and handlers receive its output. */
+  /** A Standard Schema (zod, valibot, arktype). `publish` accepts its input; handlers receive its output. */
   readonly schema?: StandardSchemaV1
   /**
-   * The treatment of later messages of a key while one fails, in the relay or in a consumer. `block` (default): they wait,
-   * which keeps the order. `skip`: they overtake it.
+   * Controls later messages with the same key while a message fails in the relay or in a consumer. With
+   * `block` (the default), they wait, which preserves the order. With `skip`, they overtake the message.
    */
   readonly onFailure?: 'block' | 'skip'
   /**
-   * `publish` (default): messages of concurrent transactions have no order. `commit`: publishing locks the key until
-   * COMMIT, so that the messages of a key are published in the order of the commits.
+   * With `publish` (the default), messages of concurrent transactions have no defined order. With `commit`,
+   * publishing locks the key until COMMIT, so messages with the same key are sent in commit order.
    */
   readonly order?: 'publish' | 'commit'
-  /** Attempts of the relay, and of each consumer, before a message becomes a dead letter. Default: their `retry.attemptsMax`. */
+  /**
+   * The number of failed attempts after which a message becomes a dead letter. Overrides `retry.attemptsMax`
+   * of the relay and of each consumer.
+   */
   readonly attemptsMax?: number
 }
 
@@ -26,7 +29,7 @@ export type Topics = Readonly<Record<string, TopicOptions>>
 export type TopicName<T extends Topics> = keyof T & string
 
 /**
- * Declares topics once, for publishers and consumers. Returns `topics` with their names and payloads as types.
+ * Declares topics for publishers and consumers. Returns `topics`, with types inferred for names and payloads.
  * @throws CONFIG_INVALID with all problems
  */
 export function defineTopics<const T extends Topics>(topics: T): T {
@@ -37,7 +40,7 @@ export function defineTopics<const T extends Topics>(topics: T): T {
 const topicEntries = {
   schema: v.optional(
     valueThat<StandardSchemaV1>(
-      'a Standard Schema, such as one of zod, valibot or arktype',
+      'a Standard Schema, for example from zod, valibot or arktype',
       (value) => isSchema('schema', value) === true,
     ),
   ),
@@ -52,7 +55,7 @@ const Topic = v.strictObject(topicEntries, ({ expected }) =>
     : 'must be an object',
 ) as v.GenericSchema<TopicOptions>
 
-/** Resolves to a Map, because a topic may be called "constructor". */
+/** Converts the topics to a Map. With a plain object, a topic named "constructor" would be unsafe. */
 export const topicsOption = v.pipe(
   valueThat<Topics>('an object', (topics) => isObject('topics', topics) === true),
   v.transform((topics) => new Map(Object.entries(topics))),

@@ -1,23 +1,22 @@
 import { fileURLToPath } from 'node:url'
 
-/** A line of a stack that lies in a file of the user's. */
+/** A stack frame in the user's code. */
 export interface UsersFrame {
-  /** Without the blanks before it. */
+  /** The line of the stack trace, without indentation. */
   readonly text: string
   readonly file: string
   readonly line: number
 }
 
-/** This package. */
-const OURS = fileURLToPath(new URL('..', import.meta.url))
+const PACKAGE_ROOT = fileURLToPath(new URL('..', import.meta.url))
 
-/** The lines of a stack that are of the user's own files: not of Node, of a package, or of this one. The innermost first. */
+/** Returns the frames in the user's code, innermost first. Omits Node, Holdfast and other dependencies. */
 export function usersFrames(stack: string): UsersFrame[] {
   return stack.split('\n').flatMap((text) => {
     const [, at = '', line] =
       /^\s*at (?:.*?\(|async )?((?:file:\/\/|\/|[A-Za-z]:[\\/])[^()]*):(\d+):\d+\)?$/.exec(text) ?? []
     const file = at.startsWith('file:') ? fileURLToPath(at) : at
-    if (file === '' || file.startsWith(OURS) || /[\\/]node_modules[\\/]/.test(file)) return []
+    if (file === '' || file.startsWith(PACKAGE_ROOT) || /[\\/]node_modules[\\/]/.test(file)) return []
     return [{ text: text.trim(), file, line: Number(line) }]
   })
 }

@@ -1,16 +1,16 @@
-/** Wakes a loop. `wait` returns at the first `ring` since the previous `wait`, or after `ms`. */
+/** Wakes a sleeping loop. After a `notify` while the loop is busy, the next `wait` returns immediately. */
 export class Wakeup {
-  #rung = false
+  #isNotified = false
   #waiter: (() => void) | undefined
 
-  ring(): void {
-    this.#rung = true
+  notify(): void {
+    this.#isNotified = true
     this.#waiter?.()
   }
 
-  /** Resolves early if the bell rings or `signal` fires. Never rejects. */
+  /** Resolves after `ms`, or earlier if `notify` is called or `signal` aborts. Never rejects. */
   async wait(ms: number, signal?: AbortSignal): Promise<void> {
-    if (!this.#rung && !signal?.aborted) {
+    if (!this.#isNotified && !signal?.aborted) {
       await new Promise<void>((resolve) => {
         const wake = (): void => {
           clearTimeout(timer)
@@ -23,6 +23,6 @@ export class Wakeup {
         this.#waiter = wake
       })
     }
-    this.#rung = false
+    this.#isNotified = false
   }
 }

@@ -283,7 +283,7 @@ export class HandlerRunner {
         ...logFieldsOf(work),
         error,
       })
-      await failpoint('inbox.consume.buried')
+      await failpoint('inbox.consume.dead-lettered')
       work.delivery.ack()
       return { kind: 'settled' }
     } catch (second) {

@@ -63,7 +63,7 @@ export async function requestLock(
           if (queueing.wait) {
             unwatch ??= engine.watch(request, (grant) => {
               pushedGrant = grant ?? pushedGrant
-              wakeup.ring()
+              wakeup.notify()
             })
           }
           reply = await orAbort(within(clock, Math.min(LOCK_REPLY_TIMEOUT_MS, leftMs), inFlight), signal)

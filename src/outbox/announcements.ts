@@ -65,13 +65,13 @@ export interface ListenOptions {
   readonly open: OpenListenClient
   readonly log: Log
   /** Receives the partitions of a commit, or undefined if any partition may have new messages. */
-  readonly onHeard: (partitions: readonly number[] | undefined) => void
+  readonly onNotification: (partitions: readonly number[] | undefined) => void
 }
 
 /** Creates a listener without starting it. @throws UNSUPPORTED */
 export function listenForCommits(
   store: Store,
-  { name, open, log, onHeard }: ListenOptions,
+  { name, open, log, onNotification }: ListenOptions,
 ): NotificationListener {
   const channel = channelOf(store, 'outbox', name)
   let isBroken = false
@@ -79,12 +79,12 @@ export function listenForCommits(
     clock: store.clock,
     open,
     listen: notifyOf(store, 'relay({ listen })').listen(channel),
-    onHeard: (payload) => {
+    onNotification: (payload) => {
       if (isBroken && listener.working) {
         isBroken = false
         log.info('the relay is notified of commits of other processes again', { channel })
       }
-      onHeard(toPartitions(payload))
+      onNotification(toPartitions(payload))
     },
     onBroken: (error) => {
       if (!isBroken)

@@ -68,7 +68,7 @@ export class Deleter {
     }))
     for (const row of identities) partition.deleting.add(row)
     this.#waiting += identities.length
-    if (this.#waiting >= this.#context.options.batchSize) this.#batchFull.ring()
+    if (this.#waiting >= this.#context.options.batchSize) this.#batchFull.notify()
     this.#push({ partition, rows: identities, isContended: false })
   }
 
@@ -107,7 +107,7 @@ export class Deleter {
       }
       this.#queue.splice(0, batch.length)
       for (const stored of batch) this.#deleted(stored, locked)
-      wakeup.ring()
+      wakeup.notify()
     }
     this.#running = undefined
   }

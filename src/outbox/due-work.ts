@@ -93,7 +93,7 @@ export class DueWork {
       )
       .finally(() => {
         this.running = undefined
-        context.wakeup.ring()
+        context.wakeup.notify()
       })
   }
 
@@ -143,7 +143,7 @@ export class DueWork {
       this.#pausedUntilMs = hasAdvanced ? 0 : this.#now() + this.#pauseMs(nowMs)
       this.#retrying.delete(partition)
       this.#context.nextDueAtMs = 0
-      this.#context.wakeup.ring()
+      this.#context.wakeup.notify()
     })
   }
 
@@ -155,7 +155,7 @@ export class DueWork {
     partition.lastMovedId = ids.at(-1)
     await failpoint('outbox.relay.moved')
     partition.dirty = true
-    wakeup.ring()
+    wakeup.notify()
     if (ids.length === MOVE_MAX) await store.clock.sleep(this.#pauseMs(startedMs))
   }
 

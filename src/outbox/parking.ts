@@ -59,10 +59,10 @@ export function moveInTransaction<T>(
   { signal }: PartitionName,
   work: (tx: Transaction) => Promise<T>,
 ): Promise<T> {
-  const { limitSilence } = store.dialect
+  const { setIdleTimeout } = store.dialect
   return store.transaction(
     async (tx) => {
-      if (limitSilence !== undefined) await tx.query(limitSilence(TIMEOUT_MS))
+      if (setIdleTimeout !== undefined) await tx.query(setIdleTimeout(TIMEOUT_MS))
       return work(tx)
     },
     { isolation: 'read-committed', timeoutMs: TIMEOUT_MS, ...(signal && { signal }) },

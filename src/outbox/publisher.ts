@@ -111,7 +111,7 @@ export class RelayPublisher {
       route.pausedUntilMs = context.store.clock.monotonic() + route.storing.failed(error)
     } finally {
       partition.published(route)
-      context.wakeup.ring()
+      context.wakeup.notify()
     }
   }
 

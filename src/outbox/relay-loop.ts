@@ -113,8 +113,8 @@ export class RelayLoop implements LocalRelay {
         name: outbox.name,
         open: options.listen,
         log: life.log,
-        onHeard: (partitions) => {
-          if (partitions === undefined) this.#pollInterval.lookNow()
+        onNotification: (partitions) => {
+          if (partitions === undefined) this.#pollInterval.pollNow()
           this.wake(partitions)
         },
       })
@@ -186,8 +186,8 @@ export class RelayLoop implements LocalRelay {
     this.#due.startDrain()
     this.#markAll() // a poll that is running now may have missed the caller's commits
     for (const { ready, parked } of partitions.values()) ready.pausedUntilMs = parked.pausedUntilMs = 0
-    this.#pollInterval.lookNow()
-    wakeup.ring()
+    this.#pollInterval.pollNow()
+    wakeup.notify()
     return this.idle()
   }
 
@@ -211,7 +211,7 @@ export class RelayLoop implements LocalRelay {
       partition.dirty = true
       if (partition.isOpen) held++
     }
-    wakeup.ring()
+    wakeup.notify()
     return held === (ids?.length ?? OUTBOX_PARTITIONS)
   }
 
@@ -221,11 +221,11 @@ export class RelayLoop implements LocalRelay {
     partitions.set(partition.id, partition)
     lease.signal.addEventListener('abort', () => {
       if (partitions.get(partition.id) === partition) partitions.delete(partition.id)
-      wakeup.ring()
+      wakeup.notify()
     })
     this.#context.nextDueAtMs = 0
-    this.#gained.ring()
-    wakeup.ring()
+    this.#gained.notify()
+    wakeup.notify()
     return partition
   }
 
@@ -276,7 +276,7 @@ export class RelayLoop implements LocalRelay {
         const isEmpty = isQuiet && (await this.#access(() => this.#probe())) !== true
         const found = !isEmpty && (await this.#poll())
         const bounds = relayPollBounds(options, this.#listener?.working === true)
-        this.#pollInterval.looked(found, life.clock.monotonic(), bounds)
+        this.#pollInterval.recordPoll(found, life.clock.monotonic(), bounds)
         return
       }
       case 'read':

@@ -7,7 +7,7 @@ import { systemClock } from '../core/clock.ts'
 import { HoldfastError } from '../core/errors.ts'
 import type { Log } from '../core/log.ts'
 import { messageOf } from '../core/thrown.ts'
-import { FailureLines } from '../worker/failure-lines.ts'
+import { FailureLogLimiter } from '../worker/failure-log-limiter.ts'
 import { ServerConnection } from './connection.ts'
 import type { MethodHandler } from './handler.ts'
 import type { Settings } from './options.ts'
@@ -76,9 +76,9 @@ function evictUnauthenticated(connections: Set<ServerConnection>): boolean {
 }
 
 function limitedWarnings(log: Log): Service['warn'] {
-  const byMessage = new Map<string, FailureLines>()
+  const byMessage = new Map<string, FailureLogLimiter>()
   return (message, fields) => {
-    const lines = byMessage.get(message) ?? new FailureLines()
+    const lines = byMessage.get(message) ?? new FailureLogLimiter()
     byMessage.set(message, lines)
     if (lines.failed(systemClock.monotonic())) log.warn(message, fields)
   }

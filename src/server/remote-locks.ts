@@ -116,7 +116,7 @@ export class RemoteLocks {
     const endMs = this.#nowMs() + waitMs
     const wait = waitMs > 0
     const wakeup = new Wakeup()
-    const unwatch = wait ? this.#engine.watch(request, () => wakeup.ring()) : undefined
+    const unwatch = wait ? this.#engine.watch(request, () => wakeup.notify()) : undefined
     try {
       for (;;) {
         const answer = await this.#engine

@@ -98,7 +98,7 @@ export interface Dialect {
   readonly serverRun: Sql
 
   /** Makes the server end this transaction if the client is idle for `ms`. Undefined on SQLite. */
-  readonly limitSilence: ((ms: number) => Sql) | undefined
+  readonly setIdleTimeout: ((ms: number) => Sql) | undefined
 
   /**
    * Builds one statement that deletes the rows that match `where` and whose `key` is in `rows`. The columns
@@ -134,12 +134,12 @@ export interface Dialect {
    * setting. It keeps a stronger setting. Ignore its value. SQL NULL if durability cannot be set per
    * transaction.
    */
-  readonly insistOnDurability: Sql
+  readonly forceDurableCommit: Sql
   /**
    * A query that returns a row if the store's settings allow a power failure to undo commits. Undefined if
    * each transaction can override those settings.
    */
-  readonly isForgetful: Sql | undefined
+  readonly weakDurabilityQuery: Sql | undefined
 
   /** Notifications between processes. Undefined if the database does not support them. */
   readonly notify: Notify | undefined

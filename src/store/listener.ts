@@ -25,7 +25,7 @@ export interface ListenerOptions {
    * Receives the payload of each notification. Receives undefined after every connect and disconnect, because
    * notifications may have been missed.
    */
-  readonly onHeard: (payload: string | undefined) => void
+  readonly onNotification: (payload: string | undefined) => void
   /** Called if the connection broke or could not be opened. The listener reconnects after `waitMs`. */
   readonly onBroken?: (error: unknown, waitMs: number) => void
 }
@@ -94,7 +94,7 @@ export class NotificationListener {
 
   /** Listens until the connection fails or the listener stops, and then throws the reason. */
   async #listenOnce(onListening: () => void): Promise<never> {
-    const { clock, open, listen, onHeard } = this.#options
+    const { clock, open, listen, onNotification } = this.#options
     const opening = open()
     let client: ListenClient
     try {
@@ -110,12 +110,12 @@ export class NotificationListener {
       )
     })
     broken.catch(() => {})
-    client.on('notification', ({ payload }) => onHeard(payload))
+    client.on('notification', ({ payload }) => onNotification(payload))
     try {
       await this.#within(Promise.race([client.query(listen), broken]))
       this.#working = true
       onListening()
-      onHeard(undefined)
+      onNotification(undefined)
       for (;;) {
         await Promise.race([clock.sleep(CHECK_EVERY_MS, this.#halt.signal), broken])
         await this.#within(Promise.race([client.query('select 1'), broken]))
@@ -123,7 +123,7 @@ export class NotificationListener {
     } finally {
       if (this.#working) {
         this.#working = false
-        onHeard(undefined)
+        onNotification(undefined)
       }
       void client.end().catch(() => {})
     }

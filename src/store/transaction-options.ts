@@ -1,5 +1,4 @@
 import * as v from 'valibot'
-import { type Check, isOneOf } from '../core/arguments.ts'
 import {
   abortSignal,
   count,
@@ -27,11 +26,6 @@ export const URGENT = { urgent: true, timeoutMs: 10_000, retries: DEFAULT_LIMITS
 
 const LEVELS = ['read-committed', 'repeatable-read', 'serializable'] as const
 export const isolation = oneOf(...LEVELS)
-
-/** For callers whose options are not declared as a schema yet. */
-export function isIsolation(value: unknown): Check {
-  return isOneOf('isolation', value, LEVELS)
-}
 
 const Options = v.pipe(
   v.object({

@@ -59,7 +59,7 @@ const COLUMNS = ['id', 'log', 'decision', 'participants', 'decided_by', 'decided
 function decisionRow(store: Store, decision: Decision, row: NewDecision, atMs: Sql): Sql {
   const { id, log, participants, decidedBy } = row
   return sql`select ${id}, ${log}, ${decision}, ${JSON.stringify(participants)}, ${decidedBy}, ${atMs}
-    from (select ${store.dialect.insistOnDurability} as durable) as setting where coalesce(setting.durable, 'on') <> ''`
+    from (select ${store.dialect.forceDurableCommit} as durable) as setting where coalesce(setting.durable, 'on') <> ''`
 }
 
 /** A commit decision. `notAfterMs` is its deadline, by the log's clock. */

@@ -16,9 +16,9 @@ export interface LogIdentity {
  * @throws SCHEMA_REVISION if the tables are missing
  */
 export async function openLog(store: Store, name: string): Promise<LogIdentity> {
-  const { isForgetful } = store.dialect
+  const { weakDurabilityQuery } = store.dialect
   // Use a read-write transaction, because only the setting of the writing connection matters.
-  if (isForgetful && (await store.transaction((tx) => tx.query(isForgetful))).length > 0) {
+  if (weakDurabilityQuery && (await store.transaction((tx) => tx.query(weakDurabilityQuery))).length > 0) {
     const problem =
       "the decision log can lose decisions in a power failure; open its SQLite store with synchronous: 'full'"
     throw new HoldfastError('TWO_PHASE_SETUP', { problems: [problem] })

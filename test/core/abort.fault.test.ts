@@ -14,7 +14,7 @@ const timeoutMs = 1_000
 
 it.each([
   [
-    'a question to a peer',
+    'a request to a peer',
     (url: string) => httpPeer({ url, timeoutMs }).ask({ v: 1, set: 's', from: 'a', ask: 'sums' }, { signal }),
   ],
   [
@@ -24,7 +24,7 @@ it.each([
         (error: Error) => Promise.reject(error.cause ?? error),
       ),
   ],
-])('keeps the time limit of %s through a garbage collection', async (_what, call) => {
+])('times out %s even after a garbage collection', async (_what, call) => {
   const server = createServer(() => collectGarbage()).listen(0, '127.0.0.1')
   onTestFinished(() => server.close().closeAllConnections())
   await once(server, 'listening')

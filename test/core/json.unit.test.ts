@@ -3,13 +3,13 @@ import { encodeJson } from '../../src/core/json.ts'
 
 const encode = (value: unknown): string => encodeJson('payload', value, 1_000)
 
-describe('a payload as JSON', () => {
+describe('encodeJson', () => {
   it.each([
     ['a date', { due: new Date(0) }, '{"due":"1970-01-01T00:00:00.000Z"}'],
     ['an undefined member', { a: 1, b: undefined }, '{"a":1}'],
     ['an object with toJSON and private symbols', { toJSON: () => '12.50', [Symbol('scale')]: 2 }, '"12.50"'],
     ['-0', [-0], '[0]'],
-  ])('keeps %s', (_, value, text) => {
+  ])('encodes %s', (_, value, text) => {
     expect(encode(value)).toBe(text)
   })
 
@@ -23,9 +23,9 @@ describe('a payload as JSON', () => {
     ['a bigint', { id: 1n }, '$.id'],
     ['NaN', Number.NaN, '$'],
     ['a Map', { a: new Map() }, '$.a'],
-    ['a circle', circular, '$.self'],
+    ['a circular reference', circular, '$.self'],
     ['half of a surrogate pair', '\ud800', '$'],
-    ['more than the limit', 'x'.repeat(1_000), '$'],
+    ['a value over the size limit', 'x'.repeat(1_000), '$'],
   ])('rejects %s with its path', (_, value, path) => {
     expect(() => encode(value)).toThrow(
       expect.objectContaining({

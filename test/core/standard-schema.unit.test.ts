@@ -17,12 +17,12 @@ const SCHEMAS: Record<string, StandardSchemaV1> = {
 }
 
 describe.each(Object.entries(SCHEMAS))('a schema of %s', (_library, schema) => {
-  it('gives what fits', async () => {
+  it('returns a valid value', async () => {
     const value = { lines: [{ count: 1, card: 'visa', note: '' }] }
     expect(await checkSchema('payload', schema, value)).toEqual(value)
   })
 
-  it('names each field that does not fit, and repeats no value where a log would show it', async () => {
+  it('names each invalid field, and keeps its value out of logs', async () => {
     const check = async () =>
       checkSchema('payload', schema, { lines: [{ count: 'confidential', card: 'confidential' }] })
     const error: unknown = await check().catch((thrown) => thrown)
@@ -38,7 +38,7 @@ describe.each(Object.entries(SCHEMAS))('a schema of %s', (_library, schema) => {
   })
 })
 
-it('does not say that a field is missing which the schema makes', () => {
+it('does not call a field missing if a transformation creates it', () => {
   const schema = z
     .object({ price: z.number(), count: z.number() })
     .transform(({ price, count }) => ({ total: price * count }))
@@ -51,13 +51,13 @@ it('does not say that a field is missing which the schema makes', () => {
   )
 })
 
-it('what a library says of the whole has the path $', () => {
-  const schema = z.string().refine(() => false, 'no word of ours')
+it('uses the path $ for an issue with the whole value', () => {
+  const schema = z.string().refine(() => false, 'custom message')
   expect(() => checkSchema('payload of "a"', schema, 'x')).toThrow(
     expect.objectContaining({
       message: 'payload of "a": a string that does not fit the schema',
       details: expect.objectContaining({
-        issues: [expect.objectContaining({ path: '$', detail: 'no word of ours' })],
+        issues: [expect.objectContaining({ path: '$', detail: 'custom message' })],
       }),
     }),
   )

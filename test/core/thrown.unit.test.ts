@@ -1,30 +1,36 @@
 import { expect, it } from 'vitest'
 import { messageOf, toInspectable } from '../../src/core/thrown.ts'
 
-const no = (): never => {
-  throw new Error('do not look')
+const fail = (): never => {
+  throw new Error('access denied')
 }
-const trap = { get: no, getPrototypeOf: no, ownKeys: no, getOwnPropertyDescriptor: no, has: no }
-const hidden = (name: string) => Object.defineProperty(new Error('a'), name, { get: no })
+const trap = { get: fail, getPrototypeOf: fail, ownKeys: fail, getOwnPropertyDescriptor: fail, has: fail }
+const hidden = (name: string) => Object.defineProperty(new Error('a'), name, { get: fail })
 
 it.each<[string, unknown]>([
-  ['a Proxy', new Proxy({}, trap)],
-  ['a Proxy of an error', new Proxy(new Error('a'), trap)],
-  ['an error with a getter', hidden('message')],
-  ['one whose code has a getter', hidden('code')],
-  ['one whose name is no text', Object.assign(new Error('a'), { name: Symbol('a') })],
-  ['one with such a cause', new Error('a', { cause: new Error('b', { cause: hidden('message') }) })],
-  ['one of a library', Object.assign(new Error('a'), { driverError: new Proxy({}, trap) })],
-  ['an object that has no text', { toString: no }],
-  ['one without a prototype', Object.create(null)],
-  ['a function that has none', Object.assign(() => {}, { toString: no })],
-])('%s is an error in its place', (_, thrown) => {
+  ['a Proxy that throws', new Proxy({}, trap)],
+  ['an error behind a Proxy that throws', new Proxy(new Error('a'), trap)],
+  ['an error whose message getter throws', hidden('message')],
+  ['an error whose code getter throws', hidden('code')],
+  ['an error whose name is a symbol', Object.assign(new Error('a'), { name: Symbol('a') })],
+  [
+    'an error with an unreadable cause',
+    new Error('a', { cause: new Error('b', { cause: hidden('message') }) }),
+  ],
+  [
+    'an error with an unreadable driverError',
+    Object.assign(new Error('a'), { driverError: new Proxy({}, trap) }),
+  ],
+  ['an object whose toString throws', { toString: fail }],
+  ['an object without a prototype', Object.create(null)],
+  ['a function whose toString throws', Object.assign(() => {}, { toString: fail })],
+])('returns a substitute for %s', (_, thrown) => {
   expect(toInspectable(thrown)).toBeInstanceOf(Error)
-  expect(toInspectable(thrown) === thrown).toBe(false) // a matcher would look at it
-  expect(messageOf(thrown)).toMatch(/^what was thrown cannot be looked at/)
+  expect(toInspectable(thrown) === thrown).toBe(false) // `not.toBe` would inspect the value and throw
+  expect(messageOf(thrown)).toMatch(/^the thrown value cannot be inspected/)
 })
 
-it('everything else stays what it is', () => {
+it('returns all other values unchanged', () => {
   const circular = new Error('a')
   circular.cause = circular
   for (const thrown of [circular, undefined, null, 1n, Symbol('s'), 'text', { code: 'A' }, () => 1])

@@ -8,13 +8,13 @@ afterEach(() => {
   vi.useRealTimers()
 })
 
-it('a hundred answers that come at once have no timers of their own', async () => {
+it('does not create timers for promises that settle immediately', async () => {
   const timers = timersOf(60_001)
   await Promise.all(Array.from({ length: 100 }, () => within(systemClock, 60_001, Promise.resolve())))
   expect(timers.made()).toBe(0)
 })
 
-it('an answer that does not come is given up in its time, whether that is short or long', async () => {
+it('rejects after a short or long timeout if the promise never settles', async () => {
   for (const ms of [20, 1_000]) {
     const began = performance.now()
     const never = new Promise(() => {})
@@ -23,7 +23,7 @@ it('an answer that does not come is given up in its time, whether that is short 
   }
 })
 
-it('one that lives longer is given a timer, which goes when it is cancelled', async () => {
+it('creates a timer for an alarm that stays active, and clears it on cancel', async () => {
   const timers = timersOf(60_001)
   const alarms = [after(systemClock, 60_001, () => {}), after(systemClock, 60_001, () => {})]
   await until(() => timers.running() === 2)
@@ -31,7 +31,7 @@ it('one that lives longer is given a timer, which goes when it is cancelled', as
   expect(timers.running()).toBe(0)
 })
 
-it('with timers that a test replaced, has one of its own from the start', () => {
+it('creates the timer immediately if a test uses fake timers', () => {
   vi.useFakeTimers()
   const act = vi.fn()
   after(systemClock, 60_000, act)

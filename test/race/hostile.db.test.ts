@@ -36,7 +36,7 @@ it('reports a task that throws a value that cannot be inspected', async () => {
     finding: undefined,
     failing: ['alice', 'bob'].map((task) => ({
       task,
-      error: expect.stringContaining('cannot be looked at'),
+      error: expect.stringContaining('cannot be inspected'),
     })),
   })
   expect(renderReport(report)).toMatch(/note: +alice fails in every serial order \(Error: what was thrown/)

@@ -22,7 +22,7 @@ it('survives errors of a listening connection that opens too late', async () => 
     clock,
     open: () => opening.promise,
     listen: '',
-    onHeard: () => {},
+    onNotification: () => {},
   })
   listener.start()
   await listener.stop()

@@ -54,10 +54,10 @@ export class Poller {
   readonly #ends = new Map<bigint, bigint>()
   /**
    * The newest end that a transaction of this process has tried to commit. If the transaction failed, the value is too
-   * high until other processes have filled the gap. Their messages are read nevertheless, at the slower pace.
+   * high until other processes have filled the gap. Their messages are read nevertheless, at the slower pollInterval.
    */
   readonly #tried = new Map<bigint, bigint>()
-  readonly #bell = new Wakeup()
+  readonly #wakeup = new Wakeup()
 
   constructor(store: Store, options: PollerOptions) {
     this.#store = store
@@ -70,7 +70,7 @@ export class Poller {
 
   add(feed: PolledSubscription): void {
     this.#feeds.add(feed)
-    this.#bell.ring()
+    this.#wakeup.notify()
   }
 
   remove(feed: PolledSubscription): void {
@@ -79,7 +79,7 @@ export class Poller {
 
   /** Reports that the feed has room for more messages. */
   hasRoom(feed: PolledSubscription): void {
-    if (this.#isWorthReading(feed)) this.#bell.ring()
+    if (this.#isWorthReading(feed)) this.#wakeup.notify()
   }
 
   /** Reports that this process is about to commit messages up to these ends. A read can see them before `announce`. */
@@ -90,18 +90,18 @@ export class Poller {
   /** Reports that this process has committed messages up to these ends. */
   announce(ends: ReadonlyMap<bigint, bigint>): void {
     raise(this.#ends, ends)
-    this.#bell.ring()
+    this.#wakeup.notify()
   }
 
   /** Reads until `life` ends. */
   async run(life: Life): Promise<void> {
     const { pollMinMs, pollMaxMs } = this.#options
-    const pace = new PollInterval()
+    const pollInterval = new PollInterval()
     while (!life.stopping.aborted) {
       const hasFound = await this.#read(life.aborting)
-      pace.looked(hasFound, life.clock.monotonic(), { minMs: pollMinMs, maxMs: pollMaxMs })
+      pollInterval.recordPoll(hasFound, life.clock.monotonic(), { minMs: pollMinMs, maxMs: pollMaxMs })
       const isMore = [...this.#feeds].some((feed) => this.#isWorthReading(feed))
-      if (!isMore) await this.#bell.wait(pace.pauseMs, life.stopping)
+      if (!isMore) await this.#wakeup.wait(pollInterval.pauseMs, life.stopping)
     }
   }
 

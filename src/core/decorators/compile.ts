@@ -1,6 +1,6 @@
 /**
- * TypeORM and NestJS read the types of decorated members at run time. `tsx` leaves these types out, so files with decorators
- * are compiled by the TypeScript of the user's project, with the project's own options.
+ * TypeORM and NestJS read the types of decorated members at run time, but `tsx` does not emit this metadata.
+ * Files with decorators are therefore compiled with the TypeScript version and options of the user's project.
  */
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
@@ -11,7 +11,7 @@ import { basename, dirname, join } from 'node:path'
 type CompilerOptions = Readonly<Record<string, unknown>>
 export type ModuleFormat = 'module' | 'commonjs'
 
-/** The project's TypeScript: options of a tsconfig.json, and the JavaScript of one file. */
+/** Wraps the project's TypeScript compiler to read a tsconfig.json and to compile a single file. */
 interface Compiler {
   options(config: string): CompilerOptions
   compile(path: string, text: string, options: CompilerOptions): string
@@ -21,7 +21,7 @@ const DECORATOR = /^\s*@[\w$]/m
 const compilers = new Map<string, Compiler | undefined>()
 const configs = new Map<string, CompilerOptions>()
 
-/** The file as JavaScript; undefined if `tsx` does the same: no decorators, or `emitDecoratorMetadata` is not on. */
+/** Compiles a file to JavaScript. Returns undefined if the file does not need decorator metadata. */
 export function compileDecorated(path: string, format: ModuleFormat): string | undefined {
   if (!/\.[cm]?ts$/.test(path) || /[\\/]node_modules[\\/]/.test(path)) return undefined
   const text = readFileSync(path, 'utf8')
@@ -44,7 +44,7 @@ export function compileDecorated(path: string, format: ModuleFormat): string | u
   })
 }
 
-/** How Node loads the file, by its name or the nearest package.json. */
+/** Returns the module format that Node derives from the file extension or the nearest package.json. */
 export function formatOf(path: string): ModuleFormat {
   if (path.endsWith('.mts')) return 'module'
   if (path.endsWith('.cts')) return 'commonjs'
@@ -68,19 +68,19 @@ function compilerOf(config: string): Compiler | undefined {
 function findCompiler(require: NodeJS.Require): Compiler | undefined {
   try {
     const api = require('typescript')
-    // From version 7 on, TypeScript is a program and has no stable API.
-    return typeof api.transpileModule === 'function' ? byApi(api) : byProgram(require)
+    // TypeScript 7 and later is a native executable without a stable JavaScript API.
+    return typeof api.transpileModule === 'function' ? apiCompiler(api) : commandLineCompiler(require)
   } catch {
     return undefined
   }
 }
 
-// biome-ignore lint/suspicious/noExplicitAny: the API of the user's TypeScript, whose types are not ours
-function byApi(ts: any): Compiler {
+// biome-ignore lint/suspicious/noExplicitAny: the user's TypeScript is loaded at run time, without types
+function apiCompiler(ts: any): Compiler {
   return {
     options(config) {
       const { config: json } = ts.readConfigFile(config, ts.sys.readFile)
-      // Only the options are of interest, not which files there are.
+      // Skip the search for source files, because only the options are needed.
       const host = { ...ts.sys, readDirectory: () => [] }
       const { options } = ts.parseJsonConfigFileContent(json, host, dirname(config))
       return { ...options, target: options.target && ts.ScriptTarget[options.target] }
@@ -92,7 +92,7 @@ function byApi(ts: any): Compiler {
   }
 }
 
-function byProgram(require: NodeJS.Require): Compiler {
+function commandLineCompiler(require: NodeJS.Require): Compiler {
   const program = join(dirname(require.resolve('typescript/package.json')), 'bin/tsc')
   const run = (args: readonly string[]): string =>
     spawnSync(process.execPath, [program, ...args], { encoding: 'utf8' }).stdout

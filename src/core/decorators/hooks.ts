@@ -1,4 +1,4 @@
-/** Loader hooks of Node, which run in a separate thread before Node 22.15. */
+/** Node's module loader hooks. They need their own file, because Node before 22.15 runs them in a thread. */
 import { fileURLToPath } from 'node:url'
 import { compileDecorated, formatOf } from './compile.ts'
 
@@ -10,7 +10,7 @@ interface Loaded {
 
 type NextLoad<Result> = (url: string, context: object) => Result
 
-/** For ES modules. CommonJS modules are loaded by `Module._extensions`. */
+/** Compiles ES modules that use decorators. `register.ts` handles CommonJS modules. */
 export function load<Result>(url: string, context: object, nextLoad: NextLoad<Result>): Result | Loaded {
   const path = url.startsWith('file:') ? fileURLToPath(url) : undefined
   const source =

@@ -7,7 +7,7 @@ type Any = any
 
 let registered = false
 
-/** From now on, this thread loads files with decorators as TypeScript compiles them. Call it after `tsx` was registered. */
+/** Makes this thread compile files that use decorators with TypeScript. Call it after registering `tsx`. */
 export function registerDecorators(): void {
   if (registered) return
   registered = true

@@ -10,7 +10,7 @@ import { requireRevision } from '../../store/migrations.ts'
 import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { URGENT } from '../../store/transaction-options.ts'
-import { FailureLines } from '../../worker/failure-lines.ts'
+import { FailureLogLimiter } from '../../worker/failure-log-limiter.ts'
 import type { LockEngine, LockInfo, LockReply, LockRequest } from '../engine.ts'
 import { describeQueue, ENTRIES_MAX, heldBy, holdsAt } from '../queue.ts'
 import {
@@ -74,14 +74,15 @@ class StoreEngine implements LockEngine {
     this.#store = store
     this.#channel = channelOf(store, 'lock', 'wake')
     const { clock, dialect } = store
-    const lines = new FailureLines()
+    const lines = new FailureLogLimiter()
     this.#listener =
       listen &&
       new NotificationListener({
         clock,
         open: listen,
         listen: dialect.notify?.listen(this.#channel) ?? '',
-        onHeard: (name) => (name === undefined ? wakersOf(store).wakeAll() : wakersOf(store).wake(name)),
+        onNotification: (name) =>
+          name === undefined ? wakersOf(store).wakeAll() : wakersOf(store).wake(name),
         onBroken: (error) => {
           if (lines.failed(clock.monotonic()))
             log.warn('could not listen for released locks; polling and reconnecting', { error })

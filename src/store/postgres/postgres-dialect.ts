@@ -79,12 +79,12 @@ export const postgresDialect: Dialect = {
   // Sort in a subquery, because PostgreSQL may evaluate the select list before it sorts the rows.
   lockIds: (ids) =>
     sql`select pg_advisory_xact_lock(id) from (select id from unnest(${ids}::bigint[]) as ids (id) order by id) as sorted`,
-  insistOnDurability: sql.raw(
+  forceDurableCommit: sql.raw(
     "(select case when current_setting('synchronous_commit') in ('off', 'local', 'remote_write') then set_config('synchronous_commit', 'on', true) end)",
   ),
-  limitSilence: (ms) => sql`select set_config('idle_in_transaction_session_timeout', ${String(ms)}, true)`,
+  setIdleTimeout: (ms) => sql`select set_config('idle_in_transaction_session_timeout', ${String(ms)}, true)`,
   serverRun: sql.raw("(select date_part('microseconds', pg_postmaster_start_time())::integer)"),
-  isForgetful: undefined,
+  weakDurabilityQuery: undefined,
   notify: {
     send: (channel, payload) => sql`select pg_notify(${channel}, ${payload})`,
     listen: (channel) => `listen ${postgresDialect.quoteName(channel)}`,

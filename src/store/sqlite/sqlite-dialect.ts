@@ -59,9 +59,9 @@ export const sqliteDialect: Dialect = {
   forKeyShare: sql.raw(''),
   lockIds: undefined,
   serverRun: sql.raw('0'),
-  limitSilence: undefined,
-  insistOnDurability: sql.raw('null'),
-  isForgetful: sql.raw('select 1 as forgetful from pragma_synchronous where synchronous < 2'),
+  setIdleTimeout: undefined,
+  forceDurableCommit: sql.raw('null'),
+  weakDurabilityQuery: sql.raw('select 1 as weak from pragma_synchronous where synchronous < 2'),
   notify: undefined,
 }
 
