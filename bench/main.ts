@@ -3,7 +3,7 @@ import type { BenchResult } from './lib/report.ts'
 import { printReport } from './lib/report.ts'
 import { startServer } from './lib/server.ts'
 
-/** One benchmark: measures in rounds on the given server and says what was reached. */
+/** A benchmark measures in several rounds and reports which targets it met. */
 export interface Bench {
   /** Set when no database is needed: `serverUrl` is then empty. */
   readonly withoutServer?: true
@@ -11,12 +11,12 @@ export interface Bench {
 }
 
 export interface BenchOptions {
-  /** A PostgreSQL server with default durability; each measurement makes a database of its own there. */
+  /** A PostgreSQL server with default durability. Each measurement creates its own database. */
   readonly serverUrl: string
   readonly rounds: number
-  /** Scales durations and counts; 1 is what the documentation quotes, 0.1 a smoke test. */
+  /** Multiplies durations and counts. Use 1 for a full run and 0.1 for a smoke test. */
   readonly scale: number
-  /** Only metrics whose name contains this text. */
+  /** Selects the metrics whose name contains this text. */
   readonly only: string | undefined
   readonly progress: (text: string) => void
 }
@@ -44,7 +44,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
 
 const USAGE = `Usage: npm run bench -- NAME [--json] [--rounds N] [--scale X] [--only METRIC]
 NAME is one of: ${Object.keys(BENCHES).join(', ')}
-PostgreSQL: HOLDFAST_BENCH_POSTGRES_URL, else one from npm with default durability.`
+Starts a temporary PostgreSQL server unless HOLDFAST_BENCH_POSTGRES_URL is set.`
 
 const { values, positionals } = readArguments()
 const load = BENCHES[positionals[0] ?? '']
@@ -54,10 +54,12 @@ if (values.help) {
 }
 const rounds = Number(values.rounds)
 const scale = Number(values.scale)
-if (load === undefined || positionals.length > 1) refuse(`NAME: got ${JSON.stringify(positionals)}`)
+if (load === undefined || positionals.length > 1)
+  exitWithUsage(`expected the name of one benchmark, got ${JSON.stringify(positionals)}`)
 if (!(Number.isInteger(rounds) && rounds > 0))
-  refuse(`--rounds: a whole number above 0, got ${values.rounds}`)
-if (!(scale > 0 && Number.isFinite(scale))) refuse(`--scale: a number above 0, got ${values.scale}`)
+  exitWithUsage(`--rounds must be a positive integer, got ${values.rounds}`)
+if (!(scale > 0 && Number.isFinite(scale)))
+  exitWithUsage(`--scale must be a positive number, got ${values.scale}`)
 
 const { bench } = await load()
 const server = bench.withoutServer ? { url: '', stop: async () => {} } : await startServer()
@@ -90,11 +92,11 @@ function readArguments() {
       },
     })
   } catch (error) {
-    return refuse((error as Error).message)
+    return exitWithUsage((error as Error).message)
   }
 }
 
-function refuse(problem: string): never {
+function exitWithUsage(problem: string): never {
   console.error(`${problem}\n${USAGE}`)
   process.exit(64)
 }

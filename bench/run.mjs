@@ -1,4 +1,5 @@
-// Starts a benchmark: installs this package when needed, then goes on under the newer Node that the peers require.
+// Installs the benchmark dependencies if needed, builds Holdfast, and runs a benchmark.
+// It uses the Node binary in bench/node_modules, because the compared libraries need a newer version.
 import { spawnSync } from 'node:child_process'
 import { statSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'

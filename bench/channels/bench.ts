@@ -6,7 +6,7 @@ import type { Bench } from '../main.ts'
 
 const TURNS = 200
 
-/** Compares a channel without subscribers with the cheapest transaction: one on a driver that does nothing. */
+/** Compares the cost of a channel without subscribers with a transaction on a driver that does nothing. */
 export const bench: Bench = {
   withoutServer: true,
   async run({ rounds, scale }) {
@@ -15,7 +15,7 @@ export const bench: Bench = {
       open: () => ({ prepare: () => statement, exec() {}, close() {}, inTransaction: false }),
     })
     const work = async (): Promise<void> => {}
-    const ways = {
+    const variants = {
       'empty function': () => work(),
       'empty function on a channel': () =>
         channels.fence.trace({ resource: 'r', token: 1n, holder: 'h' }, () => work()),
@@ -25,12 +25,16 @@ export const bench: Bench = {
     const calls = Math.ceil(500 * scale)
     const samples: Sample[] = []
     for (let round = 0; round < rounds; round++) {
-      const timed = Object.entries(ways).map(([system, way]) => ({ system, way, times: [] as number[] }))
-      // Short turns and their median, so that other work on the machine does not decide.
+      const timed = Object.entries(variants).map(([system, variant]) => ({
+        system,
+        variant,
+        times: [] as number[],
+      }))
+      // The median of many short measurements filters out other load on the machine.
       for (let turn = 0; turn < TURNS; turn++) {
-        for (const { way, times } of timed) {
+        for (const { variant, times } of timed) {
           const startMs = performance.now()
-          for (let i = 0; i < calls; i++) await way()
+          for (let i = 0; i < calls; i++) await variant()
           times.push(((performance.now() - startMs) * 1e6) / calls)
         }
       }

@@ -1,6 +1,6 @@
 import type { Sample } from './report.ts'
 
-/** Runs `work` in `clients` loops until `durationMs` has passed; gives how many calls were completed per second. */
+/** Runs `work` in `clients` concurrent loops for `durationMs`. Returns the completed calls per second. */
 export async function perSecond(
   clients: number,
   durationMs: number,
@@ -19,17 +19,20 @@ export async function perSecond(
   return (done / (performance.now() - began)) * 1000
 }
 
-/** Runs the ways by turns, so that a machine whose speed drifts does not decide: one sample of each, over all its turns. */
+/**
+ * Returns the average throughput of each variant. The variants take turns, so that changes in the machine's
+ * speed affect them equally.
+ */
 export async function sampleByTurns(
-  ways: Readonly<Record<string, () => Promise<unknown>>>,
+  variants: Readonly<Record<string, () => Promise<unknown>>>,
   { clients, turns, durationMs }: { clients: number; turns: number; durationMs: number },
   { metric, unit }: Pick<Sample, 'metric' | 'unit'>,
   progress: (text: string) => void,
 ): Promise<Sample[]> {
   const sums = new Map<string, number>()
   for (let turn = 0; turn < turns; turn++) {
-    for (const [system, way] of Object.entries(ways)) {
-      const value = await perSecond(clients, durationMs / turns, way)
+    for (const [system, variant] of Object.entries(variants)) {
+      const value = await perSecond(clients, durationMs / turns, variant)
       sums.set(system, (sums.get(system) ?? 0) + value / turns)
     }
   }
@@ -37,9 +40,9 @@ export async function sampleByTurns(
   return [...sums].map(([system, value]) => ({ system, metric, unit, value }))
 }
 
-/** The same with one client and with sixteen, as metrics of their own: `<name>, 16 at a time`. */
+/** Runs `sampleByTurns` with 1 client and with 16 clients, and reports each as a separate metric. */
 export async function sampleOneAndMany(
-  ways: Readonly<Record<string, () => Promise<unknown>>>,
+  variants: Readonly<Record<string, () => Promise<unknown>>>,
   { name, unit, only }: { name: string; unit: string; only?: string | undefined },
   plan: { turns: number; durationMs: number },
   progress: (text: string) => void,
@@ -48,23 +51,23 @@ export async function sampleOneAndMany(
   for (const clients of [1, MANY]) {
     const metric = `${name}, ${clients} at a time`
     if (only !== undefined && !metric.includes(only)) continue
-    samples.push(...(await sampleByTurns(ways, { clients, ...plan }, { metric, unit }, progress)))
+    samples.push(...(await sampleByTurns(variants, { clients, ...plan }, { metric, unit }, progress)))
   }
   return samples
 }
 
 export const MANY = 16
 
-/** Waits until `condition`, or throws after `deadlineMs` with what it waited for. */
+/** Waits until `condition` is true, or throws after `deadlineMs`. */
 export async function until(what: string, condition: () => boolean, deadlineMs: number): Promise<void> {
   const deadline = performance.now() + deadlineMs
   while (!condition()) {
-    if (performance.now() > deadline) throw new Error(`waited ${deadlineMs} ms in vain for ${what}`)
+    if (performance.now() > deadline) throw new Error(`timed out after ${deadlineMs} ms waiting for ${what}`)
     await new Promise((resolve) => setTimeout(resolve, 1))
   }
 }
 
-/** Counts what a handler was given: each number once is right; less is lost, more is duplicated. */
+/** Counts the deliveries of each numbered message, to detect losses and duplicates. */
 export class Ledger {
   readonly #seen = new Map<number, number>()
 

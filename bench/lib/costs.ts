@@ -3,18 +3,18 @@ import type pg from 'pg'
 import type { Sample } from './report.ts'
 
 interface Counts {
-  readonly flights: number
+  readonly roundTrips: number
   readonly statements: number
-  /** CPU of the server's processes behind these connections, in microseconds. NaN where it cannot be read. */
+  /** CPU time of the server processes for these connections, in microseconds. NaN if it is not available. */
   readonly serverCpuUs: number
 }
 
 /**
- * Counts what the connections of a pool that are made from now on exchange with the server: a flight ends when the server
- * is ready for the next one; BEGIN and COMMIT are statements too.
+ * Counts round trips and statements, including BEGIN and COMMIT, on the connections that the pool opens after
+ * this call.
  */
 export function countFlights(pool: pg.Pool): () => Counts {
-  let flights = 0
+  let roundTrips = 0
   let statements = 0
   const pids: number[] = []
   pool.on('connect', (client) => {
@@ -23,13 +23,13 @@ export function countFlights(pool: pg.Pool): () => Counts {
       processID: number
     }
     pids.push(processID)
-    connection.on('readyForQuery', () => flights++)
+    connection.on('readyForQuery', () => roundTrips++)
     connection.on('commandComplete', () => statements++)
   })
-  return () => ({ flights, statements, serverCpuUs: pids.reduce((sum, pid) => sum + cpuUsOf(pid), 0) })
+  return () => ({ roundTrips, statements, serverCpuUs: pids.reduce((sum, pid) => sum + cpuUsOf(pid), 0) })
 }
 
-/** Of a server process of this machine, where the kernel tells (Linux): the first figure is nanoseconds on a processor. */
+/** Returns the CPU time of a local PostgreSQL process. Linux reports it in `schedstat`, in nanoseconds. */
 function cpuUsOf(pid: number): number {
   try {
     if (!readFileSync(`/proc/${pid}/comm`, 'utf8').startsWith('postgres')) return Number.NaN
@@ -40,35 +40,36 @@ function cpuUsOf(pid: number): number {
 }
 
 /**
- * What one call of each way costs apart from time: flights, statements, bytes of WAL, and CPU of this process and of the
- * server's. Of these, only CPU depends on the machine. Nothing else may use the server or the pool meanwhile.
+ * Measures the cost per call of each variant: round trips, statements, WAL bytes, and CPU time of client and
+ * server. Nothing else may use the server or the pool during the measurement.
  */
 export async function sampleCosts(
-  ways: Readonly<Record<string, () => Promise<unknown>>>,
+  variants: Readonly<Record<string, () => Promise<unknown>>>,
   { pool, counts, name }: { pool: pg.Pool; counts: () => Counts; name: string },
   { clients, calls }: { clients: number; calls: number },
 ): Promise<Sample[]> {
   const samples: Sample[] = []
-  const run = async (way: () => Promise<unknown>): Promise<void> => {
+  const run = async (variant: () => Promise<unknown>): Promise<void> => {
     let left = calls
     const client = async () => {
-      while (left-- > 0) await way()
+      while (left-- > 0) await variant()
     }
     await Promise.all(Array.from({ length: clients }, client))
   }
-  for (const [system, way] of Object.entries(ways)) {
-    // A page's first change after a checkpoint is written whole: most pages have had theirs when counting begins.
+  for (const [system, variant] of Object.entries(variants)) {
+    // The first change to a page after a checkpoint writes the whole page to the WAL. A warm-up run keeps
+    // most of these writes out of the measurement.
     await pool.query('checkpoint')
-    await run(way)
+    await run(variant)
     const walBefore = await walBytes(pool)
     const before = counts()
     const cpuBefore = process.cpuUsage()
-    await run(way)
+    await run(variant)
     const cpu = process.cpuUsage(cpuBefore)
     const after = counts()
     const wal = (await walBytes(pool)) - walBefore
     const costs = {
-      flights: (after.flights - before.flights) / calls,
+      'round trips': (after.roundTrips - before.roundTrips) / calls,
       statements: (after.statements - before.statements) / calls,
       'bytes of WAL': wal / calls,
       'µs of CPU, client': (cpu.user + cpu.system) / calls,
@@ -80,7 +81,7 @@ export async function sampleCosts(
   return samples
 }
 
-/** What the server has written ahead so far. */
+/** Returns the total number of bytes that the server has written to the WAL. */
 export async function walBytes(pool: pg.Pool): Promise<number> {
   const { rows } = await pool.query("select (pg_current_wal_insert_lsn() - '0/0'::pg_lsn)::float8 as bytes")
   return rows[0].bytes

@@ -21,7 +21,7 @@ export interface BenchResult {
   readonly targets: readonly BenchTarget[]
 }
 
-/** One figure of one system in one round. */
+/** One measurement of one system in one round. */
 export interface Sample {
   readonly system: string
   readonly metric: string
@@ -31,7 +31,7 @@ export interface Sample {
   readonly duplicated?: number
 }
 
-/** One row per system and metric: the median of its rounds, the worst of its losses. */
+/** Returns one row per system and metric, with the median value and the highest loss and duplicate counts. */
 export function toRows(samples: readonly Sample[]): BenchRow[] {
   const groups = new Map<string, Sample[]>()
   for (const sample of samples) {
@@ -74,7 +74,10 @@ export function atMost(name: string, value: number, bound: number): BenchTarget 
   return { name, value: round(value), target: `<= ${bound}`, met: value <= bound }
 }
 
-/** Ratios pair by pair within a round, so that a machine whose speed drifts does not decide; their median. */
+/**
+ * Divides the value of `system` by the best value of the other systems in each round, and returns the median.
+ * Comparing within a round reduces the effect of changes in the machine's speed.
+ */
 export function pairedRatio(
   samples: readonly Sample[],
   metric: string,
@@ -96,7 +99,7 @@ export function pairedRatio(
 export function printReport({ bench, rows, targets }: BenchResult): void {
   console.log(`\n${bench}`)
   table(
-    ['metric', 'system', 'median', 'unit', 'runs', 'lost', 'twice'],
+    ['metric', 'system', 'median', 'unit', 'runs', 'lost', 'duplicated'],
     rows.map((r) => [
       r.metric,
       r.system,

@@ -10,7 +10,7 @@ export interface Server {
   stop(): Promise<void>
 }
 
-/** PostgreSQL with its default durability (fsync, synchronous_commit and full_page_writes on). */
+/** Starts PostgreSQL with default durability (fsync, synchronous_commit and full_page_writes on). */
 export async function startServer(): Promise<Server> {
   const given = process.env.HOLDFAST_BENCH_POSTGRES_URL
   if (given) return { url: given, stop: async () => {} }
@@ -45,7 +45,7 @@ export async function startServer(): Promise<Server> {
   }
 }
 
-/** A pool that outlives the forced drop of its database. */
+/** Opens a pool that ignores connection errors, so that dropping its database does not crash the process. */
 export function openPool(url: string, max: number, { pipeline = false } = {}): pg.Pool {
   const pool = new pg.Pool({ connectionString: url, max, ...(pipeline && { pipeline }) })
   pool.on('error', () => {})
@@ -55,7 +55,7 @@ export function openPool(url: string, max: number, { pipeline = false } = {}): p
 
 let databases = 0
 
-/** Runs `work` on a database of its own and drops it afterwards. */
+/** Creates a database, runs `work` on it, and drops the database. */
 export async function withDatabase<T>(serverUrl: string, work: (url: string) => Promise<T>): Promise<T> {
   const name = `bench_${process.pid}_${++databases}`
   const admin = new pg.Client({ connectionString: serverUrl })
@@ -76,7 +76,7 @@ export async function withDatabase<T>(serverUrl: string, work: (url: string) => 
   }
 }
 
-/** A pool says that it has ended before its last sockets are gone; a forced drop would then raise errors in them. */
+/** `pool.end()` resolves before all sockets have closed. A forced drop would raise errors on open sockets. */
 async function untilUnused(admin: pg.Client, database: string): Promise<void> {
   for (let tries = 0; tries < 100; tries++) {
     const { rows } = await admin.query('select count(*)::int as n from pg_stat_activity where datname = $1', [

@@ -14,7 +14,7 @@ import { FILTERED, fill, type Read, SEARCHES, VIEWS } from './fill.ts'
 const REQUESTS = 21
 const POLL_MS = 3_000
 const MESSAGES_PER_SECOND = 200
-/** One measurement is as long as the time between two reads of a large table. */
+/** Enough polls to cover the interval at which the studio rereads a large table. */
 const POLLS = 7
 const LATENCY = 'outbox: publish to broker, p99'
 
@@ -55,7 +55,7 @@ function openStudio(store: Store, redact?: (value: unknown) => unknown): (read: 
   }
 }
 
-/** Each request has a studio of its own, so none is served from a cache. */
+/** Creates a new studio for each request, so that no response comes from the cache. */
 async function measureReads(store: Store, { rounds, only = '' }: BenchOptions): Promise<Sample[]> {
   const samples: Sample[] = []
   for (let round = 0; round < rounds; round++)
@@ -89,7 +89,10 @@ async function measureOutbox(store: Store, { rounds, progress }: BenchOptions): 
   }
   const relay = outbox.relay({ broker })
 
-  /** Lasts for one poll of each page. A message counts from the time at which it was due, so a blocked process shows. */
+  /**
+   * Publishes messages while each page polls once, and returns their latencies. Latency starts at the planned
+   * publish time, so it includes the time during which the event loop was blocked.
+   */
   async function turn(pages: readonly Read[], get = openStudio(store)): Promise<number[]> {
     const work: Promise<unknown>[] = pages.map((read, i) =>
       sleep((i * POLL_MS) / pages.length).then(() => get(read)),
@@ -109,7 +112,7 @@ async function measureOutbox(store: Store, { rounds, progress }: BenchOptions): 
   }
 
   const views = Object.values(VIEWS)
-  const ways: Record<string, readonly Read[]> = {
+  const variants: Record<string, readonly Read[]> = {
     'no page': [],
     'ten pages': views,
     'ten pages of "now"': views.map(() => ['now']),
@@ -118,7 +121,7 @@ async function measureOutbox(store: Store, { rounds, progress }: BenchOptions): 
   try {
     await turn(views)
     for (let round = 1; round <= rounds; round++) {
-      for (const [system, pages] of Object.entries(ways)) {
+      for (const [system, pages] of Object.entries(variants)) {
         const get = openStudio(store)
         const times: number[] = []
         for (let i = 0; i < POLLS; i++) times.push(...(await turn(pages, get)))

@@ -1,11 +1,11 @@
 import type pg from 'pg'
 
-/** Row `i` dates from this time plus `i`. */
+/** Row `i` has the timestamp `START_MS + i`. */
 export const START_MS = 1_700_000_000_000
 
 const PAYLOAD = `'{"order":"order-' || i || '","card":"4242","note":"' || repeat(md5(i::text), 4) || '"}'`
 
-/** Rare reasons, topics and states are the oldest rows, which is the worst place for a list that starts with the newest. */
+/** Puts rare reasons, topics and states in the oldest rows: the worst case for a list sorted newest first. */
 export async function fill(pool: pg.Pool, rows: number): Promise<void> {
   await Promise.all([
     pool.query(`insert into holdfast_dead_letter (id, source, partition_no, attempts, failed_at_ms, message_id, topic, message_key, payload, reason)
@@ -32,7 +32,7 @@ export type Read = readonly [name: string, input?: unknown]
 
 const after = `${START_MS + 500}:`
 
-/** The reads of pages that stay open. */
+/** The requests that open pages repeat when they poll. */
 export const VIEWS: Readonly<Record<string, Read>> = {
   now: ['now'],
   'outbox and queue': ['delivery'],
