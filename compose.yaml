@@ -1,7 +1,7 @@
-# What the tests and benchmarks can use, for those who have Docker: `docker compose up`, then set the variables that
-# `npm run services -- --docker` prints. Without Docker, `npm run services` starts what is installed.
-# PostgreSQL is of the version that the tests run on. The other images are newer than Debian's packages, and the tests of those
-# servers run on the packages. Kafka is for the benchmarks and the demo: its tests start their own clusters.
+# Optional servers for tests and benchmarks. Run `docker compose up`, then set the variables that
+# `npm run services -- --docker` prints. Without Docker, `npm run services` starts locally installed servers.
+# PostgreSQL has the same version as in CI. The other images are newer than the Debian packages that CI uses.
+# Kafka is only for the benchmarks and the demo, because the Kafka tests start their own clusters.
 services:
   postgres:
     image: postgres:18

@@ -1,4 +1,4 @@
-/** Builds dist: the library, then the examples, which resolve `holdfast/x` to what was just built. */
+/** Builds dist. The library comes first, because the examples import the built `holdfast/*` entry points. */
 import { chmodSync, copyFileSync, existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { filesUnder, root, run } from './tool.mjs'
@@ -14,7 +14,7 @@ for (const project of projects) {
 
 await import('./build-studio.mjs')
 
-// Both packages ship the same IDL file.
+// The npm package and the Python package ship the same Thrift IDL file.
 copyFileSync(
   join(root, 'clients/python/src/holdfast_client/holdfast.thrift'),
   join(root, 'dist/holdfast.thrift'),

@@ -1,7 +1,7 @@
 /**
- * Type-checks the TypeScript of README.md and docs, and follows the relative links.
+ * Type-checks the code blocks in the documentation, and checks that relative links point to existing targets.
  *
- * A block marked `ts` is a whole module. `ts fragment` is shown only: for a piece that cannot stand alone.
+ * A block marked `ts` must be a complete module. Mark a block `ts fragment` to skip the type check.
  */
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
@@ -21,7 +21,7 @@ for (const page of pages) {
   const { code, prose } = parse(readFileSync(join(root, page), 'utf8'))
   for (const { info, line, text } of code) {
     if (info !== 'ts') continue
-    // As many empty lines as stand above the block: the compiler then names the line of the page.
+    // Pad with empty lines, so that line numbers in compiler errors match the Markdown page.
     const name = `${page.replaceAll('/', '.').replace(/\.md$/, '')}.${line}.ts`
     writeFileSync(join(folder, name), `${'\n'.repeat(line)}${text}\nexport {}\n`)
     blocks += 1
@@ -36,9 +36,7 @@ if (blocks > 0) {
   const config = { extends: '../../tsconfig.json', include: ['*.ts'] }
   writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify(config))
   if (run('tsc', ['-p', relative(root, join(folder, 'tsconfig.json'))]) !== 0) {
-    problems.push(
-      'a ts block does not compile, see above: .cache/docs/<page>.<block>.ts has the lines of the page',
-    )
+    problems.push('a ts block does not compile; the line numbers in the errors above match the Markdown page')
   }
 }
 for (const problem of problems) console.error(problem)
@@ -83,7 +81,7 @@ function brokenLink(page, target) {
   return anchorsOf(readFileSync(file, 'utf8')).includes(anchor) ? undefined : 'no such heading'
 }
 
-/** The anchors that a forge makes of the headings. */
+/** Returns the anchors that GitHub generates for the headings of a page. */
 function anchorsOf(markdown) {
   const seen = new Map()
   return parse(markdown).prose.flatMap((text) => {

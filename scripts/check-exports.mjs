@@ -1,6 +1,6 @@
 /**
- * Checks the built package as a stranger meets it: copied where no driver is installed, every entry is imported and
- * required there. Also: the paths of tsconfig.json lead each entry to the source that was built, and typesVersions to its types.
+ * Copies the built package to a folder without drivers, and loads every entry point with `import` and with
+ * `require`. Also checks that `paths` in tsconfig.json and `typesVersions` in package.json match `exports`.
  */
 import {
   cpSync,
@@ -39,11 +39,11 @@ for (const [subpath, target] of Object.entries(exports)) {
 
   const source = target.default.replace('./dist/', './src/').replace(/\.js$/, '.ts')
   const path = paths[entry]?.[0] ?? paths[`${name}/*`]?.[0].replace('*', subpath.slice(2))
-  if (path !== source)
-    problems.push(`${subpath}: tsconfig.json leads to ${path}, the build is from ${source}`)
-  // TypeScript's resolution of before `exports` (`node10`, of most CommonJS projects) looks here.
+  if (path !== source) problems.push(`${subpath}: tsconfig.json points to ${path}, expected ${source}`)
+  // Most CommonJS projects use the `node10` resolution, which reads `typesVersions` and ignores `exports`.
   const [types] = subpath === '.' ? [target.types] : (typesVersions['*'][subpath.slice(2)] ?? [])
-  if (types !== target.types) problems.push(`${subpath}: typesVersions leads to ${types}`)
+  if (types !== target.types)
+    problems.push(`${subpath}: typesVersions points to ${types}, expected ${target.types}`)
 }
 for (const file of Object.values(bin)) {
   if (!existsSync(join(root, file))) problems.push(`bin: ${file} was not built`)
@@ -51,17 +51,17 @@ for (const file of Object.values(bin)) {
     problems.push(`bin: ${file} has no #! line`)
 }
 
-const away = mkdtempSync(join(tmpdir(), 'holdfast-exports-'))
+const sandbox = mkdtempSync(join(tmpdir(), 'holdfast-exports-'))
 try {
-  const installed = join(away, 'node_modules', name)
+  const installed = join(sandbox, 'node_modules', name)
   mkdirSync(installed, { recursive: true })
   cpSync(join(root, 'package.json'), join(installed, 'package.json'))
   if (existsSync(join(root, 'dist'))) cpSync(join(root, 'dist'), join(installed, 'dist'), { recursive: true })
   for (const dependency of Object.keys(dependencies))
-    cpSync(join(root, 'node_modules', dependency), join(away, 'node_modules', dependency), {
+    cpSync(join(root, 'node_modules', dependency), join(sandbox, 'node_modules', dependency), {
       recursive: true,
     })
-  // Only holdfast/nestjs imports a peer dependency, so only its folder can see it.
+  // Only holdfast/nestjs may import a peer dependency, so make NestJS visible to that folder only.
   mkdirSync(join(installed, 'dist/nestjs/node_modules'), { recursive: true })
   symlinkSync(
     join(root, 'node_modules/@nestjs'),
@@ -75,25 +75,25 @@ try {
     console.error(entry + ': ' + error.message)
   }`
   writeFileSync(
-    join(away, 'imports.mjs'),
+    join(sandbox, 'imports.mjs'),
     `const report = ${report}
 for (const entry of ${JSON.stringify(entries)})
   await import(entry).then((module) => report(entry, Object.keys(module)), (error) => report(entry, [], error))`,
   )
   writeFileSync(
-    join(away, 'requires.cjs'),
+    join(sandbox, 'requires.cjs'),
     `const report = ${report}
 for (const entry of ${JSON.stringify(entries)}) {
   try { report(entry, Object.keys(require(entry))) } catch (error) { report(entry, [], error) }
 }`,
   )
-  if (run(process.execPath, ['imports.mjs'], { cwd: away }) !== 0)
+  if (run(process.execPath, ['imports.mjs'], { cwd: sandbox }) !== 0)
     problems.push('an import failed, see above')
-  if (run(process.execPath, ['--no-warnings', 'requires.cjs'], { cwd: away }) !== 0) {
+  if (run(process.execPath, ['--no-warnings', 'requires.cjs'], { cwd: sandbox }) !== 0) {
     problems.push('a require failed, see above')
   }
 } finally {
-  rmSync(away, { recursive: true, force: true })
+  rmSync(sandbox, { recursive: true, force: true })
 }
 
 for (const problem of problems) console.error(problem)

@@ -1,16 +1,16 @@
 /**
- * Keeps imports pointing one way. Prints each import that does not, and what only the command line may do: write to
- * the console, read the environment, end the process, import a driver.
+ * Enforces the import rule in docs/architecture.md. Also reports code outside src/cli that writes to the
+ * console, reads the environment, exits the process or imports a driver.
  */
 import { readFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
 import { filesUnder, root } from './tool.mjs'
 
-/** Part of src → the parts that it may import. A part imports itself freely; the table lists what is reached, whole. */
 const contracts = ['store', 'broker', 'core']
 const base = ['lease', 'effects', 'fence', 'worker', ...contracts]
 const pure = ['causality', 'history', 'id']
 const capabilities = ['participant', 'version', 'outbox', 'inbox', 'saga', 'two-phase', 'lock', 'replica']
+/** Maps each part of src to the other parts that it may import. Permissions are not transitive. */
 const MAY_IMPORT = {
   core: [],
   causality: ['core'],
@@ -21,7 +21,7 @@ const MAY_IMPORT = {
   broker: ['core'],
   dialect: ['store', 'core'],
   'broker-kind': ['broker', 'core'],
-  'store-queue': ['fence', 'worker', ...contracts], // a broker made of a store
+  'store-queue': ['fence', 'worker', ...contracts], // a broker that keeps its messages in a store
   lease: ['worker', ...contracts],
   effects: contracts,
   fence: contracts,
@@ -33,7 +33,7 @@ const MAY_IMPORT = {
   'two-phase': ['inbox', 'outbox', ...base],
   saga: ['two-phase', 'participant', 'inbox', 'outbox', ...base],
   lock: base,
-  replica: ['causality', 'version', 'inbox', 'outbox', ...base], // changes travel by outbox and inbox; If-Match is read once
+  replica: ['causality', 'version', 'inbox', 'outbox', ...base], // sends changes through outbox and inbox
   metrics: ['worker', 'store', 'core'],
   opentelemetry: ['metrics', 'store', 'core'],
   tables: [...capabilities, ...pure, ...base, 'store-queue'],
@@ -41,7 +41,7 @@ const MAY_IMPORT = {
   operations: [...capabilities, ...base, 'store-queue'],
   server: ['operations', 'thrift', ...capabilities, ...pure, ...base],
   nestjs: ['managed', 'inbox', ...base],
-  race: ['history', 'dialect', 'store', 'core'], // a SQLite handle as the store has it
+  race: ['history', 'dialect', 'store', 'core'], // shares the SQLite driver interface with the store
   studio: ['operations', 'store', 'core'],
   hunt: ['race', 'history', 'core'],
   testing: [...capabilities, ...pure, ...base, 'dialect', 'broker-kind', 'store-queue', 'race', 'index'],
@@ -49,9 +49,9 @@ const MAY_IMPORT = {
   cli: 'everything but testing',
 }
 
-/** Files that import more than their part. `lease` imports `worker`, so these are reached by their own path only. */
+/** Exceptions for single files. Do not re-export these files from an index, which would create a cycle. */
 const FILE_MAY_IMPORT = {
-  'src/worker/run-partitions.ts': ['lease', 'store'], // leased partitions within the life of a background part
+  'src/worker/run-partitions.ts': ['lease', 'store'], // leases partitions while a worker runs
 }
 
 function partOf(path) {
@@ -63,7 +63,7 @@ function partOf(path) {
   return first
 }
 
-/** The folder that may be imported within one part: dialects and broker kinds do not import their siblings. */
+/** Returns the unit within which a file may import freely. Each dialect and each broker is its own unit. */
 function unitOf(path) {
   return ['dialect', 'broker-kind'].includes(partOf(path))
     ? posix.dirname(path).split('/').slice(0, 3).join('/')
@@ -73,13 +73,16 @@ function unitOf(path) {
 const IMPORT =
   /^[ \t]*(?:import|export)\s+(?:[\w$*{},\s]+?\sfrom\s+)?['"]([^'"\n]+)['"]|\bimport\(\s*['"]([^'"\n]+)['"]/gm
 const ONLY_CLI = [
-  [/\bconsole\s*\./g, 'console belongs to src/cli; use the injected log', ['src/core/log.ts']],
-  [/\bprocess\s*\.\s*(?:env|exit|argv)\b/g, 'the environment and the process belong to src/cli'],
+  [/\bconsole\s*\./g, 'only src/cli may use the console; use the injected log', ['src/core/log.ts']],
+  [
+    /\bprocess\s*\.\s*(?:env|exit|argv)\b/g,
+    'only src/cli may use process.env, process.exit and process.argv',
+  ],
 ]
 
 /**
- * Timers and back-off belong to the worker engine, so that all background work starts, retries and stops in the same way.
- * These files retry or limit one call, for which somebody waits.
+ * Background work must use the timers and back-off of src/worker, so that it all starts, retries and stops in
+ * the same way. The files in TIMING_FILES are exempt, because they only retry or time out a single call.
  */
 const TIMING = /\b(?:setTimeout|setInterval|backoffMs)\b|\bnode:timers\b/g
 const TIMING_FOLDERS = ['core', 'worker', 'race', 'hunt', 'testing']
@@ -107,28 +110,29 @@ const TIMING_FILES = {
   'src/two-phase/coordinator.ts': 'retries one decision',
 }
 
-/** Programs of their own, started by a part: what of the process is theirs to end. */
+/** Entry points of child processes. Like src/cli, they may use the console and `process`. */
 const PROGRAMS = ['src/race/workers/child.ts', 'src/hunt/agent/main.ts']
 
-/** Comments become blanks of the same length, so that positions stay. Good enough: `//` inside strings hides no import. */
+/** Replaces comments with spaces, which preserves positions. May also blank a string that contains `//`. */
 function withoutComments(text) {
   return text.replace(/\/\*[\s\S]*?\*\/|(?<![:'"`\\])\/\/[^\n]*/g, (comment) =>
     comment.replace(/[^\n]/g, ' '),
   )
 }
 
-function whyNot(path, specifier) {
+function importViolation(path, specifier) {
   const from = partOf(path)
   if (!specifier.startsWith('.')) {
     if (specifier.startsWith('node:') || from === 'cli') return undefined
-    if (specifier === 'croner' && path === 'src/saga/recurring.ts') return undefined // a dependency of the package
-    if (specifier === '@opentelemetry/api' && from === 'opentelemetry') return undefined // types only: check-exports loads the entry without it
-    if (from === 'nestjs' && specifier.startsWith('@nestjs/')) return undefined // injects by the framework's classes
+    if (specifier === 'croner' && path === 'src/saga/recurring.ts') return undefined // a regular dependency
+    // This import is for types only. check-exports.mjs verifies that the entry point loads without it.
+    if (specifier === '@opentelemetry/api' && from === 'opentelemetry') return undefined
+    if (from === 'nestjs' && specifier.startsWith('@nestjs/')) return undefined // for dependency injection
     if (specifier === 'valibot') return undefined // declares options
-    return 'a package is imported only by src/cli; the application passes its driver in'
+    return 'only src/cli may import this package; the application must pass its driver in'
   }
   const target = posix.join(posix.dirname(path), specifier)
-  if (!target.startsWith('src/')) return 'leaves src'
+  if (!target.startsWith('src/')) return 'the imported file is outside src'
   const to = partOf(target)
   if (to === 'testing' && from !== 'testing') return 'nothing in src imports testing'
   if (from === 'testing' && to !== 'testing' && to !== 'core' && posix.basename(target) !== 'index.ts') {
@@ -136,14 +140,12 @@ function whyNot(path, specifier) {
   }
   if (from === 'cli') return undefined
   if (from === to) {
-    return unitOf(path) === unitOf(target)
-      ? undefined
-      : `${unitOf(path)} and ${unitOf(target)} do not know each other`
+    return unitOf(path) === unitOf(target) ? undefined : `${unitOf(path)} must not import ${unitOf(target)}`
   }
   if (FILE_MAY_IMPORT[path]?.includes(to)) return undefined
   const allowed = MAY_IMPORT[from]
-  if (allowed === undefined) return `src/${from} has no line in the table of scripts/check-imports.mjs`
-  return allowed.includes(to) ? undefined : `${from} does not import ${to}`
+  if (allowed === undefined) return `add src/${from} to MAY_IMPORT in scripts/check-imports.mjs`
+  return allowed.includes(to) ? undefined : `${from} must not import ${to}`
 }
 
 // The browser app is bundled, and its own tsconfig.json keeps server code out of it.
@@ -154,7 +156,7 @@ const offenders = files.flatMap((path) => {
   const at = (index) => `${path}:${text.slice(0, index).split('\n').length}`
   const imports = [...text.matchAll(IMPORT)].flatMap((match) => {
     const specifier = match[1] ?? match[2]
-    const reason = whyNot(path, specifier)
+    const reason = importViolation(path, specifier)
     const index = match.index + match[0].indexOf(specifier)
     return reason === undefined ? [] : [`${at(index)}  '${specifier}': ${reason}`]
   })

@@ -1,4 +1,4 @@
-/** Fails if two files in `src` define an export with the same name. A search for a name must find one meaning. */
+/** Fails if two files in `src` define an export with the same name, so that each name has one meaning. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { filesUnder, root } from './tool.mjs'

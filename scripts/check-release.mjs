@@ -1,4 +1,4 @@
-/** Fails unless both packages and the changelog have the version of a tag: `node scripts/check-release.mjs v0.1.0`. */
+/** Checks that both packages and the changelog match a tag: `node scripts/check-release.mjs v0.1.0`. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { root } from './tool.mjs'

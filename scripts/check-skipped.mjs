@@ -1,4 +1,4 @@
-/** Fails when the run that a vitest JSON report tells of skipped anything: in CI every server is there. */
+/** Fails if a Vitest JSON report contains skipped tests. CI installs every server, so all tests must run. */
 import { readFileSync } from 'node:fs'
 
 const report = JSON.parse(readFileSync(process.argv[2], 'utf8'))

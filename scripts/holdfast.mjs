@@ -13,7 +13,7 @@ const inputs = [
   'tsconfig.build.json',
 ]
 if (inputs.some((path) => statSync(join(root, path)).mtimeMs > builtMs)) {
-  // Standard output belongs to the command: what the build says goes to standard error.
+  // Send the build output to stderr, so that stdout contains only the output of the command.
   const status = run(process.execPath, ['scripts/build.mjs'], { stdio: ['ignore', 2, 2] })
   if (status !== 0) process.exit(status)
 }

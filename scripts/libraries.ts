@@ -1,4 +1,7 @@
-/** Runs the contract of the libraries with their oldest and newest supported versions. Some need a newer Node than Holdfast. */
+/**
+ * Tests the integration with each ORM and query builder, in its oldest and newest supported version.
+ * Uses Node 24, because some of these libraries need a newer Node than Holdfast does.
+ */
 import { spawnSync } from 'node:child_process'
 import { install } from '../test/libraries/install.ts'
 import { nodeBinary } from '../test/support/node-binary.ts'

@@ -1,10 +1,12 @@
 /**
- * The history checkers over Holdfast itself. `npm run prove [-- ORDERS]`.
+ * Checks Holdfast with its own history checkers: `npm run prove [-- ORDERS]`.
  *
- * Runs the demo under heavy faults and records, from outside of it, two histories: the payment service's money as a bank,
- * read in one statement again and again while processes are killed; and the orders as deliveries, each to be seen once by
- * payment, restaurant and courier. With Holdfast all must be valid. Of the version written the way it is first written,
- * the bank must be found wrong and orders lost or twice: a check that finds nothing there would prove nothing here.
+ * Runs the demo under heavy faults, and builds two kinds of history by reading its databases directly:
+ * - Bank: all balances, read repeatedly while processes are killed. The total must never change.
+ * - Delivery: the payment service, the restaurant and the courier must each handle an order exactly once.
+ *
+ * With Holdfast, all histories must be valid. The naive version must show a wrong total and lost or
+ * duplicated orders, which proves that the checks can detect these failures.
  */
 import { spawn, spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -70,7 +72,7 @@ async function runDemo(
     await sleep(READ_EVERY_MS)
   }
   const code = await exit
-  if (version === 'holdfast' && code !== 0) throw new Error(`the demo ended with ${code}`)
+  if (version === 'holdfast' && code !== 0) throw new Error(`the demo exited with status ${code}`)
   payment ??= await openReadOnly({ kind: 'sqlite', path: join(folder, version, 'payment.db') })
   await readBank(payment, bank)
   const [{ total }] = (await payment.read<{ total: number }>(
@@ -80,7 +82,7 @@ async function runDemo(
   return { bank, total: Number(total) }
 }
 
-/** The accounts may not be there yet: the first read that sees them is the first of the history. */
+/** Opens the database, or returns undefined if the demo has not created the accounts yet. */
 async function openWhenReady(path: string): Promise<ReadOnly | undefined> {
   let opened: ReadOnly | undefined
   try {
@@ -92,7 +94,7 @@ async function openWhenReady(path: string): Promise<ReadOnly | undefined> {
   return undefined
 }
 
-/** What was taken from the accounts and what the ledger says was taken, at one moment: together they never change. */
+/** Reads the balances and the total of all charges in one statement. Their sum must never change. */
 async function readBank(payment: ReadOnly, bank: HistoryEvent[]): Promise<void> {
   const rows = await payment.read<{ id: string; cents: number }>(
     `select id, balance_cents as cents from account
@@ -108,7 +110,7 @@ interface Row {
   readonly at: number
 }
 
-/** Each order, once to the payment service and once to the restaurant. */
+/** Returns the history of placed orders. Each must reach the payment service and the restaurant once. */
 async function placed(folder: string, version: string): Promise<HistoryEvent[]> {
   return deliveries(await rows(folder, version, 'order', 'select id, placed_at_ms as at from orders'), {
     payment: await rows(
@@ -121,7 +123,7 @@ async function placed(folder: string, version: string): Promise<HistoryEvent[]> 
   })
 }
 
-/** Each order that was paid and accepted, once to a courier. */
+/** Returns the history of paid and accepted orders. Each must reach a courier once. */
 async function dispatched(folder: string, version: string): Promise<HistoryEvent[]> {
   return deliveries(
     await rows(
@@ -143,7 +145,7 @@ async function rows(folder: string, version: string, database: string, text: str
   }
 }
 
-/** In the order of the machine's clock, which all of these processes share; what is sent stands before what arrives. */
+/** Sorts events by timestamp, since all processes share one clock. On a tie, publishes come first. */
 function deliveries(sent: readonly Row[], groups: Readonly<Record<string, readonly Row[]>>): HistoryEvent[] {
   const all = [
     ...sent.map(({ id, at }) => ({
@@ -158,7 +160,7 @@ function deliveries(sent: readonly Row[], groups: Readonly<Record<string, readon
     ),
   ]
   return all
-    .sort((a, b) => a.at - b.at || (a.event.f === b.event.f ? 0 : a.event.f === 'publish' ? -1 : 1))
+    .sort((a, b) => a.at - b.at) // stable, so publishes stay ahead
     .map(({ event }) => event)
 }
 
@@ -189,6 +191,6 @@ function check(
   console.log(
     `       ${name}: ${verdict}, ${operations} operations${types.length === 0 ? '' : `: ${types.join(', ')}`}${verdict === 'unknown' ? ` (${reason})` : ''}`,
   )
-  if (anomalies[0] !== undefined) console.log(`         such as: ${anomalies[0].explanation}`)
+  if (anomalies[0] !== undefined) console.log(`         example: ${anomalies[0].explanation}`)
   return { verdict, types }
 }

@@ -1,6 +1,6 @@
 /**
- * Runs test/python, which checks the package in clients/python. Arguments go to vitest. PYTHON names the interpreter.
- * The tests find the interpreter of the virtual environment in HOLDFAST_TEST_PYTHON.
+ * Runs test/python, which checks the package in clients/python. Passes its arguments to Vitest. Set PYTHON to
+ * choose the interpreter. The tests read the virtual environment's interpreter from HOLDFAST_TEST_PYTHON.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

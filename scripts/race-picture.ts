@@ -1,4 +1,4 @@
-/** `npm run race-picture` finds the example race, and saves the finding of its HTML report as the picture in the README. */
+/** `npm run race-picture` runs the example race and saves a screenshot of its HTML report for the README. */
 import assert from 'node:assert'
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync } from 'node:fs'

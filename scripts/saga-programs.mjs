@@ -1,4 +1,7 @@
-/** The campaign of random saga programs: 1,125 unless HOLDFAST_SAGA_PROGRAMS says otherwise, a third on SQLite, on PostgreSQL, and on both. */
+/**
+ * Runs random saga programs in three setups: SQLite, PostgreSQL, and both together.
+ * HOLDFAST_SAGA_PROGRAMS sets the number of programs per setup.
+ */
 import { run } from './tool.mjs'
 
 process.env.HOLDFAST_SAGA_PROGRAMS ??= '375'

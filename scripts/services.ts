@@ -1,7 +1,7 @@
 /**
- * Starts what is installed of PostgreSQL, Redis, etcd, ZooKeeper, NATS, RabbitMQ and Kafka on free ports of 127.0.0.1, with data in
- * a temporary folder, and prints the variables that the tests read. Ctrl-C stops all of it. `--docker` prints the variables
- * for compose.yaml instead.
+ * Starts PostgreSQL and, if installed, Redis, etcd, ZooKeeper, NATS, RabbitMQ and Kafka. The servers listen
+ * on 127.0.0.1 and keep their data in a temporary folder. Prints the environment variables for the tests and
+ * runs until Ctrl-C. With `--docker`, it only prints the variables for compose.yaml.
  */
 import { kafkaServer } from '../test/support/kafka.ts'
 import { startPostgres } from '../test/support/postgres-server.ts'
@@ -16,7 +16,7 @@ import {
   zookeeperServer,
 } from '../test/support/servers.ts'
 
-const OF_COMPOSE = {
+const COMPOSE_URLS = {
   POSTGRES: 'postgres://postgres@127.0.0.1:5432/postgres',
   REDIS: 'redis://127.0.0.1:6379',
   ETCD: 'http://127.0.0.1:2379',
@@ -31,7 +31,7 @@ if (more.length > 0 || (option !== undefined && option !== '--docker')) {
   process.stderr.write('Usage: npm run --silent services [-- --docker]\n')
   process.exitCode = 64
 } else if (option === '--docker') {
-  for (const [name, url] of Object.entries(OF_COMPOSE)) print(name, { url })
+  for (const [name, url] of Object.entries(COMPOSE_URLS)) print(name, { url })
 } else {
   const folder = openRunFolder()
   const postgres = await startPostgres()

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url'
 
 export const root = fileURLToPath(new URL('..', import.meta.url))
 
-/** Runs to the end with inherited output; answers the exit code. */
+/** Runs a command synchronously with inherited output, and returns its exit code. */
 export function run(command, args, options = {}) {
   const PATH = [join(root, 'node_modules', '.bin'), process.env.PATH].join(delimiter)
   const { status, error } = spawnSync(command, args, {
@@ -20,7 +20,7 @@ export function run(command, args, options = {}) {
   return status ?? 1
 }
 
-/** Paths of the files under a folder of the repository that end in one of `endings`, with `/` between names. */
+/** Lists the files under `folder` that end in one of `endings`. Paths start at the repository and use `/`. */
 export function filesUnder(folder, ...endings) {
   let entries
   try {

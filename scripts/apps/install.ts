@@ -13,7 +13,10 @@ export function folderOf(app: App): string {
   return join(root, 'examples/apps', app)
 }
 
-/** Packs the built package into `folder` and returns the file. A link would load a second NestJS from this repository. */
+/**
+ * Packs Holdfast into `folder` and returns the path of the tarball. With a symlink instead, an application
+ * would load a second copy of NestJS from this repository.
+ */
 export async function pack(folder: string): Promise<string> {
   return join(folder, await npm(root, ['pack', '--silent', '--ignore-scripts', '--pack-destination', folder]))
 }
@@ -21,7 +24,8 @@ export async function pack(folder: string): Promise<string> {
 /** Installs the dependencies of an application and the packed Holdfast, and compiles the application. */
 export async function install(app: App, tarball: string): Promise<void> {
   const folder = folderOf(app)
-  rmSync(join(folder, 'node_modules/holdfast'), { recursive: true, force: true }) // each build has the same version
+  // Every build has the same version number, so npm might keep the old copy.
+  rmSync(join(folder, 'node_modules/holdfast'), { recursive: true, force: true })
   await npm(folder, [
     'install',
     '--no-save',

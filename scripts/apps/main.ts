@@ -1,4 +1,4 @@
-/** Installs, migrates and starts an example application on temporary servers. Ctrl-C stops and deletes the servers. */
+/** Installs, migrates and starts an example application on temporary servers. Ctrl-C removes the servers. */
 import { spawn } from 'node:child_process'
 import { startPostgres } from '../../test/support/postgres-server.ts'
 import { openRunFolder } from '../../test/support/run-folder.ts'
@@ -26,7 +26,7 @@ process.prependOnceListener('exit', postgres.killSync)
 const rabbitmq = app === 'nestjs-typeorm' ? await rabbitmqServer() : undefined
 if (rabbitmq && 'missing' in rabbitmq) console.log(`Using a queue in PostgreSQL: ${rabbitmq.missing}`)
 
-// Replaces the addresses of the shell, which may be those of servers with real data.
+// Override the inherited URLs, which may point to servers with real data.
 const env = {
   ...process.env,
   DATABASE_URL: postgres.url,

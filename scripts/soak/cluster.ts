@@ -39,7 +39,7 @@ export class Cluster {
     this.#etcdUrl = etcdUrl
   }
 
-  /** Leads to the primary. During a failover it leads to the standby, which is read-only until its promotion. */
+  /** Points to the primary. During a failover it points to the standby, which is read-only until promoted. */
   get url(): string {
     return urlOf((this.#router.address() as AddressInfo).port)
   }
@@ -58,14 +58,14 @@ export class Cluster {
     const { apiPort } = await this.#addNode()
     await until(async () => (await fetch(`http://127.0.0.1:${apiPort}/replica`)).ok && this.#sender(), {
       ...SLOWLY,
-      what: 'the standby to follow',
+      what: 'the standby to start replicating',
     })
   }
 
-  /** Pauses the process that sends the log. A paused receiver would still find the log in its socket later. */
+  /** Pauses the WAL sender. Pausing the receiver would not work, because its socket would buffer the WAL. */
   async pauseReplication(): Promise<void> {
     for (;;) {
-      const pid = await until(() => this.#sender(), { ...SLOWLY, what: 'the sender of the log' })
+      const pid = await until(() => this.#sender(), { ...SLOWLY, what: 'the WAL sender' })
       this.#pausedSender = pid
       process.kill(pid, 'SIGSTOP')
       // A sender that was paused in the middle of its work can hold a lock that all commits need.
@@ -76,8 +76,9 @@ export class Cluster {
   }
 
   /**
-   * Crashes the primary with its Patroni, and resolves when the other Patroni has promoted the standby. That happens when
-   * the leader key expires, after all leases of Holdfast. `fast` deletes the key, so that leases outlast the failover.
+   * Crashes the primary and its Patroni, and resolves when the standby is promoted. Promotion normally waits
+   * for Patroni's leader key to expire, and by then all Holdfast leases have expired too. `fast` deletes the
+   * key, so that the leases are still valid after the failover.
    */
   async failOver({ fast }: { fast: boolean }): Promise<void> {
     await this.#crash(this.#nodes[0] as Node)
@@ -130,7 +131,7 @@ export class Cluster {
     return node
   }
 
-  /** SIGQUIT ends PostgreSQL without a checkpoint and without sending its log. SIGKILL would leak shared memory. */
+  /** SIGQUIT stops PostgreSQL without a checkpoint or sending more WAL. SIGKILL would leak shared memory. */
   async #crash({ pid, folder }: Node): Promise<void> {
     signal(-pid, 'SIGKILL')
     const pidFile = join(folder, 'data/postmaster.pid')
@@ -167,7 +168,7 @@ interface Node {
   readonly folder: string
   readonly port: number
   readonly apiPort: number
-  /** The process of Patroni. */
+  /** Patroni's process id. */
   readonly pid: number
 }
 
@@ -203,7 +204,7 @@ function configuration({ name, folder, port, apiPort }: Omit<Node, 'pid'>, etcdU
         fsync: 'off', // the files of a crashed server are never read again
         shared_buffers: '32MB',
         max_wal_size: '128MB',
-        wal_receiver_timeout: 0, // or the standby would replace a paused sender
+        wal_receiver_timeout: 0, // keeps the standby from reconnecting when the sender is paused
       },
     },
   }

@@ -1,6 +1,8 @@
 /**
- * The record of the soak, which is read without Holdfast. The journal has the publishes in the order of real time. The
- * table `sent` has those that survived all failovers. The tables `handled` have one row per committed run of a handler.
+ * Builds the histories of the soak test from three sources, which it reads without Holdfast:
+ * - The journal file lists all publishes in real-time order.
+ * - The table `sent` contains the publishes that survived all failovers.
+ * - The `handled` tables contain one row per committed run of a handler.
  */
 import { spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -54,8 +56,11 @@ export async function readHandled(places: Places, { name, store }: Group): Promi
 }
 
 /**
- * A publish that survived must be handled once. If its publisher got no reply, it ends last and so precedes no other.
- * Any other publish may have left the cluster before a failover, but must not have an effect inside the cluster.
+ * Yields the publish events for one group. A publish that survived must be handled exactly once. If its
+ * publisher received no reply, it completes at the end of the history, so no other message has to follow it.
+ *
+ * A publish that did not survive may have been delivered outside the cluster before the failover. It must not
+ * have an effect inside the cluster.
  */
 function* publishes(
   journal: readonly JournalLine[],

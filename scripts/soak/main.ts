@@ -1,9 +1,10 @@
 /**
- * Outbox, brokers and inbox under load, kills and failovers that lose commits: `npm run soak -- --minutes N`.
+ * Tests outbox, brokers and inbox under load, with killed processes and failovers that lose commits:
+ * `npm run soak -- --minutes N`.
  *
- * One round adds a standby, lets it lag, and crashes the primary. Random processes are killed until the crash. Then no
- * process is killed until all groups have caught up, because a restart would hide a process that cannot recover by itself.
- * Each step waits for a condition, so a busy machine runs fewer rounds, but at least two.
+ * Each round adds a standby, lets it lag, and crashes the primary. Random processes are killed until the
+ * crash. The kills then pause until all groups have caught up, because a restart would hide a process that
+ * cannot recover by itself. A busy machine runs fewer rounds, but always at least two.
  */
 import assert from 'node:assert/strict'
 import { copyFileSync, mkdirSync, rmSync } from 'node:fs'
@@ -24,7 +25,7 @@ import { Services } from './services.ts'
 const RESULTS = fileURLToPath(new URL('../../.cache/soak', import.meta.url))
 const ROUNDS_MIN = 2
 const STEADY_MS = 20_000
-/** Sequence numbers of the outbox that recur after each failover. */
+/** Each failover must cause the outbox to reuse at least this many sequence numbers. */
 const RECURRING_MIN = 60
 const WAIT = { everyMs: 1_000, deadlineMs: 180_000 }
 
@@ -66,8 +67,11 @@ async function soak(): Promise<void> {
   const { kills, refused, failed, ended } = services.counts
   console.log(`${kills} kills, ${refused} refusals, ${failed} failed handlers`)
   assert(await checkHistories(places, RESULTS), 'a history is not valid')
-  assert(ended === 0, `${ended} processes ended by themselves`)
-  assert(kills > 0 && refused > 0 && failed > 0, 'a kind of fault did not occur')
+  assert(ended === 0, `${ended} processes exited unexpectedly`)
+  assert(
+    kills > 0 && refused > 0 && failed > 0,
+    'expected at least one kill, one refusal and one failed handler',
+  )
 }
 
 async function runRounds(places: Places, services: Services): Promise<void> {
@@ -84,7 +88,7 @@ async function runRounds(places: Places, services: Services): Promise<void> {
     const promotedAfter = secondsSince(crashMs)
     const survivors = new Set(await readSent(cluster.url))
     const lost = committed.filter((id) => !survivors.has(id)).length
-    assert(lost > 0 && kept < used, 'the failover did not set the store back')
+    assert(lost > 0 && kept < used, 'expected the failover to lose commits and sequence numbers')
 
     await until(async () => (await lastSequence(cluster.url)) > used, { ...WAIT, what: 'sequences to recur' })
     await catchUp(places, WAIT.deadlineMs)
@@ -123,7 +127,7 @@ async function lastSequence(url: string): Promise<number> {
   return Number((await query<{ last: string | null }>(url, text))[0]?.last)
 }
 
-/** `handled` has no unique key on the id, so that a second effect shows. */
+/** `handled` has no unique key on the id, so a message that is handled twice leaves two rows. */
 async function createTables(at: string, serial: string): Promise<void> {
   await using opened = openStoreAt(at)
   await migrate(opened.store, allTables)

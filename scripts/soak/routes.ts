@@ -1,13 +1,13 @@
 /**
- * Each broker has its own outbox in the cluster. `cluster` and `file` are store queues. The cluster goes back in time; the
- * SQLite file and NATS do not.
+ * Each broker has its own outbox in the PostgreSQL cluster. `cluster` and `file` are store queues. Only the
+ * cluster loses commits. The SQLite file and NATS keep all their data.
  */
 export const BROKERS = ['cluster', 'file', 'nats'] as const
 export type BrokerName = (typeof BROKERS)[number]
 
 /**
- * The consumer groups. No group has its store in the cluster and its broker outside: a failover would undo the effects of
- * messages that the broker considers acknowledged.
+ * The consumer groups. No group combines a store in the cluster with a broker outside it, because a failover
+ * would undo the effects of messages that the broker considers acknowledged.
  */
 export const GROUPS = [
   { name: 'cluster-to-cluster', broker: 'cluster', store: 'cluster' },

@@ -1,4 +1,4 @@
-/** One process of the soak. Arguments: its role, and the places as JSON. It runs until it is killed. */
+/** One process of the soak test. Its arguments are a role and `Places` as JSON. It runs until killed. */
 import { randomInt, randomUUID } from 'node:crypto'
 import { appendFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -18,7 +18,7 @@ const KEYS = 12
 const REFUSED_KEYS = ['key-0', 'key-1']
 const FAILING_KEYS = ['key-1', 'key-2']
 const PAUSE_MAX_MS = 400
-/** No message may become a dead letter. */
+/** Allows so many attempts that no message becomes a dead letter. */
 const RETRY = { baseMs: 200, capMs: 1_000, attemptsMax: 1_000 }
 const POLL = { pollMinMs: 150, pollMaxMs: 500 }
 /** Longer than a fast failover, and shorter than a slow one. */
@@ -90,7 +90,10 @@ async function openBrokers(): Promise<Record<BrokerName, Broker>> {
   }
 }
 
-/** Refuses some keys at times. Delays some replies, so that a failover falls between a publish and its deletion. */
+/**
+ * Makes a broker refuse some keys periodically. Also delays some replies, so that a failover can happen after
+ * a message is published but before its outbox row is deleted.
+ */
 function unreliable(broker: Broker): Broker {
   const publish = broker.publish.bind(broker)
   broker.publish = async (batch, options) => {
@@ -108,7 +111,7 @@ function unreliable(broker: Broker): Broker {
   return broker
 }
 
-/** Returns the keys for three of every eleven seconds. */
+/** Returns `keys` during three out of every eleven seconds, and an empty list otherwise. */
 function failingNow(keys: readonly string[]): readonly (string | null)[] {
   return Date.now() % 11_000 < 3_000 ? keys : []
 }

@@ -6,9 +6,9 @@ import type { Places } from './routes.ts'
 
 const ROLES = ['publisher', 'publisher', 'relay', 'relay', 'consumer', 'consumer'] as const
 
-/** The processes of the soak. */
+/** Starts and kills the processes of the soak test. */
 export class Services {
-  /** Refusals and failures are counted when their process ends. `ended` counts processes that were not killed. */
+  /** Refusals and failures are counted when their process exits. `ended` counts unexpected exits. */
   readonly counts = { kills: 0, refused: 0, failed: 0, ended: 0 }
   readonly #places: Places
   readonly #logFile: string

@@ -1,4 +1,4 @@
-/** Leads the shop into each kind of trouble that the studio shows. Only running code writes the rows of Holdfast. */
+/** Causes every kind of problem that the studio shows. It runs real code instead of faking rows. */
 import { migrate, type Store, sql } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
 import { createLocks } from 'holdfast/lock'
@@ -17,7 +17,7 @@ import { type Fault, openShop, type Shop } from './shop.ts'
 export type BadNight = Awaited<ReturnType<typeof startBadNight>>
 type AtStop = (stop: () => Promise<unknown>) => void
 
-/** `url` names an empty database of a server on which further databases may be created. The workers run until `stop`. */
+/** `url` must name an empty database and a user who may create databases. The workers run until `stop`. */
 export async function startBadNight(url: string) {
   const shop = await openShop(url)
   const stops: (() => Promise<unknown>)[] = [shop.close]
@@ -35,7 +35,7 @@ export async function startBadNight(url: string) {
 
   await leavePayoutInDoubt(shop.store, bank.store, atStop)
   await holdLocks(shop.store, atStop)
-  await writeApart(shop, paris.store, atStop)
+  await createConflicts(shop, paris.store, atStop)
   const orders = await placeOrders(shop)
   await sendReceipts(shop, orders.delivered, atStop)
   await requestRefunds(shop.store, orders.delivered.slice(0, 2), atStop)
@@ -77,7 +77,7 @@ async function placeOrders({ store, place }: Shop) {
   return orders
 }
 
-/** A deploy sends the total as text, which the mailer's schema rejects. The relay for analytics was never started. */
+/** Publishes totals as strings, which the mailer's schema rejects. Also fills an outbox that has no relay. */
 async function sendReceipts({ store, outbox, broker }: Shop, orderIds: string[], atStop: AtStop) {
   const topics = { receipts: { schema: v.object({ orderId: v.string(), totalCents: v.number() }) } }
   const mailer = createInbox(store, { topics }).consumer({
@@ -136,7 +136,7 @@ async function leavePayoutInDoubt(shop: Store, bank: Store, atStop: AtStop) {
 }
 
 /** Two sites change the same records before they are connected. */
-async function writeApart({ store: berlin, broker }: Shop, paris: Store, atStop: AtStop) {
+async function createConflicts({ store: berlin, broker }: Shop, paris: Store, atStop: AtStop) {
   const collections = {
     cart: collection<string[]>({ merge: 'multi-value' }),
     dish: collection<{ priceCents: number }>({ merge: 'last-writer-wins' }),

@@ -1,12 +1,12 @@
 /** `npm run example:studio`. The environment variable PORT selects the port. */
 import { startExample } from './example.ts'
 
-console.log('Starting the food-delivery services and giving them a bad night…')
+console.log('Starting the food-delivery services and simulating outages…')
 const { url, orders, storeUrl } = await startExample(Number(process.env.PORT ?? 0))
 console.log(`
 The studio is at ${url}/
 
-Customers ask about these orders. Find out why each one waits, and bring it to an end:
+Customers are asking about these orders. Find out why each order is waiting, and resolve it:
 
   ${orders.stuckAfterPivot[0]}
   ${orders.withoutCourier[0]}

@@ -1,4 +1,4 @@
-/** `npm run studio-picture` takes the picture of the README again. Install the font Inter first. */
+/** `npm run studio-picture` updates the studio screenshot in the README. Install the font Inter first. */
 import { launchChromium } from '../../test/studio/chromium.ts'
 import { startExample } from './example.ts'
 

@@ -1,4 +1,4 @@
-/** The four services of the food-delivery demo in one process and one store, with a network that fails on request. */
+/** Runs the four food-delivery services in one process and one store, with injectable network faults. */
 import { sql } from 'holdfast'
 import { allTables } from 'holdfast/tables'
 import { startRuntime } from '../../examples/food-delivery/holdfast/runtime.ts'
@@ -11,7 +11,7 @@ import { serve } from '../../examples/food-delivery/shared/http.ts'
 import { openQueue } from '../../examples/food-delivery/shared/queue.ts'
 import { createTables } from '../../examples/food-delivery/shared/schema.ts'
 
-/** Receives the headers and the body of a request as text. Throws or returns a response to keep it from its service. */
+/** Receives a request's headers and body as text. To intercept the request, throw or return a response. */
 export type Fault = (service: string, request: string) => Response | undefined
 
 export type Shop = Awaited<ReturnType<typeof openShop>>
