@@ -16,10 +16,10 @@ const alias = Object.entries(exports).flatMap(([entry, { default: built }]) => {
   }
 })
 
-// Drizzle's driver imports better-sqlite3, whose interface libsql has and which needs no compiler.
+// Drizzle imports better-sqlite3. libsql has the same interface and installs without a compiler.
 const withLibsql = [...alias, { find: 'better-sqlite3', replacement: 'libsql' }]
 
-// These limits only stop tests that hang. No test relies on them, so a busy machine does not fail a test that passes on an idle one.
+// These limits only stop tests that hang. They are generous, so that tests also pass on a busy machine.
 const shared = {
   testTimeout: 240_000,
   hookTimeout: 240_000,
@@ -28,7 +28,7 @@ const shared = {
   pool: 'forks',
 } as const
 
-/** Starts the tests with processes and faults first. They take longest, and would otherwise run alone at the end. */
+/** Starts fault and e2e tests first. They take longest, and would otherwise run alone at the end. */
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const isLong = ({ moduleId }: TestSpecification): boolean => /\.(fault|e2e)\.test\.ts$/.test(moduleId)
@@ -56,7 +56,7 @@ const unit = {
   test: { ...shared, name: 'unit', include: ['test/**/*.unit.test.ts'], isolate: false },
 }
 
-/** `npm test` uses the mode `quick`, and `npm run test:long` the mode `long`. Without a mode, Vitest finds all tests. */
+/** `npm test` uses the mode `quick`, and `npm run test:long` uses `long`. Without a mode, both sets run. */
 function projectsOf(mode: string) {
   const only = (pattern: string) => ({ ...systems, test: { ...systems.test, include: [pattern] } })
   if (mode === 'quick') return [unit, only('test/**/*.db.test.ts')]
@@ -66,7 +66,7 @@ function projectsOf(mode: string) {
 
 export default defineConfig(({ mode }) => ({
   test: {
-    // One more than CI has cores, because many tests wait for a lease to expire or for a process to start.
+    // CI has two cores. A third worker helps, because many tests wait for leases or for processes to start.
     maxWorkers: 3,
     // Holdfast writes warnings to the console by default, and most tests cause some.
     silent: 'passed-only',

@@ -1,9 +1,9 @@
-/** The code blocks of a page that a reader follows. */
+/** A fenced code block in a tutorial. */
 export interface Block {
-  /** What stands behind the fence: the language, and how the block is meant. */
+  /** The text after the opening fence: the language, then optional instructions for the test. */
   readonly info: string
   readonly text: string
-  /** The last name in backquotes before the block that ends in .ts, .mjs or .py. */
+  /** The last .ts, .mjs or .py file name that the page mentions in backticks before this block. */
   readonly file: string | undefined
 }
 

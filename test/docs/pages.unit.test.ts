@@ -1,4 +1,4 @@
-/** Reference pages beside the code: what exists is on the page, and what is on the page exists. */
+/** Checks that the lists in the reference pages match the code. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -40,7 +40,7 @@ it('errors.md lists each code that the table does not have, once', () => {
   expect(listed).toEqual(expect.arrayContaining([...new Set(codes)]))
 })
 
-it('failpoints.md, and the list in the code, have each failpoint once', () => {
+it('failpoints.md and failpointNames list each failpoint exactly once', () => {
   const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.ts') && file !== 'core/failpoint.ts')
     .map((file) => readFileSync(join(root, 'src', file), 'utf8'))

@@ -1,6 +1,6 @@
 /**
- * Follows the pages that lead to a first race as a reader does, with a database that is there and without trying the
- * remedies, which saves the time of both. `sh finds` is a command that ends with 1.
+ * Runs the steps of docs/tutorial/first-race.md. To save time, it uses the existing test server and does not
+ * try remedies. A command in a block marked `sh finds` must exit with status 1.
  */
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'

@@ -1,4 +1,4 @@
-/** The SQL of the pages on rights and on retiring, run as it stands there. */
+/** Runs the SQL blocks of rights.md and retire-holdfast.md. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -19,7 +19,7 @@ import { until } from '../support/wait.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 
-/** The test server does not sync, which `doctor` says. */
+/** Ignores the durability finding of `doctor`, because the test server runs without fsync. */
 function isBad({ level, check }: { level: string; check: string }): boolean {
   return level !== 'ok' && check !== 'durability'
 }
@@ -30,7 +30,7 @@ function sqlOf(page: string): string[] {
   )
 }
 
-it('the rights of rights.md suffice for everything but migrate', async () => {
+it('the grants in rights.md are enough for everything except migrate', async () => {
   await using database = await freshPool()
   const role = `app_${database.url.slice(-12)}`
   await migrate(postgres(database.pool), allTables)
@@ -70,7 +70,7 @@ it('the rights of rights.md suffice for everything but migrate', async () => {
       },
     })
     await until(async () => (await deadLetters(store).list()).length === 1, {
-      what: 'the second message to be given up',
+      what: 'the second message to become a dead letter',
     })
     expect(got).toEqual([1, 2, 2])
     expect(await deadLetters(store).purge({ topic: 't' })).toEqual({ count: 1 })
@@ -79,8 +79,10 @@ it('the rights of rights.md suffice for everything but migrate', async () => {
     await relay.stop()
     const twoPhase = createTwoPhase(store, { participants: { store } })
     await twoPhase([store], ([tx]) => tx.execute("insert into mine values ('2')"))
-    const share = await store.prepared?.prepare('app:1', (tx) => tx.execute("insert into mine values ('3')"))
-    expect(await share?.commit()).toBe('done')
+    const prepared = await store.prepared?.prepare('app:1', (tx) =>
+      tx.execute("insert into mine values ('3')"),
+    )
+    expect(await prepared?.commit()).toBe('done')
     expect(await twoPhase.recover()).toMatchObject({ pending: [], unreachable: [] })
     const { code, json } = await holdfast(['doctor', '--store', url.href, '--json'])
     expect(json().findings.filter(isBad)).toEqual([])

@@ -1,7 +1,10 @@
 /**
- * Follows docs/tutorial/first-outbox.md as a reader does: saves each file, runs each line, and looks for what the page
- * says will be seen. Words after `sh` in a block's first line say how to run it: `background`, `fails`,
- * `kill FILE` (kills that process first), `server` (not needed here).
+ * Follows docs/tutorial/first-outbox.md: saves each file, runs each command, and checks the output.
+ * A word after `sh` in the opening fence controls how a block runs:
+ * - `background`: the command keeps running.
+ * - `fails`: the command must fail.
+ * - `kill FILE`: the process that runs FILE is killed first.
+ * - `server`: the block is skipped, because the test already has a server.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -65,11 +68,11 @@ it('leads from an empty folder to a working outbox', async () => {
       (t) => `cooking ${t}`,
     ),
   )
-  // Ctrl-C stops the consumer, and nothing else keeps the process.
+  // Ctrl-C stops the consumer, and nothing else keeps the process alive.
   expect(await stop('kitchen.ts', 'SIGINT')).toBe(0)
 })
 
-/** What `npm install` would put there. */
+/** Simulates `npm install` with symlinks. */
 function prepareFolder(): void {
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
   mkdirSync(folder.file('node_modules'))
@@ -79,7 +82,7 @@ function prepareFolder(): void {
   }
 }
 
-/** `cooking …` and `the kitchen …` are what the kitchen prints; anything else is what the last command printed, ages aside. */
+/** Expects `text` in the output of the kitchen process or of the last command. Ignores durations. */
 async function expectToSee(text: string, lastOutput: string): Promise<void> {
   if (/^(cooking|the kitchen)/.test(text)) {
     const kitchen = running.get('kitchen.ts')
@@ -120,7 +123,7 @@ async function start(line: string): Promise<void> {
   everStarted.push(started)
 }
 
-/** Gives the exit code; null when the signal ended it, undefined when it was not there. */
+/** Returns the exit code, null if the signal killed the process, or undefined if it was not running. */
 async function stop(name: string, signal: NodeJS.Signals): Promise<number | null | undefined> {
   const child = running.get(name)?.child
   if (child === undefined || child.exitCode !== null || child.signalCode !== null) return undefined

@@ -1,4 +1,4 @@
-/** A test that never ends. `interrupted.fault.test.ts` runs it, interrupts the run, and looks for the processes listed here. */
+/** Starts processes and hangs. interrupted.fault.test.ts interrupts this test and checks that they exit. */
 import { spawn } from 'node:child_process'
 import { readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

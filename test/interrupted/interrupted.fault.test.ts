@@ -39,7 +39,7 @@ it.runIf(process.platform === 'linux').each([
   },
 )
 
-/** As `endless.ts` reports it. */
+/** The report that endless.ts writes. */
 interface Started {
   readonly folder: string
   readonly pids: readonly number[]

@@ -5,7 +5,7 @@ import { expect, it } from 'vitest'
 const read = (file: string): string =>
   readFileSync(fileURLToPath(new URL(`../../${file}`, import.meta.url)), 'utf8')
 
-it('compose.yaml publishes, on this machine alone, the ports of the addresses that `services --docker` prints', () => {
+it('compose.yaml publishes the ports that `services --docker` prints, on loopback only', () => {
   const published = [...read('compose.yaml').matchAll(/^ {2}(\w+):\n(?: {4}.*\n)*? {4}ports: \['(.*)'\]$/gm)]
   const printed = [
     ...read('scripts/services.ts').matchAll(/^ {2}([A-Z]+): '[^']*127\.0\.0\.1:(\d+)[^']*',$/gm),

@@ -1,4 +1,4 @@
-/** The package as npm would publish it, installed into an empty folder and used by each supported Node. */
+/** Packs the package, installs it in an empty folder, and uses it with each supported Node version. */
 import { spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -11,8 +11,8 @@ const root = fileURLToPath(new URL('../..', import.meta.url))
 const { version, exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
 
 /**
- * One script, written for both module systems: `load` is `import` or `require`. It publishes in a transaction that
- * commits and in one that does not, and relays what there is.
+ * Returns a script that publishes in two transactions, rolls one of them back, and relays the outbox.
+ * `load` is `await import` or `require`, so the script works with both module systems.
  */
 const script = (load: string) => `
 async function main() {
@@ -51,30 +51,30 @@ const scripts = {
 
 const application = tempFolder('application')
 afterAll(application.remove)
-/** The packages that `npm install holdfast` brings. */
-let brought: string[] = []
+/** The packages that `npm install holdfast` installs. */
+let installedPackages: string[] = []
 
 beforeAll(() => {
-  expect(existsSync(join(root, 'dist/index.js')), 'dist is built: npm run build').toBe(true)
-  // Without the scripts: `prepack` would rebuild dist while other tests use it.
+  expect(existsSync(join(root, 'dist/index.js')), 'dist is missing; run `npm run build`').toBe(true)
+  // Skip lifecycle scripts, because `prepack` would rebuild dist while other tests use it.
   run('npm', ['pack', '--ignore-scripts', '--pack-destination', application.path], root)
   const [tarball = ''] = readdirSync(application.path)
   writeFileSync(application.file('package.json'), '{ "private": true }\n')
   run('npm', ['install', '--no-audit', '--no-fund', `./${tarball}`], application.path)
-  brought = readdirSync(application.file('node_modules')).filter((name) => !name.startsWith('.'))
+  installedPackages = readdirSync(application.file('node_modules')).filter((name) => !name.startsWith('.'))
   run('npm', ['install', '--no-audit', '--no-fund', 'typescript@5.9', 'libsql@0.5'], application.path)
   for (const [name, text] of Object.entries(scripts)) writeFileSync(application.file(name), text)
 }, INSTALL_MS)
 
-it('carries what a user needs and nothing else', () => {
+it('contains the build, the license and the README, but no sources or tests', () => {
   const shipped = readdirSync(application.file('node_modules/holdfast'))
   expect(shipped).toEqual(expect.arrayContaining(['LICENSE', 'README.md', 'dist', 'package.json']))
   expect(shipped).not.toEqual(expect.arrayContaining(['src']))
   expect(shipped).not.toEqual(expect.arrayContaining(['test']))
 })
 
-it('brings no driver that the user did not ask for', () => {
-  expect(brought).toEqual(['croner', 'holdfast', 'valibot'])
+it('installs no drivers', () => {
+  expect(installedPackages).toEqual(['croner', 'holdfast', 'valibot'])
 })
 
 it('has no examples and no demo command', () => {
@@ -96,14 +96,14 @@ describe.each(['20', '22', '24'])('on Node %s', (major) => {
     expect(result.received).toEqual(['{"id":1}'])
   })
 
-  it('the demo of the checkout runs', () => {
+  it('runs the demo from the checkout', () => {
     const demo = join(root, 'dist/examples/food-delivery/main.js')
     const result = JSON.parse(run(node, [demo, '--orders', '50', '--json'], application.path))
     expect(result.ok).toBe(true)
   })
 })
 
-/** Each entry imported by a TypeScript file that becomes CommonJS, as in most services of today. */
+/** Imports every entry point from TypeScript. The first two cases compile to CommonJS. */
 it.each([
   ['commonjs', 'node10'],
   ['nodenext', 'nodenext'],
@@ -132,7 +132,7 @@ const wrong: string = m0.sql\`select 1\`
     'entries.ts',
   ]
   const { stdout } = spawnSync(process.execPath, args, { cwd: application.path, encoding: 'utf8' })
-  // The one line that is wrong shows that the types are there.
+  // The deliberate type error proves that the declarations were loaded.
   expect(stdout.trim().split('\n')).toEqual([
     expect.stringContaining("Type 'Sql' is not assignable to type 'string'"),
   ])
@@ -154,6 +154,7 @@ function run(command: string, args: readonly string[], cwd: string): string {
     shell: process.platform === 'win32',
   })
   if (error !== undefined) throw error
-  if (status !== 0) throw new Error(`${command} ${args.join(' ')} ended with ${status}\n${stdout}\n${stderr}`)
+  if (status !== 0)
+    throw new Error(`${command} ${args.join(' ')} exited with ${status}\n${stdout}\n${stderr}`)
   return stdout
 }

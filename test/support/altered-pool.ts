@@ -1,23 +1,23 @@
 import type pg from 'pg'
 
 export interface Alteration {
-  /** Has to match the whole of what is taken out. */
+  /** Matches the SQL text to replace. */
   readonly find: RegExp
-  /** As `String.replace` takes it. */
+  /** The replacement, in the syntax of `String.replace`. */
   readonly put: string
 }
 
-/** A pool with one statement changed on its way to the server: the code above it is the code that is shipped. */
+/** Rewrites SQL on its way to the server, so that a test can inject a bug without changing the library. */
 export class AlteredPool {
-  /** For `postgres(…)`; the explorer gets the pool itself. */
+  /** Pass this pool to `postgres()`, and the original pool to the race explorer. */
   readonly pool: pg.Pool
   #alteration: Alteration | undefined
   #count = 0
 
   constructor(pool: pg.Pool) {
-    // One for each connection: the store knows a connection again by it.
+    // Reuse one proxy per connection, because the store recognizes connections by object identity.
     const clients = new WeakMap<pg.PoolClient, pg.PoolClient>()
-    this.pool = over(pool, 'connect', async () => {
+    this.pool = withMethod(pool, 'connect', async () => {
       const client = await pool.connect()
       const altering = clients.get(client) ?? this.#altering(client)
       clients.set(client, altering)
@@ -30,13 +30,13 @@ export class AlteredPool {
     this.#count = 0
   }
 
-  /** How often the statement went out altered since `use`. */
+  /** The number of statements that were rewritten since the last call to `use`. */
   get count(): number {
     return this.#count
   }
 
   #altering(client: pg.PoolClient): pg.PoolClient {
-    return over(client, 'query', (of, given, ...rest) => {
+    return withMethod(client, 'query', (of, given, ...rest) => {
       if (typeof given === 'object') this.#alter(given)
       return of.query(given, ...rest)
     })
@@ -48,7 +48,7 @@ export class AlteredPool {
     if (text === sent.text) return
     this.#count += 1
     sent.text = text
-    // A name stands for one text.
+    // pg rejects a prepared statement name that is reused with different SQL.
     sent.name = undefined
   }
 }
@@ -56,8 +56,8 @@ export class AlteredPool {
 // biome-ignore lint/suspicious/noExplicitAny: pg overloads its methods over callbacks, configs and submittables
 type Any = any
 
-/** The object, with one method replaced. */
-function over<T extends object>(
+/** Returns a proxy of `target` with one method replaced. */
+function withMethod<T extends object>(
   target: T,
   name: keyof T,
   method: (target: Any, ...given: Any[]) => unknown,

@@ -1,4 +1,4 @@
-/** What the fault suite needs of a node of etcd or ZooKeeper, wherever it runs. */
+/** The interfaces through which fault tests control an etcd or ZooKeeper cluster. */
 import { connect } from 'node:net'
 import { isListening } from './ports.ts'
 import { until } from './wait.ts'
@@ -6,12 +6,12 @@ import { until } from './wait.ts'
 export type ClusterKind = 'etcd' | 'zookeeper'
 
 export interface ClusterNode {
-  /** `http://host:port` of etcd, `host:port` of ZooKeeper. */
+  /** `http://host:port` for etcd, `host:port` for ZooKeeper. */
   readonly url: string
-  /** SIGKILL. */
+  /** Kills the node with SIGKILL. */
   kill(): Promise<void>
   start(): Promise<void>
-  /** Takes its network link down: neither the others nor any client reaches it. */
+  /** Disconnects the node from the other nodes and from all clients, until `heal` is called. */
   cut(): void
   heal(): void
 }
@@ -22,14 +22,14 @@ export interface Cluster extends AsyncDisposable {
 }
 
 export interface ClusterToTest {
-  /** False where the nodes themselves are to be left alone: they run already, and nothing is named that may break them. */
+  /** Whether tests may kill or disconnect nodes. False for an external cluster without a control command. */
   readonly breakable: boolean
-  /** A lease that it grants. */
+  /** A lease duration that the cluster accepts. */
   readonly ttlMs: number
   open(): Promise<Cluster>
 }
 
-/** The node that leads, once there is one. */
+/** Waits until the cluster has a leader, and returns that node. */
 export function leaderOf<N extends { readonly url: string }>(
   kind: ClusterKind,
   nodes: readonly N[],
@@ -51,7 +51,7 @@ export async function untilListening(url: string): Promise<void> {
   })
 }
 
-/** False also when it does not answer. */
+/** Returns whether the node is the leader. Returns false if the node does not respond. */
 async function leads(kind: ClusterKind, url: string): Promise<boolean> {
   try {
     return kind === 'etcd' ? await etcdLeads(url) : (await srvr(url)).includes('Mode: leader')
@@ -70,13 +70,13 @@ async function etcdLeads(url: string): Promise<boolean> {
   return status.leader !== undefined && status.leader === status.header?.member_id
 }
 
-/** The only one of ZooKeeper's four-letter words that is allowed by default. */
+/** Sends `srvr`, the only four-letter command that ZooKeeper allows by default, and returns the reply. */
 function srvr(url: string): Promise<string> {
   const { hostname, port } = addressOf(url)
   return new Promise((resolve, reject) => {
     const socket = connect(port, hostname)
     let text = ''
-    socket.setTimeout(1_000, () => socket.destroy(new Error('no answer')))
+    socket.setTimeout(1_000, () => socket.destroy(new Error('ZooKeeper did not reply')))
     socket.on('connect', () => socket.write('srvr'))
     socket.on('data', (data) => {
       text += data.toString()

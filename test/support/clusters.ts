@@ -1,6 +1,6 @@
 /**
- * Three-node clusters of etcd and ZooKeeper, each node in a network namespace of its own, so that one can be cut off from
- * the others and from us as a pulled cable would. Needs root on Linux and the Debian packages.
+ * Starts three-node clusters of etcd and ZooKeeper. Each node runs in its own network namespace, so that a
+ * test can disconnect it completely. Requires root on Linux and the Debian packages of the servers.
  */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, openSync, writeFileSync } from 'node:fs'
@@ -19,7 +19,10 @@ import { undoIfInterrupted } from './run-folder.ts'
 
 const ZOOKEEPER_JAR = '/usr/share/java/zookeeper.jar'
 
-/** Describes a suite on the cluster of the environment, else on one that it starts; else it is skipped, with the reason. */
+/**
+ * Defines a suite that uses the cluster named in the environment, or starts a new cluster. If neither is
+ * possible, the suite is skipped with a reason.
+ */
 export function describeWithCluster(
   kind: ClusterKind,
   title: string,
@@ -27,19 +30,19 @@ export function describeWithCluster(
 ): void {
   const own: ClusterToTest = { breakable: true, ttlMs: 2_000, open: () => startCluster(kind) }
   const given = givenCluster(kind)
-  const missing = given === undefined ? whyNot(kind) : undefined
+  const missing = given === undefined ? missingRequirement(kind) : undefined
   if (missing === undefined) describe(title, () => suite(given ?? own))
   else describe.skip(`${title} (skipped: ${missing})`, () => suite(own))
 }
 
-function whyNot(kind: ClusterKind): string | undefined {
+function missingRequirement(kind: ClusterKind): string | undefined {
   if (process.platform !== 'linux' || process.getuid?.() !== 0) return 'network namespaces need root on Linux'
   if (spawnSync('ip', ['-V']).status !== 0) return 'the command ip (iproute2) is not installed'
   if (kind === 'etcd' && spawnSync('etcd', ['--version']).status !== 0) return 'etcd is not installed'
   if (kind === 'zookeeper' && !existsSync(ZOOKEEPER_JAR)) return 'zookeeper is not installed'
   const probe = `hfp${process.pid}`
   if (spawnSync('ip', ['netns', 'add', probe]).status !== 0)
-    return 'this kernel lets us make no network namespace'
+    return 'this kernel does not allow creating network namespaces'
   ip('netns', 'del', probe)
   return undefined
 }
@@ -63,7 +66,7 @@ async function startCluster(kind: ClusterKind): Promise<Cluster> {
       try {
         action()
       } catch {
-        // the rest is to be undone all the same
+        // Continue with the remaining cleanup.
       }
     }
   }
@@ -147,7 +150,7 @@ interface NodeParts {
   readonly kind: ClusterKind
   readonly host: string
   readonly space: string
-  /** The end of its link that is in our namespace. */
+  /** The host's end of the node's veth pair. */
   readonly outer: string
   readonly command: readonly string[]
   readonly folder: TempFolder

@@ -3,13 +3,13 @@ import { postgres } from 'holdfast/postgres'
 import { allTables, migrate } from 'holdfast/tables'
 import pg from 'pg'
 
-/** What a database of a test begins with: nothing, or every table as `migrate(store, allTables)` makes them. */
+/** The initial contents of a test database. 'all tables' is the result of `migrate(store, allTables)`. */
 export type Contents = 'empty' | 'all tables'
 
-/** The end of a CREATE DATABASE statement, for each. */
+/** The CREATE DATABASE options that produce each kind of contents. */
 export type DatabaseSources = Readonly<Record<Contents, string>>
 
-/** Makes the database that those with all tables are copies of. The server at `url` belongs to the tests. */
+/** Creates a template database with all tables on the test server at `url`. */
 export async function prepareDatabaseSources(
   url: string,
 ): Promise<{ sources: DatabaseSources; remove(): Promise<void> }> {
@@ -17,21 +17,21 @@ export async function prepareDatabaseSources(
   await server.connect()
   const template = `template_${randomBytes(6).toString('hex')}`
   await server.query(`create database ${template} template template0`)
-  const there = new URL(url)
-  there.pathname = `/${template}`
-  const pool = new pg.Pool({ connectionString: there.href })
+  const templateUrl = new URL(url)
+  templateUrl.pathname = `/${template}`
+  const pool = new pg.Pool({ connectionString: templateUrl.href })
   try {
     await migrate(postgres(pool), allTables)
   } finally {
     await pool.end()
   }
-  // A database to which somebody is connected cannot be copied.
+  // PostgreSQL cannot copy a database that has open connections.
   await server.query(`alter database ${template} allow_connections false`)
-  const { rows } = await server.query<{ named: boolean }>(
-    `select current_setting('server_version_num')::int >= 150000 as named`,
+  const { rows } = await server.query<{ has_strategy: boolean }>(
+    `select current_setting('server_version_num')::int >= 150000 as has_strategy`,
   )
-  // Before 15 there was no other way. Since then the default copies page by page through the log.
-  const strategy = rows[0]?.named ? ' strategy file_copy' : ''
+  // Since PostgreSQL 15, the default strategy copies every page through the WAL. Older versions copy files.
+  const strategy = rows[0]?.has_strategy ? ' strategy file_copy' : ''
   return {
     sources: {
       empty: `template template0${strategy}`,

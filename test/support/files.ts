@@ -9,25 +9,27 @@ export interface TempFolder extends Disposable {
   remove(): void
 }
 
-/** Makes an empty folder outside the repository: `using folder = tempFolder()` removes it at the end. */
+/** Creates an empty folder outside the repository. Declare it with `using` to remove it automatically. */
 export function tempFolder(name = 'test'): TempFolder {
-  const path = mkdtempSync(join(temporary(), `holdfast-${name}-${process.pid}-`))
+  const path = mkdtempSync(join(tempRoot(), `holdfast-${name}-${process.pid}-`))
   const remove = () => rmSync(path, { recursive: true, force: true, maxRetries: 5 })
   return { path, file: (name) => join(path, name), remove, [Symbol.dispose]: remove }
 }
 
-/** Many times the size of all databases of a run. */
-const ROOM_BYTES = 4 * 2 ** 30
+/** The free memory required for using /dev/shm. The databases of a test run need far less. */
+const FREE_BYTES_MIN = 4 * 2 ** 30
 
 /**
- * The folder of the run, which is removed even if the run is interrupted. It is in memory if there is enough, unless TMPDIR
- * is set. The tests create and remove hundreds of databases, whose data has to survive processes but not a power failure, so
- * a disk would only cost time. Tests also start programs from there, which some systems forbid.
+ * Returns the parent for temporary folders. During a test run this is the run's folder, which is removed even
+ * if the run is interrupted.
+ *
+ * Otherwise, /dev/shm is preferred unless TMPDIR is set. The tests create hundreds of databases, and none has
+ * to survive a power failure. The mount must allow execution, because tests start programs from it.
  */
-function temporary(): string {
-  const ofRun = process.env[RUN_FOLDER]
-  if (ofRun !== undefined) return ofRun
-  return process.env.TMPDIR === undefined && isRoomy(MEMORY) ? MEMORY : tmpdir()
+function tempRoot(): string {
+  const runFolder = process.env[RUN_FOLDER]
+  if (runFolder !== undefined) return runFolder
+  return process.env.TMPDIR === undefined && isUsableRamDisk(MEMORY) ? MEMORY : tmpdir()
 }
 
 /** The environment variable with the folder that all processes of one test run share. */
@@ -35,7 +37,7 @@ export const RUN_FOLDER = 'HOLDFAST_TEST_RUN_FOLDER'
 
 const MEMORY = '/dev/shm'
 
-function isRoomy(path: string): boolean {
+function isUsableRamDisk(path: string): boolean {
   try {
     const { bavail, bsize } = statfsSync(path)
     const mount = readFileSync('/proc/mounts', 'utf8')
@@ -45,10 +47,10 @@ function isRoomy(path: string): boolean {
     return (
       mount !== undefined &&
       !mount[3]?.split(',').includes('noexec') &&
-      bavail * bsize >= ROOM_BYTES &&
-      process.availableMemory() >= ROOM_BYTES
+      bavail * bsize >= FREE_BYTES_MIN &&
+      process.availableMemory() >= FREE_BYTES_MIN
     )
   } catch {
-    return false // another operating system
+    return false // not Linux
   }
 }

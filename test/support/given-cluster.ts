@@ -1,7 +1,9 @@
 /**
- * A cluster that runs already, named by the environment: HOLDFAST_TEST_ETCD_CLUSTER or HOLDFAST_TEST_ZOOKEEPER_CLUSTER, the
- * addresses of its nodes with commas between. Its nodes are not ours to break, unless HOLDFAST_TEST_CLUSTER_COMMAND names a
- * program that does: it is run as `PROGRAM kill|start|cut|heal ADDRESS`, and is done when it ends with 0.
+ * Lets the tests use an external cluster. Set HOLDFAST_TEST_ETCD_CLUSTER or HOLDFAST_TEST_ZOOKEEPER_CLUSTER
+ * to a comma-separated list of node addresses.
+ *
+ * Tests kill or disconnect these nodes only if HOLDFAST_TEST_CLUSTER_COMMAND names a program for that. It is
+ * called as `PROGRAM kill|start|cut|heal ADDRESS`, and must exit with status 0 when the action is complete.
  */
 import { spawnSync } from 'node:child_process'
 import {
@@ -12,7 +14,7 @@ import {
   untilListening,
 } from './cluster-node.ts'
 
-/** A ZooKeeper whose configuration we do not know may grant no less than some seconds. */
+/** An external ZooKeeper may have a minimum session timeout of several seconds. */
 const TTL_MS = 10_000
 
 export function givenCluster(kind: ClusterKind): ClusterToTest | undefined {
@@ -32,7 +34,7 @@ export function givenCluster(kind: ClusterKind): ClusterToTest | undefined {
         nodes,
         leader: () => leaderOf(kind, nodes),
         async [Symbol.asyncDispose]() {
-          for (const node of nodes) await node.mend()
+          for (const node of nodes) await node.restore()
         },
       }
     },
@@ -71,14 +73,15 @@ class GivenNode implements ClusterNode {
     this.#cut = false
   }
 
-  /** A test that failed half way leaves the cluster as it found it. */
-  async mend(): Promise<void> {
+  /** Reconnects and restarts the node, in case a failed test left it down. */
+  async restore(): Promise<void> {
     if (this.#cut) this.heal()
     if (this.#killed) await this.start()
   }
 
   #run(action: 'kill' | 'start' | 'cut' | 'heal'): void {
-    if (this.#command === undefined) throw new Error(`no command to ${action} ${this.url} with`)
+    if (this.#command === undefined)
+      throw new Error(`cannot ${action} ${this.url}: HOLDFAST_TEST_CLUSTER_COMMAND is not set`)
     const { status, stderr, error } = spawnSync(this.#command, [action, this.url], {
       encoding: 'utf8',
       timeout: 60_000,

@@ -1,4 +1,4 @@
-/** Runs once before the tests that need a database, in the main process; the workers inherit its environment. */
+/** Runs once in the main process, before the tests that need a database. Workers inherit its environment. */
 import type { TestProject } from 'vitest/node'
 import { type DatabaseSources, prepareDatabaseSources } from './database-sources.ts'
 import { startPostgres } from './postgres-server.ts'
@@ -7,9 +7,9 @@ import { stopSharedServers } from './servers.ts'
 
 declare module 'vitest' {
   export interface ProvidedContext {
-    /** A superuser's URL of a PostgreSQL server that belongs to the tests. */
+    /** The superuser URL of the PostgreSQL test server. */
     postgresUrl: string
-    /** What the databases of the tests on that server are copied from. */
+    /** The templates from which test databases are copied. */
     databaseSources: DatabaseSources
   }
 }
@@ -37,6 +37,6 @@ export default async function setup(project: TestProject): Promise<() => Promise
     folder.remove()
     if (own === undefined) return
     await own.stop()
-    delete process.env.HOLDFAST_TEST_POSTGRES_URL // in watch mode the next run starts its own
+    delete process.env.HOLDFAST_TEST_POSTGRES_URL // in watch mode, the next run starts a new server
   }
 }

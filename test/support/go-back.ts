@@ -2,20 +2,20 @@ import pg from 'pg'
 import { openSqlite } from './sqlite.ts'
 import { until } from './wait.ts'
 
-/** Puts the kept state back. Everything that was committed since then is gone. */
+/** Restores the snapshot. All commits since the snapshot are lost. */
 export type GoBack = () => Promise<void>
 
 /**
- * Keeps the present state of a store, so that a test can let the store go back in time while processes use it.
+ * Takes a snapshot of a store. Returns a function that restores it, even while processes use the store.
  *
- * - PostgreSQL: as after a failover to a lagging standby or a restore. Both calls end all connections.
- * - SQLite: one transaction replaces all rows, so no connection breaks. A failover behind a proxy looks like this.
+ * - PostgreSQL: taking and restoring the snapshot both close all connections, as a failover does.
+ * - SQLite: one transaction replaces all rows and connections stay open, as in a failover behind a proxy.
  */
 export function keepState(url: string): Promise<GoBack> {
   return url.startsWith('sqlite:') ? keepFile(url.slice('sqlite:'.length)) : keepDatabase(new URL(url))
 }
 
-/** The same for a store of `freshStore`. */
+/** Calls `keepState` for a store that `freshStore` returned. */
 export function keepStore({ at }: { readonly at: string }): Promise<GoBack> {
   return keepState(at.startsWith('postgres') ? at : `sqlite:${at}`)
 }
@@ -74,7 +74,7 @@ async function copyDatabase(server: string, from: string, to: string): Promise<v
         await client.query(`create database ${to} template ${from}`)
         break
       } catch (error) {
-        // A connection that was being opened. No new ones are allowed.
+        // 55006 (object in use): a client was still connecting. Retry, since new connections are refused.
         if ((error as { code?: string }).code !== '55006') throw error
       }
     }

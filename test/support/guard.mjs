@@ -1,31 +1,31 @@
 /**
- * Cleans up after a test run whose main process was interrupted. SIGKILL leaves no time for hooks, so a second process
- * waits until its standard input closes, which happens when the main process ends for any reason.
+ * Cleans up after an interrupted test run. SIGKILL skips exit hooks, so this is a separate process.
+ * It waits until its standard input closes, which happens when the main process exits for any reason.
  *
- * Argument: the folder of the run. Each process of the run has the folder's path in its environment or works in the folder,
- * even if its own parent has ended. Both are read from /proc, so this works on Linux only.
+ * The argument is the run's folder. A process belongs to the run if that path appears in its environment or
+ * working directory. This also finds orphaned processes. The guard reads /proc, so it works on Linux only.
  */
 import { spawnSync } from 'node:child_process'
 import { readdirSync, readFileSync, readlinkSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-/** PostgreSQL removes its shared memory when it is asked to end. What has not ended by the 60th attempt is killed. */
-const ASKED_MAX = 60
+/** Try SIGINT this many times before SIGKILL, so that PostgreSQL can release its shared memory. */
+const SIGINT_ATTEMPTS = 60
 const ATTEMPTS_MAX = 600
 
 const folder = process.argv[2]
 await new Promise((resolve) => process.stdin.once('close', resolve).resume())
 for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-  const left = readdirSync('/proc').filter(isOfRun)
+  const left = readdirSync('/proc').filter(belongsToRun)
   if (left.length === 0) break
-  for (const pid of left) end(Number(pid), attempt < ASKED_MAX ? 'SIGINT' : 'SIGKILL')
+  for (const pid of left) end(Number(pid), attempt < SIGINT_ATTEMPTS ? 'SIGINT' : 'SIGKILL')
   await sleep(50)
 }
 for (const [program, ...args] of undoCommands()) spawnSync(program, args)
 rmSync(folder, { recursive: true, force: true, maxRetries: 5 })
 
-function isOfRun(pid) {
+function belongsToRun(pid) {
   if (!/^\d+$/.test(pid) || Number(pid) === process.pid) return false
   try {
     return (
@@ -45,7 +45,7 @@ function end(pid, signal) {
   }
 }
 
-/** Commands that remove what is neither a process nor a file, one JSON array per line. */
+/** Reads the cleanup commands that `undoIfInterrupted` registered, one JSON array per line. */
 function undoCommands() {
   try {
     return readFileSync(join(folder, 'undo'), 'utf8')

@@ -1,6 +1,6 @@
 import type pg from 'pg'
 
-/** BEGIN, `work` and COMMIT or ROLLBACK on one client, as people write it who have no library. */
+/** Runs `work` in a plain `pg` transaction, without Holdfast. */
 export async function inTransaction<T>(
   pool: pg.Pool,
   work: (client: pg.PoolClient) => Promise<T>,

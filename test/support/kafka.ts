@@ -11,7 +11,7 @@ import { until } from './wait.ts'
 const POM = fileURLToPath(new URL('kafka-pom.xml', import.meta.url))
 const VERSION = createHash('sha256').update(readFileSync(POM)).digest('hex').slice(0, 8)
 const JARS = fileURLToPath(new URL(`../../.cache/kafka-${VERSION}`, import.meta.url))
-/** For a quick start on few cores. */
+/** JVM flags for a quick start on a machine with few cores. */
 const SMALL_JVM = [
   '-Xms128m',
   '-Xmx384m',
@@ -26,7 +26,7 @@ type Settings = Readonly<Record<string, string | number | boolean>>
 export interface KafkaServerOptions {
   readonly nodes?: number
   readonly jvm?: readonly string[]
-  /** Returns settings that replace those of a node. */
+  /** Receives the default settings of a node and returns overrides. */
   readonly change?: (settings: Settings) => Settings
 }
 

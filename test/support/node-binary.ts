@@ -3,10 +3,10 @@ import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync }
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
-/** How long a hook may take that calls `nodeBinary`. */
+/** The timeout for hooks that call `nodeBinary`, which may download Node. */
 export const INSTALL_MS = 300_000
 
-/** The Node that runs the tests where it is that one, else one from npm, kept between runs outside the repository. */
+/** Returns the path of a Node binary with this major version. Installs and caches it from npm if needed. */
 export function nodeBinary(major: string): string {
   if (process.versions.node.split('.')[0] === major) return process.execPath
   const cache = join(tmpdir(), 'holdfast-nodes')
@@ -28,7 +28,7 @@ export function nodeBinary(major: string): string {
     shell: process.platform === 'win32',
   })
   try {
-    renameSync(fresh, folder) // whole or not at all, so that an interrupted download is not taken for a Node
+    renameSync(fresh, folder) // atomic, so the cache never contains a partial download
   } catch (error) {
     rmSync(fresh, { recursive: true, force: true })
     if (!existsSync(binary)) throw error

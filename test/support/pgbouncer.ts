@@ -5,9 +5,8 @@ import { freePorts, isListening } from './ports.ts'
 import { findBinary, launch, type Server, shared } from './servers.ts'
 
 /**
- * PgBouncer in transaction mode before the tests' PostgreSQL; its URL leads to the same databases. Each transaction may
- * run on another of few connections, so nothing that a session holds (a lock, a setting, a prepared statement) can be
- * relied on.
+ * Starts PgBouncer in transaction mode in front of the PostgreSQL test server. Each transaction may run on a
+ * different connection, so clients cannot rely on session locks, settings or prepared statements.
  */
 export async function pgbouncerServer(): Promise<Server> {
   const binary = findBinary('pgbouncer', ['/usr/sbin'])

@@ -1,6 +1,6 @@
 import { type AddressInfo, connect, createServer } from 'node:net'
 
-/** Ports on loopback that were free a moment ago; all are held until all are found, so they differ. */
+/** Returns distinct free ports on loopback. The ports are not reserved after this function returns. */
 export async function freePorts(count: number): Promise<number[]> {
   const servers = await Promise.all(
     Array.from({ length: count }, async () => {
@@ -16,7 +16,7 @@ export async function freePorts(count: number): Promise<number[]> {
   return ports
 }
 
-/** True when something accepts connections there. */
+/** Returns whether the port accepts connections. */
 export async function isListening(port: number, host = '127.0.0.1'): Promise<boolean> {
   return await new Promise((resolve) => {
     const socket = connect(port, host)

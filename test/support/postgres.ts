@@ -8,8 +8,8 @@ export { inTransaction } from './in-transaction.ts'
 export interface FreshDatabase extends AsyncDisposable {
   readonly url: string
   /**
-   * Drops the database, disconnecting whoever is left and rolling back what is still prepared. Nobody waits for the
-   * server, which first writes a checkpoint: what goes wrong fails the file at its end.
+   * Drops the database in the background, which also closes its connections and rolls back its prepared
+   * transactions. If the drop fails, the test file fails in its `afterAll` hook.
    */
   drop(): Promise<void>
 }
@@ -19,22 +19,22 @@ export interface FreshPool extends FreshDatabase {
 }
 
 /**
- * A database with a random name on the test server. Drop it, or write `await using db = …`.
+ * Creates a database with a random name on the test server. Call `drop`, or declare it with `await using`.
  *
- * Making one takes the server longer than most tests run, so the next one is made while this one is in use, and one is
- * removed while the next test runs. A copy with all tables is cheaper than migrating an empty one.
+ * Creating a database takes longer than most tests, so each call also prepares a spare for the next call.
+ * Requesting 'all tables' is faster than migrating an empty database.
  */
 export async function freshDatabase(contents: Contents = 'empty'): Promise<FreshDatabase> {
   const made = spares.get(contents) ?? createDatabase(contents)
   const spare = createDatabase(contents)
-  spare.catch(() => {}) // whoever asks for it is told
+  spare.catch(() => {}) // the next call awaits the spare and throws the error
   spares.set(contents, spare)
   const name = await made
   const url = new URL(inject('postgresUrl'))
   url.pathname = `/${name}`
   const drop = async () => {
     const dropped = dropDatabase(name)
-    dropped.catch(() => {}) // the end of the file is told
+    dropped.catch(() => {}) // `afterAll` reports the error
     drops.push(dropped)
   }
   return { url: url.href, drop, [Symbol.asyncDispose]: drop }
@@ -42,10 +42,10 @@ export async function freshDatabase(contents: Contents = 'empty'): Promise<Fresh
 
 const spares = new Map<Contents, Promise<string>>()
 const drops: Promise<void>[] = []
-/** To the server's own database; opened by the first test of a file that needs it. One may make while one removes. */
+/** The admin pool, opened on first use. It has two connections, so that a create and a drop can overlap. */
 let server: pg.Pool | undefined
 
-// A process that a test started may import this file too, and has no hooks.
+// Child processes of tests may also import this file, and they cannot register Vitest hooks.
 if ('__vitest_worker__' in globalThis) {
   afterAll(async () => {
     for (const spare of spares.values()) drops.push(spare.then(dropDatabase, () => {}))
@@ -56,11 +56,11 @@ if ('__vitest_worker__' in globalThis) {
 
 async function createDatabase(contents: Contents): Promise<string> {
   const name = `t_${randomBytes(6).toString('hex')}`
-  await ask(`create database ${name} ${inject('databaseSources')[contents]}`)
+  await adminQuery(`create database ${name} ${inject('databaseSources')[contents]}`)
   return name
 }
 
-function ask<Row extends pg.QueryResultRow>(
+function adminQuery<Row extends pg.QueryResultRow>(
   text: string,
   values: unknown[] = [],
 ): Promise<pg.QueryResult<Row>> {
@@ -69,9 +69,12 @@ function ask<Row extends pg.QueryResultRow>(
 }
 
 async function dropDatabase(name: string): Promise<void> {
-  const { rows } = await ask<{ gid: string }>('select gid from pg_prepared_xacts where database = $1', [name])
+  const { rows } = await adminQuery<{ gid: string }>(
+    'select gid from pg_prepared_xacts where database = $1',
+    [name],
+  )
   if (rows.length > 0) {
-    // Only a connection to the same database may end them.
+    // A prepared transaction can only be rolled back from its own database.
     const url = new URL(inject('postgresUrl'))
     url.pathname = `/${name}`
     const inside = new pg.Client({ connectionString: url.href })
@@ -79,14 +82,14 @@ async function dropDatabase(name: string): Promise<void> {
     for (const { gid } of rows) await inside.query(`rollback prepared ${inside.escapeLiteral(gid)}`)
     await inside.end()
   }
-  await ask(`drop database if exists ${name} with (force)`)
+  await adminQuery(`drop database if exists ${name} with (force)`)
 }
 
-/** The same with a pool on it; `drop` ends the pool first. */
+/** Creates a database and a pool for it. `drop` ends the pool first. */
 export async function freshPool(options: pg.PoolConfig = {}): Promise<FreshPool> {
   const database = await freshDatabase()
   const pool = new pg.Pool({ ...options, connectionString: database.url })
-  pool.on('error', () => {}) // an idle connection that a test cut; the test asserts what matters
+  pool.on('error', () => {}) // tests break idle connections on purpose
   let dropped: Promise<void> | undefined
   const drop = () => {
     dropped ??= pool.end().then(database.drop)

@@ -1,4 +1,4 @@
-/** Runs a TypeScript fixture as a process of its own, which a test may freeze and kill. */
+/** Runs a TypeScript fixture in a child process, which a test can freeze or kill. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { rmSync } from 'node:fs'
 import { basename, join } from 'node:path'
@@ -19,22 +19,22 @@ export interface FixtureOptions {
   readonly args?: readonly string[]
   /** Added to the environment of the tests. */
   readonly env?: Readonly<Record<string, string>>
-  /** Runs the file where it is, with tsx: for a program that starts others beside it. */
+  /** Runs the file with tsx instead of bundling it. Needed if it starts other files by relative path. */
   readonly inPlace?: boolean
 }
 
 export interface Fixture<Line> {
   readonly pid: number
-  /** What the process has written so far: each line of its standard output, parsed as JSON. */
+  /** The lines of standard output so far, each parsed as JSON. */
   readonly lines: readonly Line[]
   readonly exited: Promise<Exit>
   stderr(): string
-  /** Waits for a line that satisfies `matches`; fails at once when the process ends without one. */
+  /** Waits for a matching line. Rejects immediately if the process exits before it writes such a line. */
   line(matches: (line: Line) => boolean, options?: UntilOptions): Promise<Line>
   /** Writes one value as a line of JSON to the standard input. */
   send(value: unknown): void
   kill(signal?: NodeJS.Signals): Promise<Exit>
-  /** SIGSTOP: the process stays, with its connections, and does nothing until `thaw`. */
+  /** Suspends the process with SIGSTOP until `thaw` is called. Its connections stay open. */
   freeze(): void
   thaw(): void
 }
@@ -46,8 +46,8 @@ process.once('exit', () => {
 })
 
 /**
- * Starts `file`; `holdfast/x` means the source there too. Inside a test, what is left of the process is killed when the
- * test ends; started in a hook, it is for the caller to kill.
+ * Starts `file`, with `holdfast/*` resolved to the source files. A process started in a test is killed when
+ * the test ends. A process started in a hook must be killed by the caller.
  */
 export function startFixture<Line = Record<string, unknown>>(
   file: URL | string,
@@ -75,7 +75,7 @@ export function startFixture<Line = Record<string, unknown>>(
   child.stderr.setEncoding('utf8').on('data', (text: string) => {
     stderr += text
   })
-  child.stdin.on('error', () => {}) // writing to a process that was killed
+  child.stdin.on('error', () => {}) // writes fail after the process was killed
   const exited = new Promise<Exit>((resolve, reject) => {
     child.once('error', reject)
     child.once('close', (code, signal) => {
@@ -124,8 +124,8 @@ export function startFixture<Line = Record<string, unknown>>(
 const bundles = new Map<string, string>()
 
 /**
- * The fixture and our source as one file of JavaScript: compiled as it is loaded, each process would take a second to
- * start, and a suite of crashes starts many. The file is inside of the repository, where packages are found.
+ * Bundles the fixture with Holdfast's source and returns the bundle's path. Compiling on load would add a
+ * second to every process start. The bundle is stored inside the repository, so that it finds node_modules.
  */
 function bundled(path: string): string {
   let outfile = bundles.get(path)

@@ -1,6 +1,6 @@
 /**
- * Sizes of the random campaigns in tests. A plain run tries few cases, always the same ones. `HOLDFAST_TEST_CASES=100` tries
- * a hundred times as many, and `HOLDFAST_TEST_SEED` chooses others. CI runs ten times as many.
+ * Controls randomized tests. By default they run a small, fixed set of cases. HOLDFAST_TEST_CASES multiplies
+ * the number of cases (CI uses 10), and HOLDFAST_TEST_SEED selects different cases.
  */
 const factor = Number(process.env.HOLDFAST_TEST_CASES ?? 1)
 if (!(factor >= 1)) throw new Error('HOLDFAST_TEST_CASES must be a number of at least 1')

@@ -5,13 +5,13 @@ import { fileURLToPath } from 'node:url'
 import { RUN_FOLDER, type TempFolder, tempFolder } from './files.ts'
 
 /**
- * Creates the folder of a run. From now on, `guard.mjs` ends all processes that this one starts, directly or not, as soon as
- * this one has ended.
+ * Creates the folder of a test run and starts guard.mjs. When the current process exits, the guard kills all
+ * of its descendants and removes the folder.
  */
 export function openRunFolder(): TempFolder {
-  delete process.env[RUN_FOLDER] // a run that a test starts has its own
+  delete process.env[RUN_FOLDER] // a nested run needs its own folder
   const folder = tempFolder('run')
-  chmodSync(folder.path, 0o755) // PostgreSQL does not run as root
+  chmodSync(folder.path, 0o755) // PostgreSQL may run as another user
   if (process.platform === 'linux') {
     const guard = spawn(
       process.execPath,
@@ -19,7 +19,7 @@ export function openRunFolder(): TempFolder {
       {
         cwd: '/',
         env: {},
-        detached: true, // Ctrl-C signals the process group of the terminal
+        detached: true, // so that Ctrl-C does not kill the guard too
         stdio: ['pipe', 'ignore', 'ignore'],
       },
     )
@@ -30,7 +30,7 @@ export function openRunFolder(): TempFolder {
   return folder
 }
 
-/** Names a command that removes something that would remain after an interrupted run. */
+/** Registers a cleanup command that guard.mjs runs if the test run is interrupted. */
 export function undoIfInterrupted(...command: string[]): void {
   const folder = process.env[RUN_FOLDER]
   if (folder !== undefined) appendFileSync(join(folder, 'undo'), `${JSON.stringify(command)}\n`)

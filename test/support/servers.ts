@@ -1,6 +1,6 @@
 /**
- * Brokers for the tests: the one named by the environment, else an installed one, started on free ports by the first
- * test file that asks and shared by the others of the run. The run's teardown stops it.
+ * Provides brokers and lock servers for the tests. A URL in the environment takes priority. Otherwise, the
+ * first test file that needs a server starts it, and all files share it until the run ends.
  */
 import { spawn } from 'node:child_process'
 import {
@@ -75,17 +75,17 @@ export async function zookeeperServer(): Promise<Server> {
   return await shared('zookeeper', async (folder) => (await zookeeper(folder, java))())
 }
 
-/** A server of the caller's own, which may be killed and started again on the same port and data. */
+/** A server that is not shared. A test can kill it and restart it with the same port and data. */
 export interface OwnServer {
   readonly url: string
   /** Contains the server's files. */
   readonly folder: string
-  /** SIGKILL, to all of its processes. */
+  /** Sends SIGKILL to all processes of the server. */
   kill(): Promise<void>
   start(): Promise<void>
 }
 
-/** Undefined where the server is not installed: a given URL names a server that is not ours to kill. */
+/** Returns undefined if NATS is not installed. Never uses an external server, which tests must not kill. */
 export async function ownNats(): Promise<OwnServer | undefined> {
   const binary = natsBinary()
   return binary === undefined ? undefined : own('nats', (folder) => nats(folder, binary))
@@ -112,15 +112,15 @@ const NO_NATS = { missing: 'nats-server is not installed and HOLDFAST_TEST_NATS_
 const NO_RABBITMQ = { missing: 'rabbitmq-server is not installed and HOLDFAST_TEST_RABBITMQ_URL is not set' }
 
 const natsBinary = (): string | undefined => findBinary('nats-server')
-/** Debian's wrapper on the PATH changes to another user; the script behind it runs as whoever calls it. */
+/** Bypasses Debian's wrapper script on the PATH, which would switch to another user. */
 const rabbitmqBinary = (): string | undefined => findBinary('rabbitmq-server', ['/usr/lib/rabbitmq/bin'])
 
 const NO_REDIS = { missing: 'redis-server is not installed and HOLDFAST_TEST_REDIS_URL is not set' }
 const NO_ETCD = { missing: 'etcd is not installed and HOLDFAST_TEST_ETCD_URL is not set' }
 const NO_ZOOKEEPER = { missing: 'zookeeper is not installed and HOLDFAST_TEST_ZOOKEEPER_URL is not set' }
-/** Debian's jar names those that it needs. */
+/** The manifest of Debian's jar lists its dependencies, so the class path needs only this file. */
 const ZOOKEEPER_JAR = '/usr/share/java/zookeeper.jar'
-/** Gives a function that starts the server, now and again. */
+/** Prepares `folder` and returns a function that starts or restarts the server. */
 type Recipe = (folder: string) => Promise<() => Starting>
 
 async function nats(folder: string, binary: string): Promise<() => Starting> {
@@ -139,7 +139,7 @@ async function rabbitmq(folder: string, binary: string): Promise<() => Starting>
   writeFileSync(join(folder, 'rabbitmq.conf'), `listeners.tcp.1 = 127.0.0.1:${port}\n`)
   return () => ({
     url: `amqp://guest:guest@127.0.0.1:${port}`,
-    // The port mapper would stay behind as a daemon; in the foreground it belongs to the group that is killed.
+    // Start epmd in the server's process group. Otherwise it becomes a daemon and outlives the tests.
     pid: launch(folder, '/bin/sh', ['-c', 'epmd -address 127.0.0.1 & exec "$0"', binary], {
       HOME: folder,
       ERL_EPMD_PORT: String(epmdPort),
@@ -212,7 +212,7 @@ async function zookeeper(folder: string, java: string): Promise<() => Starting> 
   })
 }
 
-/** It listens before it serves. */
+/** Returns whether ZooKeeper is ready. It opens its port before it can serve requests. */
 function servesZookeeper(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     let text = ''
@@ -227,8 +227,8 @@ function servesZookeeper(port: number): Promise<boolean> {
 }
 
 /**
- * RabbitMQ writes its list of quorum queues a few seconds late; killed before, it starts again with the newest queues
- * lost (3.10). What we test is a server that had them.
+ * Returns whether RabbitMQ has written the names of all quorum queues to disk, which can take a few seconds.
+ * Tests wait for this before they kill the server, because they need the queues after the restart.
  */
 function quorumQueuesAreKnown(folder: string): boolean {
   const quorum = readdirSync(join(folder, 'mnesia'), { recursive: true, encoding: 'utf8' })
@@ -275,7 +275,7 @@ export function stopSharedServers(runFolder: string): void {
     try {
       process.kill(-Number(readFileSync(pidFile, 'utf8')), 'SIGKILL')
     } catch {
-      // it has ended by itself
+      // The server has already exited.
     }
   }
 }
@@ -286,7 +286,7 @@ interface Starting {
   readonly ready: () => Promise<boolean>
 }
 
-/** Making the folder is the lock: who makes it starts the server, the others wait for the answer. */
+/** Starts a server once per run. The process that creates the folder starts it, and other processes wait. */
 export async function shared(name: string, start: (folder: string) => Promise<Starting>): Promise<Server> {
   const folder = join(runFolder(), name)
   const answerFile = join(folder, 'answer.json')
@@ -309,18 +309,18 @@ export async function shared(name: string, start: (folder: string) => Promise<St
     await until(ready, { everyMs: 50, what: `${name} to start` })
     return answer({ url })
   } catch (error) {
-    return answer({ missing: `${name} is installed and did not start: ${String(error)}` })
+    return answer({ missing: `${name} is installed but did not start: ${String(error)}` })
   }
 }
 
 export function runFolder(): string {
   const folder = process.env[RUN_FOLDER]
   if (folder === undefined)
-    throw new Error('name the test file .db, .fault or .e2e: unit tests have no servers')
+    throw new Error('unit tests cannot use servers; give the test file the suffix .db, .fault or .e2e')
   return folder
 }
 
-/** Starts a process group of its own, so that it outlives this worker and is killed whole. */
+/** Starts a command in a new process group, which outlives this worker and can be killed as a whole. */
 export function launch(
   folder: string,
   command: string,
@@ -334,7 +334,7 @@ export function launch(
     env: { ...process.env, ...env },
     stdio: ['ignore', log, log],
   })
-  child.on('error', () => {}) // the server then never becomes ready, which is what is reported
+  child.on('error', () => {}) // the caller reports that the server did not become ready
   child.unref()
   return child.pid ?? 0
 }

@@ -15,7 +15,7 @@ const openers = new Map<SqliteDriver, (path: string) => SqliteDatabaseLike>([
 ])
 if (builtin !== undefined) openers.set('node:sqlite', (path) => new builtin.DatabaseSync(path))
 
-// better-sqlite3 needs a compiler where its binaries cannot be fetched, so it is installed apart: `.ci/run` does.
+// .ci/run installs better-sqlite3 separately, because its installation may need a compiler.
 const drivers = process.env.HOLDFAST_TEST_DRIVERS
 if (drivers) {
   const Better = createRequire(resolve(drivers, 'package.json'))('better-sqlite3')
@@ -25,11 +25,14 @@ if (drivers) {
 /** The drivers that this Node can load: `describe.each(sqliteDrivers)('%s', (driver) => …)`. */
 export const sqliteDrivers: readonly SqliteDriver[] = [...openers.keys()]
 
-/** The one that the command line takes: it runs in the process of a test, where one file must have one library. */
-const usual: SqliteDriver = builtin === undefined ? 'libsql' : 'node:sqlite'
+/**
+ * The driver that the CLI also uses. Tests run the CLI in their own process, and two SQLite libraries in one
+ * process must not open the same file.
+ */
+const defaultDriver: SqliteDriver = builtin === undefined ? 'libsql' : 'node:sqlite'
 
 /** Opens (and creates) a database file. The caller closes the handle. */
-export function openSqlite(path: string, driver = usual): SqliteDatabaseLike {
+export function openSqlite(path: string, driver = defaultDriver): SqliteDatabaseLike {
   const open = openers.get(driver)
   if (open === undefined) throw new Error(`${driver} is not available in Node ${process.versions.node}`)
   return open(path)

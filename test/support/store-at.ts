@@ -6,13 +6,13 @@ import { openSqlite } from './sqlite.ts'
 
 export interface StoreAt extends AsyncDisposable {
   readonly store: Store
-  /** Names the database to another process: a PostgreSQL URL, or the path of an SQLite file. */
+  /** The PostgreSQL URL or SQLite path with which another process can open the same database. */
   readonly at: string
 }
 
 /**
- * Opens a store in any process of the tests, through a pool or a handle of its own.
- * What its files hold survives a kill, and with `full` a power cut, as the log of two-phase commit has to.
+ * Opens a store with its own pool or SQLite handle. Also works in child processes of tests.
+ * An SQLite store that holds the two-phase commit log needs `synchronous` set to 'full'.
  */
 export function openStoreAt(
   at: string,
@@ -24,7 +24,7 @@ export function openStoreAt(
     return { store, at, [Symbol.asyncDispose]: () => store.close() }
   }
   const pool = new pg.Pool({ ...poolOptions, connectionString: at })
-  // A connection that a test cut; the test asserts what matters.
+  // Tests break connections on purpose.
   pool.on('error', () => {})
   pool.on('connect', (client) => client.on('error', () => {}))
   const store = postgres(pool)

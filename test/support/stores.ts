@@ -10,7 +10,7 @@ import { openStoreAt, type StoreAt } from './store-at.ts'
 export const storeKinds = ['sqlite', 'postgres'] as const
 export type StoreKind = (typeof storeKinds)[number]
 
-/** A store of that kind on an empty database with these tables; both go when it is disposed of. */
+/** Creates a database with `tables` and opens a store on it. Disposing of the result drops the database. */
 export async function freshStore(
   kind: StoreKind,
   { tables = allTables, pool = {} }: { tables?: readonly TableSet[]; pool?: pg.PoolConfig } = {},

@@ -4,15 +4,15 @@ import { onTestFinished } from 'vitest'
 type Timer = NodeJS.Timeout & { readonly _idleTimeout: number; readonly _destroyed: boolean }
 
 export interface TimersOf {
-  /** How many were ever made. */
+  /** Returns the number of timers that were created. */
   made(): number
-  /** How many of them have neither fired nor been cleared. */
+  /** Returns the number of timers that have neither fired nor been cleared. */
   running(): number
 }
 
 /**
- * Counts the timers of exactly `ms` made from now on. A count of all timers of the process would have those of the test
- * runner in it, and of files that ran before in the same thread.
+ * Counts new timers whose delay is exactly `ms`. Filtering by delay excludes the timers of the test runner
+ * and of earlier test files in the same thread.
  */
 export function timersOf(ms: number): TimersOf {
   const seen: Timer[] = []

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 
 export interface UntilOptions {
-  /** Default 120,000. It only ends a wait that would never end, so leave it alone unless passing it is the result. */
+  /** Default 120,000. This limit only stops a hanging test. Change it only if the test is about timing. */
   readonly deadlineMs?: number
   /** Pause between two evaluations. Default 10. */
   readonly everyMs?: number
