@@ -84,7 +84,7 @@ it.each(['reference/tables.md', 'reference/rights.md', 'how-to/retire-holdfast.m
   },
 )
 
-it('race.md lists what a race and its options may name', () => {
+it('race.md lists all fields and options of a race', () => {
   const source = readFileSync(join(root, 'src/race/race.ts'), 'utf8')
   const lists = source.matchAll(/v\.object\(\{.*?\} satisfies/gs)
   const allowed = [...lists].map(([list]) => [...list.matchAll(/^ +(\w+): v\./gm)].map(([, name]) => name))
@@ -94,7 +94,7 @@ it('race.md lists what a race and its options may name', () => {
   expect(listed.sort()).toEqual(allowed.flat().sort())
 })
 
-it('README.md says how many tables there are', () => {
+it('README.md states the correct number of tables', () => {
   const ones = 'one two three four five six seven eight nine'.split(' ')
   const words = [
     'ten eleven twelve thirteen fourteen fifteen sixteen seventeen eighteen nineteen twenty'.split(' '),
