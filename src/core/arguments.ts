@@ -4,47 +4,6 @@ import { HoldfastError } from './errors.ts'
 /** The result of a check: `true`, or a message that describes the problem. */
 export type Check = true | string
 
-/** The options that mean the same wherever they are taken, so that each is checked here. */
-const COMMON: ReadonlyMap<string, (name: string, value: unknown) => Check> = new Map([
-  ['signal', (name, value) => hasMethods(name, value, 'an AbortSignal', 'addEventListener')],
-  ['log', (name, value) => hasMethods(name, value, 'a logger, such as console', 'warn', 'error')],
-  ['clock', (name, value) => hasMethods(name, value, 'a clock', 'now', 'monotonic', 'sleep', 'random')],
-  ['headers', isObject],
-  ['fetch', isFunction],
-  ['random', isFunction],
-  ['expired', isFunction],
-])
-
-/** Reports every problem at once, unknown keys included, and returns normally when there is none. */
-export function checkOptions(
-  subject: string,
-  given: object,
-  known: readonly string[],
-  checks: readonly Check[],
-): void {
-  // Nothing is made unless there is a problem: options are checked on every call.
-  let problems: string[] | undefined
-  for (const key of Object.keys(given)) {
-    if (!known.includes(key)) {
-      problems ??= []
-      problems.push(`unknown option "${key}" (known: ${known.join(', ')})`)
-    }
-    const common = COMMON.get(key)
-    if (common === undefined) continue
-    const value = (given as Record<string, unknown>)[key]
-    const fits = value === undefined || common(key, value)
-    if (fits === true) continue
-    problems ??= []
-    problems.push(fits)
-  }
-  for (const check of checks) {
-    if (check === true) continue
-    problems ??= []
-    problems.push(check)
-  }
-  if (problems !== undefined) throw new HoldfastError('CONFIG_INVALID', { subject, problems })
-}
-
 /** Throws CONFIG_INVALID with the messages of all failed checks. Call it before using the arguments. */
 export function checkArguments(subject: string, ...checks: readonly Check[]): void {
   for (const check of checks)
