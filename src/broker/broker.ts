@@ -1,13 +1,13 @@
-/** A message as brokers carry it. The payload is JSON text, which `outbox.publish` has checked. */
+/** A message as it is sent to a broker. The payload is JSON text that `outbox.publish` has validated. */
 export interface Message {
-  /** Consumers drop duplicates by this id. All copies of a message have the same one. */
+  /** Consumers detect duplicates by this id, which is the same in all copies of a message. */
   readonly id: string
   readonly topic: string
-  /** Messages with the same key keep their order. Messages with the key null have no order. */
+  /** Messages with the same key are delivered in order. Messages whose key is null are unordered. */
   readonly key: string | null
   readonly payload: string
   readonly headers: Readonly<Record<string, string>>
-  /** On the clock of the publishing store. */
+  /** When the message was published, according to the clock of the outbox's store. */
   readonly publishedAtMs: number
 }
 
@@ -15,52 +15,59 @@ export interface Message {
 export type PublishResult =
   | { readonly kind: 'stored' }
   /**
-   * The broker does not accept this message, but may accept others. With `isFinal` it never will, for example because the
-   * message is too large, and the relay does not retry.
+   * The broker rejected this message, but may accept others. `isFinal` means that a retry cannot succeed, for
+   * example because the message is too large. The relay then does not retry.
    */
   | { readonly kind: 'refused'; readonly error: unknown; readonly isFinal?: boolean }
-  /** The broker did not reply, or the message was not sent because an earlier one of its key failed. It may be stored. */
+  /**
+   * The message may or may not be stored: the broker did not reply, or the message was not sent because an
+   * earlier message with the same key failed.
+   */
   | { readonly kind: 'unknown'; readonly error: unknown }
 
-/** Identifies the publishing relay, so that a broker can refuse it after another relay has taken over its lease. */
+/** Identifies the publishing relay, so that a broker can reject a relay that has lost its lease. */
 export interface Publisher {
   readonly scope: string
   readonly partition: string
   readonly epoch: bigint
-  /** The owner of the lease. If the store of the leases went back in time, two owners can have the same epoch. */
+  /** The holder of the lease. After a restore or failover of the store, two holders can share an epoch. */
   readonly owner: string
   readonly origin?: BatchOrigin
 }
 
-/** The database server from which the relay has read a batch. Only a broker that may share this server needs it. */
+/**
+ * The database server from which the relay read a batch. A broker needs this information only if it may store
+ * its messages on the same server.
+ */
 export interface BatchOrigin {
-  /** Changes when the server restarts or another server takes over. */
+  /** Identifies the running server process. Changes after a restart or a failover. */
   readonly serverRun: number
-  /** Asks the outbox's store whether its server is still in this run. */
+  /** Queries the outbox's store, and returns true if `serverRun` has not changed. */
   isCurrent(): Promise<boolean>
 }
 
 /**
  * Carries messages from relays to groups of consumers.
  *
- * Guarantee: a message with the result `stored` survives the crash of any one process and reaches every group at least
- * once. Each topic has `partitions` partitions. `partitionOf` selects the partition by key, so all messages of a key are
- * in one partition, in the order of publishing.
+ * Guarantee: a message with the result `stored` survives the crash of any one process and reaches every group
+ * at least once. Each topic has `partitions` partitions. `partitionOf` selects the partition by key, so all
+ * messages of a key are in one partition, in the order of publishing.
  */
 export interface Broker extends AsyncDisposable {
   readonly name: string
-  /** Fixed for the life of a topic: another number would move keys to other partitions. */
+  /** The number of partitions per topic. It must never change, because keys would move between partitions. */
   readonly partitions: number
-  /** The adapter's own time limit, if it has one. The relay abandons a call of `publish` that takes 30 seconds longer. */
+  /** The adapter's timeout for `publish`, if any. The relay abandons a call 30 seconds after this timeout. */
   readonly timeoutMs?: number
   /**
    * Stores a batch and returns one result per message, in the order of `batch`.
    *
-   * Guarantee: the stored messages of each key are a prefix of that key's messages in the batch, across topics.
-   * Limit: settles within the adapter's `publishTimeoutMs`, even if the broker is gone.
-   * @throws the signal's reason if it fires before anything was sent
-   * @throws errors with the outcome `not-applied`: BROKER_UNAVAILABLE; STALE_FENCE if another relay has taken
-   * over; errors that only an operator can fix, such as SCHEMA_REVISION
+   * Guarantee: a message is stored only if all earlier messages of the batch with the same key are stored,
+   * even if their topics differ.
+   * Limit: settles within the adapter's `publishTimeoutMs`, even if the broker is unreachable.
+   * @throws the signal's reason if the signal is aborted before anything was sent
+   * @throws an error with the outcome `not-applied`: BROKER_UNAVAILABLE, STALE_FENCE if another relay has
+   * taken over, or an error that only an operator can fix, such as SCHEMA_REVISION
    */
   publish(
     batch: readonly Message[],
@@ -68,8 +75,9 @@ export interface Broker extends AsyncDisposable {
   ): Promise<readonly PublishResult[]>
 
   /**
-   * Delivers one partition of a topic to `deliver` for `group`, in order, with at most `prefetch` unsettled messages.
-   * Messages that a crashed subscriber did not settle are delivered again within seconds.
+   * Subscribes a group to one partition of a topic, and calls `deliver` for each message in order. At most
+   * `prefetch` messages are unsettled (neither acknowledged nor released) at a time. If the subscriber
+   * crashes, its unsettled messages are redelivered within seconds.
    */
   subscribe(subscription: SubscribeOptions, deliver: (delivery: Delivery) => void): Promise<Subscription>
   close(): Promise<void>
@@ -78,31 +86,40 @@ export interface Broker extends AsyncDisposable {
 export interface SubscribeOptions {
   readonly topic: string
   readonly group: string
-  /** 0 to `partitions - 1`. The consumer holds a lease on it, so that one process at a time subscribes. */
+  /** From 0 to `partitions - 1`. The consumer leases the partition, so only one process subscribes to it. */
   readonly partition: number
   readonly prefetch: number
-  /** Where a group starts that the broker does not know yet. Default `earliest`. */
+  /** The position at which a new group starts to read. Default `earliest`. */
   readonly from?: 'earliest' | 'latest'
 }
 
-/** One delivery of a message. Settle it exactly once, with `ack` or `release`. Has no effect after the subscription ended. */
+/**
+ * One delivery of a message. Settle it by calling either `ack` or `release` once. Both have no effect after
+ * the subscription has ended.
+ */
 export interface Delivery {
   readonly message: Message
-  /** True if the broker knows of an earlier delivery. False proves nothing. */
+  /** True if the broker knows of an earlier delivery. If false, the message may still be a duplicate. */
   readonly redelivered: boolean
-  /** Reports that the group has finished with the message. May return before the broker has stored this. */
+  /** Acknowledges the message for the group. May return before the broker has stored the acknowledgment. */
   ack(): void
-  /** Returns the message unfinished. The broker delivers it to the next subscription, not to this one. */
+  /** Leaves the message unacknowledged. The broker redelivers it only to the next subscription. */
   release(): void
 }
 
 /**
- * A subscription that is lost does not come back. Drop its unsettled messages and subscribe again: the broker then
- * delivers them once more, so the number of messages in memory stays below `prefetch`.
+ * A lost subscription does not reconnect. Discard its unsettled messages and subscribe again. The broker then
+ * redelivers those messages, so at most `prefetch` messages are in memory.
  */
 export interface Subscription {
-  /** Rejects if the subscription is lost: the connection broke, or the queue was deleted. Resolves after `close`. */
+  /**
+   * Rejects if the subscription is lost: the connection broke, or the queue was deleted. Resolves after
+   * `close`.
+   */
   readonly done: Promise<void>
-  /** Stops the deliveries, and resolves when the broker has all acknowledgments. It keeps the unsettled messages. */
+  /**
+   * Stops the deliveries, and resolves when the broker has received all acknowledgments. Unsettled messages
+   * stay on the broker.
+   */
   close(): Promise<void>
 }

@@ -1,18 +1,19 @@
-/** A subscription accepts no further message if its unsettled ones are larger than this together. */
+/** A subscription stops accepting messages when the total size of its unsettled messages exceeds this. */
 export const UNSETTLED_BYTES_MAX = 8 * 1024 * 1024
 
-/** This many messages are accepted whatever their size. */
+/** A subscription always accepts this many messages, however large they are. */
 const PREFETCH_MIN = 4
 
-/** The prefetch grows again after this many smaller messages. */
+/** The prefetch is raised again if the average size of this many messages allows it. */
 const SAMPLE = 500
 
 /**
- * Turns the limit in bytes into a prefetch, because servers limit only the number of unacknowledged messages. Observes one
- * link. Uses no clock and no I/O.
+ * Computes a prefetch that keeps the unsettled messages below `UNSETTLED_BYTES_MAX`. This is needed because
+ * servers limit only the number of unacknowledged messages, not their size. Each server consumer has its own
+ * instance.
  */
 export class ByteLimit {
-  /** The prefetch that the next link needs. Undefined while the prefetch of this link fits. */
+  /** The prefetch to switch to, or undefined while the current prefetch suits the message sizes. */
   wanted: number | undefined
   readonly #prefetch: number
   readonly #prefetchMax: number
@@ -51,7 +52,7 @@ export class ByteLimit {
     this.#unsettledBytes -= bytes
   }
 
-  /** Aims at half of the limit, so that varying sizes do not change the prefetch again. */
+  /** Returns a prefetch that uses half of the byte limit. The other half absorbs variations in size. */
   #fitting(meanBytes: number): number {
     return Math.min(
       this.#prefetchMax,

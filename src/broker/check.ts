@@ -14,17 +14,17 @@ import type { Message, SubscribeOptions } from './broker.ts'
 const Topic = v.object({ topic: storedName() })
 const Group = v.object({ topic: storedName(), group: storedName() })
 
-/** @throws CONFIG_INVALID */
+/** Validates options that consist of a topic. Throws CONFIG_INVALID if they are invalid. */
 export function declaredTopic(subject: string, options: unknown): v.InferOutput<typeof Topic> {
   return resolveOptions(subject, Topic, options)
 }
 
-/** @throws CONFIG_INVALID */
+/** Validates options that consist of a topic and a group. Throws CONFIG_INVALID if they are invalid. */
 export function declaredGroup(subject: string, options: unknown): v.InferOutput<typeof Group> {
   return resolveOptions(subject, Group, options)
 }
 
-/** The schema for the prefix of names on a server. */
+/** Returns the schema of an adapter's `prefix` option. `characters` describes `pattern` in error messages. */
 export function prefixOf(pattern: RegExp, characters: string) {
   return valueThat<string>(
     `a string of 1 to 40 ${characters}`,
@@ -32,7 +32,7 @@ export function prefixOf(pattern: RegExp, characters: string) {
   )
 }
 
-/** @throws CONFIG_INVALID */
+/** Throws CONFIG_INVALID if the options of `subscribe` are invalid. */
 export function checkSubscription(options: SubscribeOptions, partitions: number): void {
   const Options = v.object({
     topic: storedName(),
@@ -44,19 +44,22 @@ export function checkSubscription(options: SubscribeOptions, partitions: number)
   resolveOptions('subscribe', Options, options)
 }
 
-/** The error for a broker object whose `partitions` differs from the number that the server stores for the topic. */
+/** Returns the error for a `partitions` option that differs from the topic's actual number of partitions. */
 export function otherPartitions(
   broker: string,
   topic: string,
   partitions: number,
   { actual, ...options }: ErrorOptions & { readonly actual?: number } = {},
 ): HoldfastError<'CONFIG_INVALID'> {
-  const stored = actual === undefined ? 'another number of partitions' : `${actual} partitions`
-  const problem = `topic ${JSON.stringify(topic)} has ${stored}, but the option partitions is ${partitions}; the number is fixed for the life of a topic`
+  const stored = actual === undefined ? 'a different number of partitions' : `${actual} partitions`
+  const problem = `topic ${JSON.stringify(topic)} has ${stored}, but the option partitions is ${partitions}; correct the option or use a new topic`
   return new HoldfastError('CONFIG_INVALID', { subject: broker, problems: [problem] }, options)
 }
 
-/** Returns `true`, or the reason why no broker could carry the message: a NUL, an unpaired surrogate, an empty name. */
+/**
+ * Returns `true` if the message is valid. Otherwise describes the problem, such as a NUL character, an
+ * unpaired surrogate or an empty name.
+ */
 export function checkMessage(message: Message): Check {
   const { id, topic, key, payload, headers } = message
   const checks = [

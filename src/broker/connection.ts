@@ -5,7 +5,7 @@ import type { Log } from '../core/log.ts'
 import { type Alarm, after, within } from '../core/timer.ts'
 import { brokerUnavailable } from './unavailable.ts'
 
-/** Calls fail after this time without a connection, so that the log shows a wrong address within a second or two. */
+/** How long a call waits for a connection. The wait is short, so that a wrong address is reported quickly. */
 const READY_MS = 1_000
 
 interface Outage {
@@ -18,15 +18,15 @@ interface Outage {
 
 export interface ConnectionOptions {
   readonly broker: string
-  /** `host:port` without user and password. Undefined if the driver does not tell. */
+  /** Returns `host:port` without credentials, or undefined if the driver does not expose the address. */
   readonly address: () => string | undefined
   readonly clock: Clock
   readonly log: Log
 }
 
 /**
- * The state of the application's connection, as the driver's events report it. The driver reconnects; this object logs
- * each outage with its address and reason, and lets calls fail early instead of waiting for the driver's own timeout.
+ * Tracks whether the driver is connected to the broker. The driver itself reconnects. This class logs each
+ * outage with its address and reason, and makes calls fail early instead of waiting for the driver's timeout.
  */
 export class BrokerConnection {
   readonly #options: ConnectionOptions
@@ -37,19 +37,19 @@ export class BrokerConnection {
     this.#options = options
   }
 
-  /** Broker and address, for errors. */
+  /** The broker's name and address, for error messages. */
   get label(): string {
     const { broker, address } = this.#options
     const known = address()
     return known === undefined ? broker : `${broker} at ${known}`
   }
 
-  /** Fires if the present connection is lost. Each connection has its own signal. */
+  /** Aborted when the current connection is lost. A new signal is created after each reconnect. */
   get lost(): AbortSignal {
     return this.#lost.signal
   }
 
-  /** Reports that there is no connection. May be called again as soon as the reason is known. */
+  /** Records that the driver is disconnected. Call it again if the reason becomes known later. */
   down(reason?: unknown): void {
     this.#outage ??= this.#begin()
     if (reason === undefined || this.#outage.reason !== undefined) return
@@ -57,7 +57,7 @@ export class BrokerConnection {
     this.#report(this.#outage)
   }
 
-  /** Reports that the driver has connected. */
+  /** Records that the driver has connected. */
   up(): void {
     const outage = this.#outage
     if (outage === undefined) return
@@ -65,12 +65,13 @@ export class BrokerConnection {
     this.#lost = newSignal()
     outage.alarm.cancel()
     outage.end()
-    if (outage.isLogged) this.#options.log.info('connected to the broker again', this.#fields())
+    if (outage.isLogged) this.#options.log.info('reconnected to the broker', this.#fields())
   }
 
   /**
-   * Resolves if there is a connection.
-   * @throws BROKER_UNAVAILABLE with the reason if the driver has not connected after a second; the signal's reason if it fires first
+   * Waits until the driver is connected.
+   * @throws BROKER_UNAVAILABLE if the driver does not connect within `READY_MS`
+   * @throws the signal's reason if the signal is aborted first
    */
   async ready(signal: AbortSignal): Promise<void> {
     const outage = this.#outage
@@ -78,7 +79,7 @@ export class BrokerConnection {
     await within(this.#options.clock, READY_MS, orAbort(outage.over, signal), () => this.#error(outage))
   }
 
-  /** Stops the observation. */
+  /** Cancels the timer that would log the current outage. */
   close(): void {
     this.#outage?.alarm.cancel()
   }

@@ -2,17 +2,17 @@ import { HoldfastError } from '../core/errors.ts'
 import type { Message, PublishResult } from './broker.ts'
 
 export interface InKeyOrderOptions {
-  /** Messages that are sent but not confirmed yet. */
+  /** The maximum number of messages that are sent but not yet confirmed. */
   readonly inFlightMax: number
   readonly signal: AbortSignal
 }
 
 /**
- * Sends the messages of each key one after another, and different keys concurrently. This suits brokers that can lose
- * one message of a connection and accept the next, for example during a change of leader.
+ * Sends the messages of each key one after another, and different keys concurrently. This suits brokers that
+ * can lose one message of a connection and accept the next, for example during a change of leader.
  *
- * Guarantee: the stored messages of each key are a prefix, because a message is sent only after the broker has confirmed
- * the previous one. `send` must not reject. Nothing is sent after `signal` fires.
+ * Guarantee: a message is sent only after the broker has confirmed the previous message with the same key.
+ * Nothing is sent after `signal` is aborted. `send` must not reject.
  */
 export async function publishInKeyOrder(
   batch: readonly Message[],
@@ -46,7 +46,9 @@ export async function publishInKeyOrder(
   return results.map((result) => result ?? untried)
 }
 
-/** Returns the indexes of each key's messages, in order and across topics. Each message without a key has its own lane. */
+/**
+ * Groups the indexes of the batch by key, ignoring topics. Each message without a key forms its own group.
+ */
 function laneOfEachKey(batch: readonly Message[]): number[][] {
   const lanes: number[][] = []
   const byKey = new Map<string, number[]>()

@@ -1,7 +1,7 @@
 import { setMaxListeners } from 'node:events'
 import { HoldfastError } from '../core/errors.ts'
 
-/** The open subscriptions and running publishes of a broker. Closing refuses new calls and waits for running ones. */
+/** Tracks a broker's subscriptions and running `publish` calls, so that `close` can shut them down. */
 export class BrokerLifecycle<S extends { close(): Promise<unknown> }> {
   readonly #name: string
   readonly #stop = new AbortController()
@@ -14,7 +14,7 @@ export class BrokerLifecycle<S extends { close(): Promise<unknown> }> {
     setMaxListeners(0, this.#stop.signal) // one listener for each running call
   }
 
-  /** Fires when the broker starts to close. */
+  /** Aborted when the broker starts to close. */
   get signal(): AbortSignal {
     return this.#stop.signal
   }
@@ -28,7 +28,7 @@ export class BrokerLifecycle<S extends { close(): Promise<unknown> }> {
     if (this.#stop.signal.aborted) throw this.#stop.signal.reason
   }
 
-  /** Makes `close` wait for the call. */
+  /** Registers a running `publish` call, so that `close` waits for it. */
   async publishing<T>(call: Promise<T>): Promise<T> {
     this.#publishing.add(call)
     try {
@@ -38,7 +38,9 @@ export class BrokerLifecycle<S extends { close(): Promise<unknown> }> {
     }
   }
 
-  /** Starts a subscription and registers it. Closes it again if it fails to start or if the broker is closed before that. */
+  /**
+   * Registers and starts a subscription. Closes it if the start fails or the broker closes in the meantime.
+   */
   async subscribing(subscription: S, start: () => Promise<void>): Promise<S> {
     this.#subscriptions.add(subscription)
     try {
@@ -57,7 +59,10 @@ export class BrokerLifecycle<S extends { close(): Promise<unknown> }> {
     this.#subscriptions.delete(subscription)
   }
 
-  /** Refuses new calls, closes the subscriptions, waits for running publishes, then runs `rest`. Repeated calls share one run. */
+  /**
+   * Rejects new calls, closes the subscriptions, waits for running `publish` calls, and then runs `cleanUp`.
+   * Repeated calls return the same promise.
+   */
   close(rest: () => Promise<unknown> = async () => {}): Promise<void> {
     this.#closing ??= this.#close(rest)
     return this.#closing

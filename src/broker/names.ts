@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
 
 /**
- * Encodes any text as a name that all brokers accept. Letters, digits, `-`, `_` and the characters in `keep` stay; every
- * other byte of the UTF-8 text becomes `=XX`. A name longer than `lengthMax` is cut and ends in `~` and a hash of the
- * text. Different texts have different names.
+ * Encodes any text as a name that RabbitMQ and NATS accept. Letters, digits, `-`, `_` and the characters in
+ * `keep` are unchanged. Every other UTF-8 byte becomes `=XX`. A name longer than `lengthMax` is truncated and
+ * ends in `~` and a hash of the text. Different texts get different names.
  *
  * Never change the encoding: servers store queues and streams under these names.
  */

@@ -2,8 +2,8 @@ import { checkArguments, isCount, isObject, isText } from '../core/arguments.ts'
 import type { Message } from './broker.ts'
 
 /**
- * Returns the partition of a key: FNV-1a over its UTF-16 code units, then a multiplicative mix that spreads short keys.
- * Never change it: messages are stored by partition.
+ * Returns the partition of a key. The hash is FNV-1a over the UTF-16 code units, followed by a mixing step
+ * that spreads short keys evenly. Never change the hash, because stored messages depend on it.
  * @see http://www.isthe.com/chongo/tech/comp/fnv/
  */
 export function partitionOf(key: string, partitions: number): number {
@@ -14,7 +14,7 @@ export function partitionOf(key: string, partitions: number): number {
   return ((hash ^ (hash >>> 13)) >>> 0) % partitions
 }
 
-/** Returns the partition of a message: by key, or by id if it has no key and therefore no order. */
+/** Returns the partition of a message's key, or of its id if the key is null. */
 export function partitionOfMessage(message: Pick<Message, 'key' | 'id'>, partitions: number): number {
   checkArguments('partitionOfMessage', isObject('message', message))
   return partitionOf(message.key ?? message.id, partitions)

@@ -7,9 +7,9 @@ import { refused } from './refused.ts'
 export type Prepared<T> = { readonly value: T } | { readonly failure: PublishResult }
 
 /**
- * Prepares each topic of a batch on the server. A topic that fails does not affect the others: its messages get
- * `failure` as their result.
- * @throws the first error if every topic failed and a retry may succeed: nothing was sent then
+ * Calls `prepare` once for each topic of a batch. If a topic fails, its entry contains `failure`, the result
+ * to report for its messages. The other topics are not affected.
+ * @throws the first error if all topics failed with retryable errors
  */
 export async function prepareTopics<T>(
   broker: string,

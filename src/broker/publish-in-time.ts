@@ -3,8 +3,8 @@ import type { Clock } from '../core/clock.ts'
 import { brokerUnavailable } from './unavailable.ts'
 
 /**
- * Runs `publish` until it settles, `timeoutMs` have passed, or one of the signals fires.
- * @throws the signal's reason; unchanged errors that only an operator can fix; otherwise BROKER_UNAVAILABLE
+ * Calls `publish` with a signal that is aborted after `timeoutMs`, or when one of `signals` is aborted.
+ * Rethrows abort reasons and permanent errors unchanged, and wraps other errors in BROKER_UNAVAILABLE.
  */
 export async function publishInTime<T>(
   { label, clock, timeoutMs }: { readonly label: string; readonly clock: Clock; readonly timeoutMs: number },

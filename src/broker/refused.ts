@@ -1,12 +1,14 @@
 import { HoldfastError } from '../core/errors.ts'
 import type { PublishResult } from './broker.ts'
 
-/** The result for a message that the broker never accepts as it is, for example because it is too large. */
+/** Returns the result for a message that the broker can never accept, for example because it is too large. */
 export function neverAccepted(broker: string, reason: string, options: ErrorOptions = {}): PublishResult {
   return { ...refused(broker, reason, options), isFinal: true }
 }
 
-/** The result for a message that the broker can accept later, for example when its queue exists. */
+/**
+ * Returns the result for a refused message that may succeed later, for example after its queue is created.
+ */
 export function refused(
   broker: string,
   reason: string,

@@ -1,20 +1,24 @@
 /**
- * The part of a subscription that all broker servers share: its life, the acknowledgments and the shutdown.
+ * The subscription logic that Kafka, RabbitMQ and NATS share: opening, acknowledging and closing.
  *
- * An adapter supplies a `Link`: one consumer on the server over one connection. A subscription ends if its link is
- * lost. It never replaces a lost link, because each replacement would deliver unacknowledged messages once more
- * while the application still holds the first copies. After a lost link `done` rejects. The subscriber then drops its
- * waiting messages and subscribes again, which also reads the group's position again.
+ * Each adapter supplies a `ServerConsumer`, which reads one partition over one connection. If that consumer
+ * is lost, the subscription ends and `done` rejects. Reconnecting silently would redeliver unacknowledged
+ * messages while the application still holds the first copies, so memory would grow with each reconnect.
+ * Instead, the subscriber discards its waiting messages and subscribes again, which also reloads the group's
+ * position.
  *
- * - opening: until `Link.open` resolves. Fails after `OPEN_MS`.
- * - open: messages pass through, and acknowledgments reach the server.
- * - paused: the prefetch does not fit the size of the messages (byte-limit.ts). Further deliveries are dropped without an
- *   acknowledgment. When the subscriber has settled its messages, a link with another prefetch receives them again.
- * - ended: by `close`, by a lost link or by a lost connection. Nothing is delivered, and acknowledgments have no effect:
- *   the server delivers those messages to the next subscription.
+ * States:
+ * - opening: lasts until `ServerConsumer.open` resolves. Times out after `OPEN_MS`.
+ * - open: messages are passed to the subscriber, and acknowledgments to the server.
+ * - paused: the prefetch must change to suit the message sizes (byte-limit.ts). Further deliveries are
+ *   dropped without an acknowledgment. When the subscriber has settled all its messages, a new consumer with
+ *   the new prefetch opens and receives the dropped messages again.
+ * - ended: `close` was called, or the consumer or the connection was lost. Deliveries and acknowledgments are
+ *   ignored. The server redelivers unacknowledged messages to the next subscription.
  *
- * Invariants: the subscriber holds at most `prefetch` unsettled messages of a subscription, however often connections
- * break. `Link.close` is called exactly once for each link, also if opening it failed or never finished.
+ * Invariants:
+ * - The subscriber holds at most `prefetch` unsettled messages, however often connections break.
+ * - `ServerConsumer.close` is called exactly once per consumer, even if `open` failed or never finished.
  */
 import { orAbort } from '../core/abort.ts'
 import type { Clock } from '../core/clock.ts'
@@ -25,29 +29,32 @@ import type { BrokerConnection } from './connection.ts'
 import type { BrokerLifecycle } from './lifecycle.ts'
 import { brokerUnavailable } from './unavailable.ts'
 
-/** Limits for calls that a server in trouble may leave unanswered. */
+/** Timeouts for requests to which an unhealthy server may never reply. */
 const OPEN_MS = 10_000
 const CLOSE_MS = 5_000
 
-/** One consumer on the server. */
+/** Reads one partition from a broker server. Each adapter implements this interface. */
 export interface ServerConsumer {
-  /** Resolves if the server delivers from now on. */
+  /** Starts the consumer. Resolves when it is ready to receive messages. */
   open(events: LinkEvents): Promise<void>
   /**
-   * Stops the deliveries and resolves when the server has the acknowledgments that were sent. Must also release what a
-   * failed or unfinished `open` has acquired.
+   * Stops the deliveries, and resolves when the server has received the pending acknowledgments. Must also
+   * release the resources of a failed or unfinished `open`.
    */
   close(): Promise<unknown>
 }
 
 export interface LinkEvents {
-  /** Fires if the link has ended. */
+  /** Aborted when the consumer is closed or lost. */
   readonly signal: AbortSignal
-  /** Returns true if this link's further deliveries are dropped. */
+  /** Returns true if the subscription drops all further deliveries from this consumer. */
   isPaused(): boolean
-  /** Passes a message on. `acknowledge` is called at most once, and never after the end of the subscription. */
+  /**
+   * Passes a message to the subscriber. `acknowledge` is called at most once, and never after the
+   * subscription has ended.
+   */
   deliver(message: Message, redelivered: boolean, acknowledge: () => void): void
-  /** Ends the subscription: the server delivers nothing more, or a delivery is missing. */
+  /** Ends the subscription with an error, for example if the server has stopped delivering. */
   lose(reason: unknown): void
 }
 
@@ -57,7 +64,10 @@ export interface LinkSource {
 }
 
 export interface SubscriptionPlace {
-  /** The last prefetch that fitted each topic. Outlives subscriptions, because a flood can break the connection. */
+  /**
+   * The prefetch that `ByteLimit` last chose for each topic. New subscriptions start with this value, because
+   * too many large messages can break the connection.
+   */
   readonly prefetches: Map<string, number>
   readonly life: BrokerLifecycle<LinkSubscription>
   readonly connection: BrokerConnection
@@ -65,8 +75,8 @@ export interface SubscriptionPlace {
 }
 
 /**
- * Opens a link and delivers its messages.
- * @throws BROKER_UNAVAILABLE; unchanged errors that only an operator can fix
+ * Opens a server consumer and passes its messages to `deliver`. Rethrows permanent errors unchanged, and
+ * wraps other errors in BROKER_UNAVAILABLE.
  */
 export async function subscribeOver(
   source: LinkSource,
@@ -148,7 +158,9 @@ export class LinkSubscription implements Subscription {
 
   async #replaceLink(prefetch: number): Promise<void> {
     if (this.#hasReleased)
-      throw new Error('the prefetch must change, and released messages need a new subscription')
+      throw new Error(
+        'cannot change the prefetch of a subscription that has released messages; subscribe again',
+      )
     await this.#closeLink()
     await this.#openLink(prefetch)
   }
@@ -163,7 +175,7 @@ export class LinkSubscription implements Subscription {
     this.#ended.abort(new DOMException('the subscription was closed', 'AbortError'))
     life.forget(this)
     const closing = this.#closeLink().catch(() => {})
-    // The server confirms nothing over a lost link, so the next subscription need not wait for the replies.
+    // A lost consumer gets no replies from the server, so waiting would only delay the next subscription.
     if (!this.#isLost) await closing
     this.#finish()
   }
@@ -211,13 +223,13 @@ export class LinkSubscription implements Subscription {
     try {
       acknowledge()
     } catch (error) {
-      this.#lose(error) // the driver refuses to write, because the connection is gone
+      this.#lose(error) // the driver throws if its connection is closed
     }
   }
 }
 
 function bytesOf({ payload, headers }: Message): number {
-  let bytes = Buffer.byteLength(payload ?? '') // a message of another program may have none
+  let bytes = Buffer.byteLength(payload ?? '') // a message from another program may lack a payload
   for (const name in headers) bytes += name.length + String(headers[name]).length
   return bytes
 }

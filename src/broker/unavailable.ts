@@ -1,8 +1,8 @@
 import { HoldfastError, isHoldfastError, isPermanent } from '../core/errors.ts'
 
 /**
- * Returns an error that names the broker, with its address if that is known, and the reason. Returns errors that already
- * name it, and those that waiting cannot fix, unchanged.
+ * Wraps `cause` in a BROKER_UNAVAILABLE error that names the broker and the reason. Returns `cause` unchanged
+ * if it already has that code or is a permanent error.
  */
 export function brokerUnavailable(broker: string, cause: unknown): Error {
   if (isHoldfastError(cause, 'BROKER_UNAVAILABLE') || isPermanent(cause)) return cause as Error
@@ -10,7 +10,10 @@ export function brokerUnavailable(broker: string, cause: unknown): Error {
   return new HoldfastError('BROKER_UNAVAILABLE', { broker, ...(reason !== '' && { reason }) }, { cause })
 }
 
-/** Node reports a host with several addresses as one AggregateError without a message. */
+/**
+ * Returns an error's message. If connecting fails for all addresses of a host, Node throws an AggregateError
+ * with an empty message, so the inner messages are used.
+ */
 function reasonOf(cause: unknown): string {
   if (cause instanceof AggregateError) return cause.errors.map(reasonOf).join('; ')
   if (cause instanceof Error) return cause.message

@@ -17,16 +17,16 @@ import { publishInKeyOrder } from '../in-key-order.ts'
 
 export interface DirectBrokerOptions {
   /**
-   * Handles one message. The message counts as stored when the function returns or its promise resolves, and as refused if
-   * it throws. The relay retries, so a message can arrive more than once. After MESSAGE_INVALID it does not retry: the
-   * message becomes a dead letter.
+   * Handles one message. The message counts as stored when the function returns or its promise resolves. If
+   * the function throws, the relay retries, so a message can arrive more than once. If it throws
+   * MESSAGE_INVALID, the message becomes a dead letter without a retry.
    */
   readonly handle: (message: Message, context: { readonly signal: AbortSignal }) => unknown
-  /** Number of asynchronous calls of one batch that may run concurrently. Default 64. */
+  /** The maximum number of concurrent calls of `handle` per batch. Default 64. */
   readonly concurrency?: number | undefined
   /**
-   * Time limit of one asynchronous call, in milliseconds. After it, `signal` fires and the message counts as refused. The
-   * messages of its key wait until the call has ended, and other keys continue. Default 10,000.
+   * The timeout of one asynchronous call of `handle`. When it expires, `signal` is aborted and the message
+   * counts as refused. Messages with the same key wait until the call has ended. Default 10,000.
    */
   readonly timeoutMs?: number | undefined
   readonly clock?: Clock | undefined
@@ -42,18 +42,18 @@ const Options = v.object({
 const STORED: PublishResult = Object.freeze({ kind: 'stored' })
 
 /**
- * Passes each message from the relay to a function of the same process, without a broker. Nothing is stored, so there is
- * nothing to subscribe to.
+ * Passes each message from the relay to a function of the same process, without a broker. Nothing is stored,
+ * so there is nothing to subscribe to.
  *
  * Guarantee: order per key. A message is passed on only after the earlier messages of its key have succeeded.
  * @throws CONFIG_INVALID
  */
 export function directBroker(options: DirectBrokerOptions): Broker {
   const { handle, concurrency, timeoutMs, clock } = resolveOptions('directBroker', Options, options)
-  /** Calls that did not end in time, by key, or by id for messages without a key. */
+  /** Calls that have timed out but are still running. Each entry is a message's key, or else its id. */
   const late = new Set<string>()
 
-  /** Returns no promise if the function is synchronous. */
+  /** Calls `handle`. If `handle` is synchronous, returns the result directly instead of a promise. */
   function call(message: Message, publishing: AbortSignal): PublishResult | Promise<PublishResult> {
     if (late.size > 0 && late.has(nameOf(message)))
       return toRefusal(new HoldfastError('HANDLER_TIMEOUT', { timeoutMs }))
@@ -87,7 +87,8 @@ export function directBroker(options: DirectBrokerOptions): Broker {
     subscribe: () =>
       Promise.reject(
         new HoldfastError('UNSUPPORTED', {
-          reason: 'the direct broker passes messages to its own function; it has no subscribers',
+          reason:
+            'the direct broker has no subscribers, because it passes all messages to its handle function',
         }),
       ),
     close: async () => {},
@@ -103,7 +104,7 @@ function toRefusal(error: unknown): PublishResult {
   return { kind: 'refused', error, isFinal: isHoldfastError(error, 'MESSAGE_INVALID') }
 }
 
-/** Creates its signal only if the function asks for it. */
+/** The second argument of `handle`. Creates the combined signal only if `handle` reads it. */
 class CallContext {
   readonly #publishing: AbortSignal
   readonly #late = new AbortController()

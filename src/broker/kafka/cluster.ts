@@ -6,7 +6,7 @@ import { explain, hasCode, replyIn } from './errors.ts'
 import type { KafkaAddress, Replies } from './kafka-client.ts'
 import { formatAddress, Wire, type WireOptions } from './wire.ts'
 
-/** Shorter than the time in which a subscription must open, so that its error names the reason. */
+/** Shorter than the timeout for opening a subscription, so that the caller sees Kafka's error instead. */
 const RETRY_MS = 8_000
 const PAUSE_MIN_MS = 20
 const PAUSE_MAX_MS = 500
@@ -34,7 +34,10 @@ export class Cluster {
     this.#bootstrap = bootstrap
   }
 
-  /** Each purpose has its own connection, because a write that waits for replicas delays the requests behind it. */
+  /**
+   * Returns a shared connection to a node. Each purpose has its own connection, because a write that waits
+   * for replicas delays all later requests on its connection.
+   */
   wire(purpose: 'metadata' | 'produce' | 'offsets', address: KafkaAddress): Wire {
     if (this.#isClosed) throw new HoldfastError('BROKER_CLOSED', { broker: 'kafka' })
     const key = `${purpose} ${formatAddress(address)}`
@@ -49,12 +52,12 @@ export class Cluster {
     if (nodes.length > 0) this.#nodes = nodes
   }
 
-  /** Asks a random node next. A node that is cut off from its cluster keeps replying with outdated leaders. */
+  /** Switches to a random node, because a node that is cut off from the cluster reports outdated leaders. */
   rotate(): void {
     this.#preferred = this.#nodes[Math.floor(this.options.clock.random() * this.#nodes.length)]
   }
 
-  /** @throws BROKER_UNAVAILABLE if no node replies */
+  /** Tries the nodes in turn until one replies. Throws BROKER_UNAVAILABLE if all are unreachable. */
   async onAnyNode<T>(ask: (wire: Wire) => Promise<T>): Promise<T> {
     const candidates = [this.#preferred ?? [], this.#nodes, this.#bootstrap].flat()
     const reasons: string[] = []
@@ -88,7 +91,10 @@ export class Cluster {
     }
   }
 
-  /** Repeats `attempt` while the cluster elects a leader or loads a group. Does not wait for a cluster that is unreachable. */
+  /**
+   * Retries `attempt` after temporary errors, for example while the cluster elects a leader or loads a group.
+   * Fails immediately if the whole cluster is unreachable.
+   */
   async retry<T>(attempt: () => Promise<T>, signal?: AbortSignal): Promise<T> {
     const { clock } = this.options
     const endMs = clock.monotonic() + RETRY_MS

@@ -3,10 +3,16 @@ import type { Message } from '../broker.ts'
 import type { NewRecord, RecordBatch, StoredRecord } from './kafka-client.ts'
 
 const ID = 'holdfast-id'
-/** The record's own timestamp is the time of sending. Otherwise retention would delete an old backlog on arrival. */
+/**
+ * The time of publishing is sent as a header. If it were the record's timestamp, Kafka's retention would
+ * delete the messages of an old backlog as soon as they arrive.
+ */
 const PUBLISHED_AT = 'holdfast-published-at'
 
-/** Kafka allows repeated header names. The adapter's headers come last, so the application can use any name. */
+/**
+ * Converts a message to a record. The application can use any header name, because Kafka allows duplicate
+ * names and the adapter's headers always come last.
+ */
 export function toKafka(message: Message, topic: string, partition: number): NewRecord {
   const { id, key, payload, publishedAtMs } = message
   const headers: [string, string][] = [
@@ -23,7 +29,10 @@ export function toKafka(message: Message, topic: string, partition: number): New
   }
 }
 
-/** Never throws. If the id is missing, or if id or value are not UTF-8, the id is empty and the inbox stores a dead letter. */
+/**
+ * Converts a record to a message, and never throws. The message gets an empty id if the id header is missing,
+ * or if the id or the value is not UTF-8. The inbox stores such a message as a dead letter.
+ */
 export function fromKafka(record: StoredRecord, batch: RecordBatch, topic: string): Message {
   const headers = record.headers.map(([name, value]) => [String(name), value] as const)
   const take = (wanted: string): Buffer | null | undefined => {

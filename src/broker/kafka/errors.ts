@@ -35,7 +35,7 @@ export function hasCode(error: unknown, ...names: readonly CodeName[]): boolean 
   return names.some((name) => errors.some(({ apiCode }) => apiCode === CODES[name]))
 }
 
-/** Returns the reply that the error reports, or undefined if the server did not reply. */
+/** Returns the server's reply from a driver error, or undefined if the server did not reply. */
 export function replyIn<Reply>(error: unknown): Reply | undefined {
   return (error as ReplyError).response as Reply | undefined
 }
@@ -46,7 +46,10 @@ export function isUnreadable(error: unknown): boolean {
   return name === 'RuntimeError' || code === 'PLT_KFK_UNSUPPORTED_COMPRESSION'
 }
 
-/** Joins the messages of an error and its causes, because only the innermost one names a certificate or a password. */
+/**
+ * Joins the messages of an error and its causes. Only the innermost cause mentions problems such as an
+ * invalid certificate or a wrong password.
+ */
 export function explain(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
   // The driver decompresses in WebAssembly, whose errors do not have a useful message.

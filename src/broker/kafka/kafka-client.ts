@@ -1,6 +1,6 @@
 /**
- * The parts of `@platformatic/kafka` that this adapter calls: its connection and its encoding of requests. The application
- * passes the module in. Kafka 3.1 is the first release with all these versions of the requests.
+ * The parts of `@platformatic/kafka` that this adapter uses: the connection class and the low-level requests.
+ * The application passes the module in. These request versions require Kafka 3.1 or later.
  */
 export type KafkaDriverLike = {
   readonly Connection: new (clientId: string, options: object) => KafkaConnectionLike
@@ -22,7 +22,10 @@ export interface KafkaAddress {
   readonly port: number
 }
 
-/** The fields of each reply that the adapter reads. A list of one entry answers a request for one entry. */
+/**
+ * The fields that the adapter reads from each reply. A list is typed as a one-element tuple if the adapter
+ * always requests exactly one element.
+ */
 export interface Replies {
   metadataV12: {
     brokers: (KafkaAddress & { nodeId: number })[]

@@ -39,13 +39,16 @@ export interface KafkaOptions {
   readonly bootstrapBrokers: readonly string[]
   /** Options of the driver's connections: `tls`, `tlsServerName` and `sasl`. */
   readonly connection?: object | undefined
-  /** Names this process in the server's logs and quotas. Default `holdfast`. */
+  /** Identifies this process in the server's logs and quotas. Default `holdfast`. */
   readonly clientId?: string | undefined
-  /** Fixed for the life of a topic. A topic with another number is refused. Default 8. */
+  /** The number of partitions per topic. An existing topic must have exactly this number. Default 8. */
   readonly partitions?: number | undefined
   /** The names of topics and groups on the server start with this prefix and a dot. Default `holdfast`. */
   readonly prefix?: string | undefined
-  /** Replicas of new topics, of which a majority must store each message. Default: the cluster's settings. */
+  /**
+   * The replication factor of new topics. A majority of the replicas must store each message. Default: the
+   * cluster's settings.
+   */
   readonly replicas?: number | undefined
   /** How long new topics keep a message, consumed or not. Default: the cluster's setting. */
   readonly retentionMs?: number | undefined
@@ -53,7 +56,10 @@ export interface KafkaOptions {
   readonly publishTimeoutMs?: number | undefined
   /** A connection is closed if a node does not reply within this time. Default 5,000. */
   readonly requestTimeoutMs?: number | undefined
-  /** Larger messages are refused without being sent. Keep it below `socket.request.max.bytes`. Default 16 MiB. */
+  /**
+   * Messages above this size are refused without being sent. Keep the limit below the server's
+   * `socket.request.max.bytes`. Default 16 MiB.
+   */
   readonly messageBytesMax?: number | undefined
   readonly clock?: Clock | undefined
   readonly log?: Logger | undefined
@@ -83,15 +89,16 @@ const Options = v.object({
 export interface KafkaBroker extends Broker {
   /** Creates the topic if it does not exist, and checks its number of partitions. */
   declare(options: { topic: string }): Promise<void>
-  /** Returns the group's lag in offsets, summed over the partitions in which it has a position. */
+  /** Returns the group's lag in offsets, summed over all partitions for which it has committed an offset. */
   backlog(options: { topic: string; group: string }): Promise<number>
 }
 
 /**
- * Apache Kafka. `driver` is the module `@platformatic/kafka`. Connections are opened at first use and closed by `close`.
+ * Creates a broker for Apache Kafka. `driver` is the module `@platformatic/kafka`. Connections are opened on
+ * first use and closed by `close`.
  *
- * Guarantee: see `Broker`. `stored` means that all in-sync replicas have the message. Kafka does not check leases, so
- * `publisher` is not used.
+ * Guarantee: see `Broker`. `stored` means that all in-sync replicas have the message. Kafka does not check
+ * leases, so `publisher` is not used.
  * @throws CONFIG_INVALID for invalid options
  */
 export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBroker {
@@ -110,7 +117,7 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
   const producer = new Producer(cluster, topics)
   const starts = new Starts({ cluster, topics, producer, topic: startsName(prefix) })
   const life = new BrokerLifecycle<LinkSubscription>('kafka')
-  // Only names the cluster in errors: each link notices the loss of its connection.
+  // Used only to name the cluster in errors. Each KafkaConsumer detects the loss of its own connection.
   const connection = new BrokerConnection({
     broker: 'kafka',
     address: () => bootstrapBrokers.join(','),
@@ -187,7 +194,7 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
     return neverAccepted('kafka', 'it is larger than the option messageBytesMax')
   }
 
-  /** Returns the topic's name on the server. */
+  /** Creates the topic if it does not exist, and returns its name on the server. */
   async function prepare(topic: string, signal: AbortSignal): Promise<string> {
     const name = topicName(prefix, topic)
     await cluster.retry(() => topics.prepare(name), signal)

@@ -1,10 +1,14 @@
 /**
- * Delivers one partition, and commits the group's position. Holdfast leases partitions, so the link does not join the group.
+ * Delivers the records of one partition and commits the group's position. The consumer does not join the
+ * Kafka group, because Holdfast assigns partitions with its own leases.
  *
- * - opening: reads the committed position and verifies it against the log (reader.ts). If the log does not contain the
- *   position, the link starts at the oldest record: repeats are safe, and skips are not.
- * - open: fetches over its own connection, because a fetch that waits for records delays all requests behind it.
- * - ended: any failed fetch ends the link, so the next link verifies the position again.
+ * States:
+ * - opening: reads the committed position and verifies it against the log (reader.ts). If the log does not
+ *   contain the position, the consumer starts at the oldest record. Duplicates are safe, but skipping would
+ *   lose messages.
+ * - open: fetches over a dedicated connection, because a fetch that waits for records delays all later
+ *   requests on its connection.
+ * - ended: any failed fetch ends the consumer, so that the next consumer verifies the position again.
  *
  * Invariant: every message before the committed position is acknowledged.
  */
@@ -40,12 +44,12 @@ export class KafkaLink implements ServerConsumer {
   /** The position before each unacknowledged message, oldest first. */
   readonly #unacknowledged = new Set<KafkaPosition>()
   #next: KafkaPosition = { offset: 0n, anchor: LOG_START }
-  /** Records below this offset were delivered to a predecessor. */
+  /** Records below this offset were already delivered to an earlier consumer of the group. */
   #deliveredBefore = 0n
   #wire: Wire | undefined
   #onAcknowledged: (() => void) | undefined
   #hasChanged = false
-  /** Set while a commit is planned or in flight. */
+  /** Set while a commit is scheduled or in flight. */
   #commitAlarm: Alarm | undefined
   #committing: Promise<void> | undefined
 
@@ -89,7 +93,7 @@ export class KafkaLink implements ServerConsumer {
     const isIntact = verified !== undefined || stored?.offset === this.#next.offset
     this.#deliveredBefore = isIntact ? (committed?.delivered ?? 0n) : 0n
     signal.throwIfAborted()
-    // Report first, because the commit overwrites the old position even if its reply is lost.
+    // Log before committing. If the commit's reply is lost, a retry no longer sees the old position.
     if (stored !== undefined && !isIntact) this.#reportMove(stored)
     await commitProgress(cluster, place, this.#progress())
     return reader
@@ -99,7 +103,7 @@ export class KafkaLink implements ServerConsumer {
     const { topics, place } = this.#parts
     topics.forget(place.topic)
     return topics.leader(place.topic, place.partition).catch((error: Error) => {
-      // CONFIG_INVALID would stop the consumer for good, but an ACL can be granted while it runs.
+      // Unwrap CONFIG_INVALID, which would stop the inbox consumer permanently. The ACL may be granted later.
       throw hasCode(error.cause, 'TOPIC_AUTHORIZATION_FAILED') ? error.cause : error
     })
   }
@@ -109,10 +113,14 @@ export class KafkaLink implements ServerConsumer {
     const fields = { broker: 'kafka', ...place, offset: String(offset), oldest: String(this.#next.offset) }
     if (offset < this.#next.offset)
       log.error(
-        'the broker has deleted messages beyond the position of the group; raise retention.ms',
+        'the broker has deleted messages that the group had not acknowledged; raise retention.ms',
         fields,
       )
-    else log.warn('the partition does not contain the position of the group; reading it again', fields)
+    else
+      log.warn(
+        "the group's position no longer exists in the partition; reading from the oldest message",
+        fields,
+      )
   }
 
   async #deliver(reader: KafkaReader, events: LinkEvents): Promise<void> {
@@ -146,7 +154,8 @@ export class KafkaLink implements ServerConsumer {
       return await reader.read(offset, FETCH_WAIT_MS)
     } catch (cause) {
       if (!isUnreadable(cause)) throw cause
-      // Each link fails here. If it ended immediately, the earlier messages would never be acknowledged.
+      // Every new consumer fails at this batch too. Wait for the earlier messages to be acknowledged, or they
+      // would be redelivered forever.
       while (this.#unacknowledged.size > 0) await orAbort(this.#acknowledgment(), signal)
       const { topic, partition } = this.#parts.place
       throw new Error(`offset ${offset} of ${topic}:${partition} is unreadable`, { cause })
@@ -159,7 +168,10 @@ export class KafkaLink implements ServerConsumer {
     })
   }
 
-  /** Keeps the offset from expiring. Notices added partitions, and a leader that does not know that it was replaced. */
+  /**
+   * Commits periodically, so that the group's offset does not expire. Also reloads the topic's metadata to
+   * detect added partitions, or a leader that was replaced without noticing.
+   */
   async #refresh({ topicId, epoch }: PartitionLeader, events: LinkEvents): Promise<void> {
     const { cluster } = this.#parts
     for (;;) {

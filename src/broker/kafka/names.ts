@@ -1,8 +1,9 @@
 import { createHash } from 'node:crypto'
 
 /**
- * Returns the name of a topic on the server. Kafka allows letters, digits, `.`, `-` and `_`, and refuses two names that
- * differ only in `.` and `_`. A name with `_`, `--` or a forbidden character therefore ends in `--` and a hash.
+ * Returns the name of a topic on the server. Kafka allows letters, digits, `.`, `-` and `_`, and refuses two
+ * names that differ only in `.` and `_`. A name with `_`, `--` or a forbidden character therefore ends in
+ * `--` and a hash.
  *
  * Never change the encoding: servers store topics under these names.
  */
@@ -12,7 +13,7 @@ export function topicName(prefix: string, topic: string): string {
   return `${prefix}.${topic.replace(/[^\w.-]/g, '_').slice(0, 180)}--${hash}`
 }
 
-/** Returns the name of the topic of starts.ts. `topicName` never returns it. */
+/** Returns the name of the topic that stores the groups' start positions. It never equals a `topicName`. */
 export function startsName(prefix: string): string {
   return `${prefix}.group--starts`
 }

@@ -1,7 +1,7 @@
 import type { Cluster } from './cluster.ts'
 import type { KafkaPosition } from './reader.ts'
 
-/** One partition of one group, with the names that they have on the server. */
+/** A partition that a group reads. `group` and `topic` are the names on the server, including the prefix. */
 export interface GroupPartition {
   readonly group: string
   readonly topic: string
@@ -13,7 +13,7 @@ export interface OffsetProgress extends KafkaPosition {
   readonly delivered: bigint
 }
 
-/** Returns undefined if the group is new, or if Kafka has deleted its offset. */
+/** Returns the group's committed position, or undefined if the group is new or its offset was deleted. */
 export async function readProgress(
   cluster: Cluster,
   { group, topic, partition }: GroupPartition,
@@ -26,7 +26,10 @@ export async function readProgress(
   return { offset, anchor, delivered: BigInt(delivered) }
 }
 
-/** Commits without joining the group. A late commit of a replaced subscriber can only cause repeats. */
+/**
+ * Commits an offset without joining the group. A late commit by a replaced subscriber can cause duplicates,
+ * but cannot lose messages.
+ */
 export async function commitProgress(
   cluster: Cluster,
   { group, topic, partition }: GroupPartition,

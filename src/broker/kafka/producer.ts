@@ -1,12 +1,15 @@
 /**
  * An idempotent producer with `acks: all`.
  *
- * The server confirms a batch without storing it if it knows the producer id, the epoch and the sequence numbers. This makes
- * retries safe, and it loses messages if the same numbers are ever used for other records. Therefore:
- * - An identity belongs to one call at a time.
- * - After a batch was refused or abandoned, the identity gets a new epoch, whose sequences start at 0 (KIP-360).
- * - A restored cluster issues producer ids again. So a call does not take an identity whose connection has ended. Epochs
- *   start at a random number, for the case that the end of the connection was not noticed yet.
+ * Each batch carries the producer's identity: a producer id, an epoch and sequence numbers. If the server has
+ * already seen these numbers, it confirms the batch without storing it. This makes retries safe, but it loses
+ * messages if the numbers are ever reused for different records. Three rules prevent such reuse:
+ * - Only one call of `send` uses an identity at a time.
+ * - After a batch is refused or abandoned, the identity gets a new epoch, whose sequence numbers start at 0
+ *   (KIP-360).
+ * - A cluster that was restored from a backup issues the same producer ids again. An identity is therefore
+ *   discarded when the connection over which it was issued closes. Epochs also start at a random number, in
+ *   case the producer has not yet noticed the closed connection.
  */
 import { randomInt } from 'node:crypto'
 import { orAbort } from '../../core/abort.ts'
@@ -21,7 +24,7 @@ import type { KafkaTopics } from './topics.ts'
 import type { Wire } from './wire.ts'
 
 const ACKS_ALL = -1
-/** Epochs have 15 bits and sequence numbers 31. */
+/** Kafka's protocol limits epochs to 15 bits and sequence numbers to 31 bits. */
 const EPOCH_MAX = 32_000
 const SEQUENCE_MAX = 2 ** 30
 
@@ -48,7 +51,9 @@ export class Producer {
     this.#topics = topics
   }
 
-  /** Sends until each entry has a result or `signal` fires. Never rejects. */
+  /**
+   * Sends the entries, with retries until they are stored or refused or `signal` is aborted. Never rejects.
+   */
   async send(entries: readonly RoundEntry[], signal: AbortSignal): Promise<PublishResult[]> {
     const rounds = new Rounds(entries)
     this.#idle = this.#idle.filter(({ issuedOver }) => !issuedOver.isClosed)
@@ -65,7 +70,7 @@ export class Producer {
         for (const { batch } of open) this.#topics.forget(batch.topic)
         failure = open[0]?.error
         if (open.length < batches.length) continue
-        if (failure instanceof HoldfastError) throw failure // no node replies
+        if (failure instanceof HoldfastError) throw failure // the whole cluster is unreachable
         await this.#cluster.backOff(failures++, signal)
       }
     } catch (thrown) {
@@ -116,7 +121,7 @@ export class Producer {
     const { producerId, producerEpoch } = identity
     const records = batches.flatMap(({ entries }) => entries.map(({ content }) => content))
     const sequences = { getWithDefault: (slot: string) => identity.sequences.get(slot) ?? 0 }
-    // The server reports slow replicas before the connection is taken for dead.
+    // Half of the request timeout, so that the server can report slow replicas before the request times out.
     const waitMs = Math.floor(this.#cluster.options.requestTimeoutMs / 2)
     let error: unknown
     const reply = await wire
@@ -153,7 +158,7 @@ function verdictOf({ code, error }: Outcome): Verdict {
   return (code && VERDICTS[code]) ?? (isPermanent(error) ? 'forbidden' : 'repeat')
 }
 
-/** Returns false if the batch stays open. */
+/** Records the outcome of a batch in `rounds`. Returns false if the same batch must be sent again. */
 function settle(rounds: Rounds, outcome: Outcome): boolean {
   const { batch, code, error: cause } = outcome
   const refusal = () =>

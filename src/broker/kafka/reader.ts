@@ -1,13 +1,15 @@
 /**
  * Reads one partition from one leader.
  *
- * An offset alone is not a position. A log can lose its end and grow again, and the offset then belongs to another record.
- * So a position also has an anchor: offset, leader epoch and checksum of the record batch before it. Leader epochs alone
- * (KIP-320) are not enough, because they recur after a restore. If the driver cannot decompress that batch, the anchor is
- * only the topic's id.
+ * An offset alone does not identify a position. A log can be truncated and grow again, and the offset then
+ * belongs to a different record. A position therefore also has an anchor, which is a fingerprint of the
+ * preceding record batch: its offset, leader epoch and checksum. Leader epochs alone (KIP-320) are not
+ * enough, because they are reused after a restore. If the driver cannot decompress the preceding batch, the
+ * topic's id serves as the anchor.
  *
- * A reader has one connection, and each fetch names the topic's id and the leader's epoch. A restart, a new leader and a
- * recreated topic all make the fetch fail. So a position that a reader has verified stays valid as long as the reader works.
+ * A reader uses a single connection, and each fetch includes the topic's id and the leader's epoch. The fetch
+ * fails after a restart, a change of leader or the re-creation of the topic. A verified position therefore
+ * stays valid until a fetch fails.
  */
 import { hasCode, isUnreadable } from './errors.ts'
 import type { Fetched, RecordBatch, StoredRecord } from './kafka-client.ts'
@@ -23,17 +25,20 @@ const IS_TRANSACTIONAL = 1 << 4
 const IS_CONTROL = 1 << 5
 const ABORT_MARKER = 0
 
-/** The anchor of a position before which the log has no record. */
+/** The anchor of the first position in the log, which does not have a preceding batch. */
 export const LOG_START = 'start'
 
 export interface KafkaPosition {
-  /** Of the next record to read. */
+  /** The offset of the next record to read. */
   readonly offset: bigint
-  /** Undefined if an operator has set the offset. */
+  /** The fingerprint of the preceding record batch. Undefined if an operator has set the offset. */
   readonly anchor: string | undefined
 }
 
-/** A record for the application, or only the progress over records that are not for it. */
+/**
+ * A fetched record and the position after it. An item without `record` only advances the position, for
+ * example past a transaction marker.
+ */
 export interface FetchedItem {
   readonly after: KafkaPosition
   readonly batch: RecordBatch
@@ -75,8 +80,9 @@ export class KafkaReader {
     try {
       const batch = (await this.#fetch(offset - 1n, 0, ONE_BATCH)).records?.[0]
       if (batch === undefined) {
-        // A new leader whose high watermark is behind refuses to name the end (KIP-207), so a short log is a loss.
-        // An operator can set an offset beyond an open transaction.
+        // If the log ends before `offset`, it was truncated: a new leader that is still catching up returns
+        // an error instead of an end offset (KIP-207). An offset that an operator has set may lie beyond an
+        // open transaction, so it is compared with the uncommitted end.
         const end = await this.offset('end', anchor === undefined ? READ_UNCOMMITTED : READ_COMMITTED)
         if (end < offset) return undefined
         throw new Error(`offset ${offset - 1n} is not readable yet`)
@@ -95,7 +101,7 @@ export class KafkaReader {
       return stepsOf(await this.#fetch(offset, waitMs, this.#bytesMax), offset)
     } catch (error) {
       if (!isUnreadable(error) || this.#bytesMax === ONE_BATCH) throw error
-      // The whole reply is lost, including the batches before the unreadable one.
+      // One unreadable batch fails the whole reply. Fetch single batches to read the records before it.
       this.#bytesMax = ONE_BATCH
       return this.read(offset, waitMs)
     }

@@ -1,12 +1,14 @@
 /**
- * Divides the messages of one `publish` into record batches. Uses no clock and no I/O.
+ * Divides the messages of one `publish` call into record batches, which are sent in rounds. Each round has at
+ * most one batch per partition.
  *
- * Kafka stores a record batch completely or not at all, but the batches of one request fail independently. So the stored
- * messages of a key are a prefix if all its unconfirmed messages are in one batch. A message waits for a later round if an
- * earlier one of its key is in another batch, waits too, or has failed.
+ * A message must not be stored unless all earlier messages with its key are stored. Kafka stores each batch
+ * atomically, but the batches of one request can fail independently. All unconfirmed messages of a key must
+ * therefore be in the same batch. A message is held back if an earlier message with its key is in a different
+ * batch, is held back too, or has failed.
  *
- * A batch is open until it is settled or split. Each round repeats the open batches unchanged, because the server
- * recognizes a repeat only by its first and last sequence number.
+ * A batch is open until it is stored, refused or split. Each round resends the open batches unchanged,
+ * because the server recognizes a duplicate only by its first and last sequence number.
  */
 import type { PublishResult } from '../broker.ts'
 import { bytesOf } from './envelope.ts'
@@ -14,7 +16,7 @@ import type { NewRecord } from './kafka-client.ts'
 
 /** Half of Kafka's default for `max.message.bytes`. A larger message is sent alone. */
 const BATCH_BYTES_MAX = 512 * 1024
-/** A round opens no further batch after this many bytes. */
+/** No more messages are added to a round after it has reached this size. */
 const ROUND_BYTES_MAX = 4 * 1024 * 1024
 
 export interface RoundEntry {
@@ -42,7 +44,7 @@ export class Rounds {
     this.#entries = entries
   }
 
-  /** Returns the batches to send, at most one for each partition. Returns none if nothing more can be sent. */
+  /** Returns the batches of the next round, or an empty array if nothing more can be sent. */
   next(): ProduceBatch[] {
     const repeated = new Set(this.#open.keys())
     const waiting = new Set<string | null>()
@@ -72,7 +74,7 @@ export class Rounds {
     for (const entry of batch.entries) entry.result = { kind: 'stored' }
   }
 
-  /** Refuses the first message of each key. The later ones count as not sent. */
+  /** Marks the first message of each key as refused. Later messages with that key count as not sent. */
   refuse(batch: ProduceBatch, result: PublishResult): void {
     this.#open.delete(batch.slot)
     this.#lengthsMax.delete(batch.slot)
@@ -83,7 +85,7 @@ export class Rounds {
     }
   }
 
-  /** Refuses a single message. Splits a longer batch, to find the message at fault. */
+  /** Halves a rejected batch to find the offending message. If only one message is left, refuses it. */
   isolate(batch: ProduceBatch, result: PublishResult): void {
     if (batch.entries.length === 1) {
       this.refuse(batch, result)

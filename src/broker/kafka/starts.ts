@@ -13,14 +13,14 @@ export interface StartsParts {
 }
 
 /**
- * Remembers where groups with `from: 'latest'` have started.
+ * Stores the position at which each group with `from: 'latest'` first started.
  *
- * Kafka deletes a group's offsets after a week without a commit, and together with their topic. Without this record the group
- * would then look new, start at the end again, and skip what was published in the meantime.
+ * Kafka deletes a group's offsets after a week without a commit, or when the topic is deleted. Without a
+ * stored start position, the group would then look new, start at the end again, and skip messages.
  */
 export class Starts {
   readonly #parts: StartsParts
-  /** Also survives a restore of the cluster to a time before the group started. */
+  /** A copy in memory, in case the cluster is restored from a backup that is older than the group. */
   readonly #recorded = new Map<string, KafkaPosition>()
 
   constructor(parts: StartsParts) {

@@ -19,7 +19,7 @@ export interface PartitionLeader {
   readonly epoch: number
 }
 
-/** Finds the leaders of topics, and creates missing topics. Takes the names that the topics have on the server. */
+/** Finds partition leaders and creates missing topics. All methods expect the topic's name on the server. */
 export class KafkaTopics {
   readonly #cluster: Cluster
   readonly #settingsOf: (topic: string) => TopicSettings
@@ -31,7 +31,10 @@ export class KafkaTopics {
     this.#settingsOf = settingsOf
   }
 
-  /** @throws CONFIG_INVALID if the topic has another number of partitions, or if the cluster forbids its use */
+  /**
+   * Returns the topic's metadata, and creates the topic if it does not exist.
+   * @throws CONFIG_INVALID if the topic has a different number of partitions, or if the cluster denies access
+   */
   prepare(topic: string): Promise<Replies['metadataV12']> {
     return this.#known.run(topic, async () => {
       try {
@@ -49,7 +52,7 @@ export class KafkaTopics {
     })
   }
 
-  /** Returns the last known leader. Call `forget` first to ask the cluster. */
+  /** Returns the partition's leader from the cached metadata. Call `forget` first to reload the metadata. */
   async leader(topic: string, partition: number): Promise<PartitionLeader> {
     const { brokers, topics } = await this.prepare(topic)
     const [{ topicId, partitions }] = topics
@@ -68,7 +71,7 @@ export class KafkaTopics {
     const reply = await this.#cluster
       .onAnyNode((wire) => wire.request('metadataV12', [topic], false, false))
       .catch((error: unknown) => {
-        // A partition without a leader must not stop the others.
+        // Ignore errors of single partitions, such as a missing leader. The other partitions are usable.
         const partial = replyIn<Replies['metadataV12']>(error)
         if (partial?.topics[0].errorCode !== CODES.NONE) throw error
         return partial

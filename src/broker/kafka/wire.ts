@@ -11,7 +11,7 @@ export interface WireOptions {
   readonly clock: Clock
 }
 
-/** One connection to one node. It never reconnects, so all its replies come from one run of that node. */
+/** A connection to one Kafka node. It never reconnects, so the node cannot restart between two replies. */
 export class Wire {
   readonly #options: WireOptions
   readonly #address: KafkaAddress
@@ -23,7 +23,7 @@ export class Wire {
     const { driver, clientId, connection, requestTimeoutMs } = options
     this.#options = options
     this.#address = address
-    // The limit of `request` comes first.
+    // The driver's timeouts are longer, so that the timeout in `request` expires first.
     const limits = { connectTimeout: 2 * requestTimeoutMs, requestTimeout: 2 * requestTimeoutMs }
     this.#connection = new driver.Connection(clientId, { ...connection, ...limits })
     this.#connection.on('error', () => this.close())
@@ -34,7 +34,10 @@ export class Wire {
     return this.#isClosed
   }
 
-  /** A request without a reply closes the connection, because a node answers the requests of a connection in order. */
+  /**
+   * Sends a request. Closes the connection if the node does not reply, because a node replies in order and
+   * all later requests would hang too.
+   */
   async request<Name extends keyof Replies>(name: Name, ...args: unknown[]): Promise<Replies[Name]> {
     const { clock, requestTimeoutMs } = this.#options
     const late = () =>
@@ -51,7 +54,7 @@ export class Wire {
     if (this.#isClosed) return
     this.#isClosed = true
     void this.#connection.close()
-    this.#connection.socket?.destroy() // `close` alone waits until the node has read what was written
+    this.#connection.socket?.destroy() // `close` alone would wait until the node has read all pending data
   }
 
   async #send(name: keyof Replies, args: unknown[]): Promise<unknown> {

@@ -8,7 +8,10 @@ export interface ObservedConnection {
   close(): void
 }
 
-/** Observes the connection behind `jetstream`. The driver declares `getConnection` only on its class. */
+/**
+ * Tracks the state of the connection that `jetstream` uses. The cast is needed because `getConnection` is not
+ * part of the driver's public interface.
+ */
 export function observeConnection(
   jetstream: JetStreamLike,
   { clock, log }: { readonly clock: Clock; readonly log: Log },
@@ -18,19 +21,19 @@ export function observeConnection(
   const connection = new BrokerConnection({ broker: 'nats', address, clock, log })
   if (driver === undefined) return { connection, close: () => connection.close() }
   const events = driver.status()
-  follow(events, connection).catch(() => {}) // only the messages would be missing
+  follow(events, connection).catch(() => {}) // the adapter also works without status events
   if (driver.isClosed()) connection.down(CLOSED)
   return {
     connection,
     close: () => {
-      ;(events as { stop?(): void }).stop?.() // the driver's own way to end the iteration and remove the listener
+      ;(events as { stop?(): void }).stop?.() // ends the iteration and removes the driver's listener
       connection.close()
     },
   }
 }
 
 const CLOSED = new Error(
-  'the driver has closed the connection for good; connect with maxReconnectAttempts: -1 so that it keeps trying',
+  'the NATS driver has closed the connection permanently; connect with maxReconnectAttempts: -1 so that it keeps reconnecting',
 )
 
 async function follow(

@@ -3,7 +3,7 @@ import { parseEnvelope } from '../envelope.ts'
 import { encodeName } from '../names.ts'
 import type { NatsHeadersLike, NatsMessageLike } from './nats-client.ts'
 
-/** One header contains all fields and the application's headers, because NATS restricts names and values of headers. */
+/** All metadata is sent as JSON in this one header, because NATS restricts header names and values. */
 const HEADER = 'Holdfast-Message'
 
 export function writeHeaders(
@@ -13,7 +13,10 @@ export function writeHeaders(
   headers.set(HEADER, toAscii(JSON.stringify({ id, key, headers: own, publishedAtMs })))
 }
 
-/** Never throws. A message of another program gets an empty id, and the inbox turns it into a dead letter. */
+/**
+ * Converts a NATS message, and never throws. A message from another program gets an empty id, so the inbox
+ * stores it as a dead letter.
+ */
 export function fromNats(message: NatsMessageLike, topic: string): Message {
   const {
     id = '',
@@ -24,7 +27,7 @@ export function fromNats(message: NatsMessageLike, topic: string): Message {
   return { id, topic, key, payload: message.string(), headers, publishedAtMs }
 }
 
-/** The server drops messages whose id it has seen within its window. */
+/** Returns the value for `Nats-Msg-Id`, by which the server drops duplicates within `deduplicateMs`. */
 export function deduplicationId(message: Message): string {
   return encodeName(message.id, 200, '.:/')
 }

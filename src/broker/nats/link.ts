@@ -1,17 +1,20 @@
 /**
- * Reads one partition through a durable consumer that belongs to this link alone.
+ * Reads one partition through a durable JetStream consumer that no other subscriber uses.
  *
- * JetStream redelivers unacknowledged messages after a wait, behind messages that it delivered in the meantime. So a
- * successor does not join its predecessor's consumer. It creates a new consumer that starts after the last message up to
- * which everything was acknowledged, and then deletes the old one. This keeps the order, redelivers immediately, and
- * stops deliveries to a replaced subscriber. The new consumer exists before the old one is deleted, so that a crash in
- * between does not lose the position: the newest consumer counts.
+ * Takeover. JetStream redelivers an unacknowledged message only after a timeout, and delivers newer messages
+ * in the meantime. Reusing the previous subscriber's consumer would therefore break the order. Instead, each
+ * subscriber creates a new consumer that starts at the oldest unacknowledged message, and then deletes the
+ * old consumer. This keeps the order, redelivers immediately, and stops deliveries to the replaced
+ * subscriber. A crash between the two steps does not lose the position: the next subscriber reads it from the
+ * newest consumer.
  *
- * The consumer numbers its deliveries. After a gap the next message would be out of order, so a gap ends the link.
+ * Lost deliveries. The server numbers the deliveries of each consumer. A gap in these numbers ends the
+ * subscription, because the next message would be out of order.
  *
- * A stream that goes back in time reuses its sequence numbers. A delivery is therefore a repeat only if it was also stored
- * no later than the messages before. A consumer that is ahead of its stream has no usable position: its successor reads
- * the whole stream again. Publishers check the same before they refill the stream (rewind.ts).
+ * Data loss on the server. A stream that has lost its latest messages reuses their sequence numbers. A
+ * delivery with a known sequence number is therefore a duplicate only if its timestamp is not newer than all
+ * earlier deliveries. If the old consumer's position is beyond the end of the stream, the new consumer reads
+ * the whole stream again. Publishers make the same check before they add messages (rewind.ts).
  */
 import { randomBytes } from 'node:crypto'
 import { failpoint } from '../../core/failpoint.ts'
@@ -28,7 +31,7 @@ import type {
 } from './nats-client.ts'
 
 const ACK_TIMEOUT_MS = 4_000
-/** How long one pull request lasts, and how long a lost one goes unnoticed. */
+/** How long one pull request lasts. A lost request can go unnoticed for this long. */
 const PULL_MS = 4_000
 
 export interface NatsLinkParts {
@@ -44,16 +47,19 @@ export class NatsLink implements ServerConsumer {
   readonly #options: SubscribeOptions
   readonly #parts: NatsLinkParts
   readonly #stream: string
-  /** The newest copy of each unacknowledged message by stream sequence. The server accepts no other copy's acknowledgment. */
+  /**
+   * The latest delivery of each unacknowledged message, by stream sequence. The server ignores
+   * acknowledgments of earlier deliveries.
+   */
   readonly #unacknowledged = new Map<number, NatsMessageLike>()
   readonly #acknowledging = new Set<Promise<unknown>>()
   #messages: NatsMessagesLike | undefined
   #nextDelivery = 1
-  /** Stream sequence up to which everything was delivered to the subscriber. */
+  /** All messages up to this stream sequence have been delivered. */
   #delivered = 0
-  /** When the stream stored the newest of these messages. */
+  /** When the stream stored the newest delivered message. */
   #storedAtNanos = 0
-  /** Stream sequence up to which everything was delivered to a predecessor. */
+  /** Messages up to this stream sequence were already delivered to an earlier subscriber. */
   #deliveredBefore = 0
 
   constructor(options: SubscribeOptions, parts: NatsLinkParts) {
@@ -104,7 +110,7 @@ export class NatsLink implements ServerConsumer {
     const { names, partitions, ackWaitMs } = this.#parts
     const { topic, group, partition, prefetch, from } = this.#options
     const isAhead = await this.#isAhead(manager)
-    // Listed again: during the check, a publisher may have rewound the consumer and refilled the stream.
+    // List the consumers again. During the check, a publisher may have rewound them and added messages.
     const olds = await this.#listConsumers(manager)
     const newest = olds.at(-1)
     const end = newest?.delivered.stream_seq ?? 0
@@ -131,16 +137,17 @@ export class NatsLink implements ServerConsumer {
     if (signal.aborted) return
     const { streamSequence, deliverySequence, timestampNanos } = message.info
     if (deliverySequence !== this.#nextDelivery) {
-      lose(new Error(`delivery ${this.#nextDelivery} is missing, delivery ${deliverySequence} arrived`))
+      lose(new Error(`expected delivery ${this.#nextDelivery} but received delivery ${deliverySequence}`))
       return
     }
     this.#nextDelivery++
     if (streamSequence <= this.#delivered) {
       if (timestampNanos > this.#storedAtNanos) {
-        lose(new Error(`the stream went back in time: sequence ${streamSequence} belongs to a new message`))
+        lose(new Error(`the stream has lost messages and reused sequence number ${streamSequence}`))
         return
       }
-      // The server repeats the message: the subscriber still has it, or the acknowledgment was lost.
+      // This is a redelivery. Either the subscriber is still handling the message, or the acknowledgment was
+      // lost.
       if (this.#unacknowledged.has(streamSequence)) this.#unacknowledged.set(streamSequence, message)
       else this.#acknowledge(message)
       return
@@ -157,7 +164,10 @@ export class NatsLink implements ServerConsumer {
     })
   }
 
-  /** `close` waits for the server's reply. Without a reply the server repeats the message, which is acknowledged again. */
+  /**
+   * Sends an acknowledgment, which `close` waits for. Errors are ignored, because the server then redelivers
+   * the message and `#accept` acknowledges it again.
+   */
   #acknowledge(message: NatsMessageLike): void {
     const acknowledging = message
       .ackAck({ timeout: ACK_TIMEOUT_MS })
@@ -167,7 +177,7 @@ export class NatsLink implements ServerConsumer {
   }
 }
 
-/** The API's error codes for a consumer and a stream that do not exist. */
+/** Returns true for JetStream's errors "consumer not found" and "stream not found". */
 export function isMissing(error: unknown): boolean {
   return [10014, 10059].includes((error as { code?: number }).code ?? 0)
 }
@@ -176,7 +186,7 @@ export function unlessMissing(error: unknown): void {
   if (!isMissing(error)) throw error
 }
 
-/** Compares RFC 3339 instants in UTC. They have up to nine fractional digits, which Date would cut. */
+/** Compares RFC 3339 timestamps in UTC as text, because `Date` would drop their nanoseconds. */
 function compareInstants(a: string, b: string): number {
   const [x, y] = [a, b].map((text) =>
     text.replace(/\.?(\d*)Z$/, (_, digits: string) => `.${digits.padEnd(9, '0')}`),

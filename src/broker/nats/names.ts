@@ -1,23 +1,27 @@
 import { encodeName } from '../names.ts'
 
 /**
- * Names on the server. A dot separates the tokens of a subject, so it is encoded in topics.
+ * Builds the names of streams, subjects and consumers. Dots in topics are encoded, because they separate the
+ * tokens of a subject.
  *
- * Each subject contains the topic's number of partitions. The stream accepts only its own number, so all processes
- * agree on it: `partitionsOf` reads it from the stream, and the server refuses messages for any other number.
+ * Each subject contains the topic's number of partitions. This forces all processes to use the same number:
+ * `partitionsOf` reads it from the stream, and the server rejects subjects with a different number.
  */
 export interface NatsNames {
   stream(topic: string): string
-  /** Matches all partitions of a topic. */
+  /** Returns the wildcard subject that matches all partitions of a topic. */
   subjects(topic: string, partitions: number): string
   subject(topic: string, partitions: number, partition: number): string
-  /** The number of partitions in a stream's subjects; undefined if another program created the stream. */
+  /**
+   * Parses the number of partitions from a stream's subjects. Returns undefined if another program created
+   * the stream.
+   */
   partitionsOf(subjects: readonly string[]): number | undefined
-  /** A name for a new consumer of the partition. `unique` makes it different from all others. */
+  /** Returns the name for a new consumer. The suffix `unique` distinguishes it from earlier consumers. */
   consumer(group: string, partition: number, unique: string): string
-  /** Another name for the same group and partition; undefined if another program named the consumer. */
+  /** Replaces the unique suffix of a consumer's name. Returns undefined if another program chose the name. */
   successorOf(name: string, unique: string): string | undefined
-  /** True if `consumer` returns such names for this group and partition. */
+  /** Returns true if the consumer with this name belongs to the group and partition. */
   isConsumerOf(name: string, group: string, partition: number): boolean
 }
 

@@ -1,9 +1,12 @@
-/** The parts of `@nats-io/jetstream` 3 and `@nats-io/nats-core` 3 that this adapter calls. The application passes them in. */
+/**
+ * The parts of `@nats-io/jetstream` 3 and `@nats-io/nats-core` 3 that this adapter calls. The application
+ * passes them in.
+ */
 export interface JetStreamLike {
   publish(
     subject: string,
     payload: string,
-    // biome-ignore lint/suspicious/noExplicitAny: `headers` is a class of the driver, created by the given function
+    // biome-ignore lint/suspicious/noExplicitAny: `headers` is an instance of a class in the driver
     options: { msgID: string; headers: any; timeout: number; expect: { streamName: string } },
   ): Promise<{ readonly duplicate: boolean }>
   jetstreamManager(checkAPI?: boolean): Promise<JetStreamManagerLike>
@@ -11,7 +14,7 @@ export interface JetStreamLike {
 }
 
 export interface NatsConnectionLike {
-  /** `host:port` of the server that the driver is connected to, or was last. */
+  /** Returns `host:port` of the current server, or of the last server while disconnected. */
   getServer(): string
   isClosed(): boolean
   status(): AsyncIterable<{ readonly type: string }>
@@ -25,11 +28,11 @@ export interface NatsHeadersLike {
 export interface JetStreamManagerLike {
   readonly streams: {
     info(stream: string): Promise<NatsStreamInfo>
-    // biome-ignore lint/suspicious/noExplicitAny: the driver's configuration types consist of enums and many fields
+    // biome-ignore lint/suspicious/noExplicitAny: the driver's configuration type uses its own enums
     add(config: any): Promise<NatsStreamInfo>
   }
   readonly consumers: {
-    // biome-ignore lint/suspicious/noExplicitAny: see above
+    // biome-ignore lint/suspicious/noExplicitAny: the driver's configuration type uses its own enums
     add(stream: string, config: any): Promise<unknown>
     delete(stream: string, consumer: string): Promise<boolean>
     list(stream: string): AsyncIterable<NatsConsumerInfo>

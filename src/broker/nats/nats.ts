@@ -31,31 +31,34 @@ import type { JetStreamLike, JetStreamManagerLike, NatsHeadersLike, NatsStreamIn
 import { rewindConsumers } from './rewind.ts'
 
 export interface NatsClient {
-  /** `jetstream(connection)` of `@nats-io/jetstream`. */
+  /** The result of `jetstream(connection)` from `@nats-io/jetstream`. */
   readonly jetstream: JetStreamLike
-  /** `headers` of `@nats-io/transport-node`. */
+  /** The function `headers` from `@nats-io/transport-node`. */
   readonly headers: () => NatsHeadersLike
 }
 
 export interface NatsOptions {
   /**
-   * Partitions of new topics, fixed for the life of a topic. Default 8. Publishers use the number that the topic has;
-   * consumers must be given it.
+   * The number of partitions of new topics. Default 8. For an existing topic, publishers ignore this option,
+   * but consumers must set it to the topic's actual number.
    */
   readonly partitions?: number | undefined
   /** First token of each subject and prefix of each stream's name. Default `holdfast`. */
   readonly prefix?: string | undefined
   /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
   readonly publishTimeoutMs?: number | undefined
-  /** Messages that are sent but not acknowledged by the stream yet. Default 256. */
+  /** The maximum number of messages that are sent but not yet acknowledged by the stream. Default 256. */
   readonly inFlightMax?: number | undefined
   /** How long the server keeps a message, consumed or not. Applies to new streams. Default seven days. */
   readonly retentionMs?: number | undefined
-  /** Replicas of new streams. Default 1; with 3, a stream survives the loss of a server. */
+  /** The number of replicas of new streams. Default 1. With 3, a stream survives the loss of a server. */
   readonly replicas?: number | undefined
-  /** How long the server remembers message ids to drop duplicates. Applies to new streams. Default two minutes. */
+  /**
+   * How long the server remembers message ids to drop duplicates. Applies to new streams. Default two
+   * minutes.
+   */
   readonly deduplicateMs?: number | undefined
-  /** The server repeats a delivery if it gets no acknowledgment within this time. Default 10,000. */
+  /** The server redelivers a message that is not acknowledged within this time. Default 10,000. */
   readonly ackWaitMs?: number | undefined
   readonly clock?: Clock | undefined
   readonly log?: Logger | undefined
@@ -78,15 +81,16 @@ const Options = v.pipe(
 )
 
 export interface NatsBroker extends Broker {
-  /** Creates the stream of a topic, so that groups which subscribe later receive the messages published from now on. */
+  /** Creates the topic's stream if it does not exist. */
   declare(options: { topic: string }): Promise<void>
 }
 
 /**
- * NATS JetStream, over the application's own connection. `close` leaves the connection open.
+ * Creates a broker for NATS JetStream. It uses the application's connection, which `close` leaves open.
  *
- * Guarantee: see `Broker`. `stored` means that the stream has acknowledged the message. JetStream does not check leases,
- * so `publisher` is not used. A group that the server does not know starts at the oldest message of the stream.
+ * Guarantee: see `Broker`. `stored` means that the stream has acknowledged the message. JetStream does not
+ * check leases, so `publisher` is not used. By default, a new group starts at the oldest message of the
+ * stream.
  * @throws CONFIG_INVALID for invalid options
  */
 export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker {
@@ -113,9 +117,9 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
   const { connection, close } = observeConnection(jetstream, { clock, log })
   const prefetches = new Map<string, number>()
   const managers = new OncePerKey<JetStreamManagerLike>()
-  /** The number of partitions of each topic, as its stream stores it. */
+  /** Caches each topic's number of partitions, which is read from its stream. */
   const topics = new OncePerKey<number>()
-  /** The topics whose consumers were checked over the present connection. */
+  /** The topics for which `rewindConsumers` has run since the last reconnect. */
   let checked = { lost: connection.lost, topics: new OncePerKey<void>() }
   const lastUsedMs = new Map<string, number>()
 
@@ -170,7 +174,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
         if (check !== true) return neverAccepted('nats', check)
         const topic = prepared.get(message.topic) as Prepared<number>
         if ('failure' in topic) return topic.failure
-        // The driver would send the message over its next connection, before the consumers are checked.
+        // The driver would buffer the message and send it after reconnecting, before `rewindConsumers` runs.
         if (lost.aborted) return { kind: 'unknown', error: lost.reason }
         return sendTo(topic.value, message, signal)
       }
@@ -184,7 +188,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
     const nowMs = clock.monotonic()
     if (nowMs - (lastUsedMs.get(topic) ?? nowMs) >= UNOBSERVED_MS) checked.topics.forget(topic)
     lastUsedMs.set(topic, nowMs)
-    // A missing stream has no consumers, and `sendTo` reports it.
+    // A missing stream has no consumers to rewind. `sendTo` reports the missing stream later.
     await checked.topics.run(topic, async () =>
       rewindConsumers(await manager(), names, topic).catch(unlessMissing),
     )
@@ -213,9 +217,11 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
         const reason = 'it is larger than the server or the stream allows'
         return neverAccepted('nats', reason, { cause: error })
       }
-      // No stream accepts the subject: the stream was deleted, or created again with another number of partitions.
+      // No stream accepts the subject: the stream was deleted, or created again with another number of
+      // partitions.
       if (isMissing(error) || (error as Error).name === 'JetStreamNotEnabled') topics.forget(topic)
-      checked.topics.forget(topic) // in a cluster, the stream's server can restart while the connection lasts
+      // In a cluster, the stream's server may have restarted although this connection stayed open.
+      checked.topics.forget(topic)
       return { kind: 'unknown', error }
     }
   }
@@ -224,7 +230,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
     return managers.run('', () => jetstream.jetstreamManager(false))
   }
 
-  /** Returns the topic's number of partitions. Creates the stream if it does not exist; an existing one keeps its settings. */
+  /** Returns the topic's number of partitions. Creates the stream if it does not exist. */
   function partitionsOf(topic: string): Promise<number> {
     return topics.run(topic, async () => {
       const name = names.stream(topic)
@@ -233,7 +239,9 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
       if (count !== undefined) return count
       throw new HoldfastError('CONFIG_INVALID', {
         subject: 'nats',
-        problems: [`stream ${name} was not created by this adapter: its subjects differ`],
+        problems: [
+          `stream ${name} was not created by this adapter and has unexpected subjects; use a different prefix or topic`,
+        ],
       })
     })
   }
@@ -258,20 +266,23 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
         num_replicas: replicas,
       })
     } catch (error) {
-      // Another process has just created it with other settings.
+      // Another process may have just created the stream with different settings.
       if ((error as { code?: number }).code !== STREAM_EXISTS) throw error
       return streams.info(name)
     }
   }
 }
 
-/** In a cluster, the stream's server may have restarted during a pause of this length, while the connection lasted. */
+/**
+ * If a topic was idle for this long, `rewindConsumers` runs again. In a cluster, the stream's server may have
+ * restarted in that time although this connection stayed open.
+ */
 const UNOBSERVED_MS = 1_000
 
-/** The API's error code for a stream that exists with other settings. */
+/** JetStream's error code for a stream that already exists with different settings. */
 const STREAM_EXISTS = 10058
 
-/** True for the driver's own check of `max_payload`, and for the API's error code for a stream's `max_msg_size`. */
+/** Returns true if a message exceeded the server's `max_payload` or the stream's `max_msg_size` (10054). */
 function isTooLarge(error: unknown): boolean {
   const { message, code } = error as { message?: string; code?: number }
   return code === 10054 || /max_payload/.test(message ?? '')

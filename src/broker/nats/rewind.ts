@@ -4,10 +4,12 @@ import type { NatsNames } from './names.ts'
 import type { JetStreamManagerLike, NatsConsumerInfo } from './nats-client.ts'
 
 /**
- * Replaces each consumer that is ahead of its stream with one that reads the whole stream again.
+ * Finds consumers whose position is beyond the end of the stream, and replaces them with consumers that start
+ * at the beginning.
  *
- * A stream can lose its end while its consumers keep their positions. The server then skips new messages up to those
- * positions, and a refilled stream shows no trace of the loss. So publishers call this before they use a connection.
+ * A stream can lose its latest messages while its consumers keep their positions. The server would then skip
+ * new messages up to those positions. The loss cannot be detected after the stream has grown again, so
+ * publishers call this function before they publish over a new connection.
  */
 export async function rewindConsumers(
   { consumers, streams }: JetStreamManagerLike,
@@ -18,10 +20,10 @@ export async function rewindConsumers(
   const found: NatsConsumerInfo[] = []
   for await (const info of consumers.list(stream)) found.push(info)
   if (found.length === 0) return
-  // Read after the positions, so that no consumer of an intact stream appears to be ahead.
+  // Read the end after the positions. Otherwise a consumer of a growing stream could appear to be beyond it.
   const end = (await streams.info(stream)).state.last_seq
   for (const { name, config } of found.filter(({ delivered }) => delivered.stream_seq > end)) {
-    // Concurrent publishers choose the same name.
+    // The new name is derived from the old name, so concurrent publishers create the same consumer.
     const successor = names.successorOf(name, createHash('sha256').update(name).digest('hex').slice(0, 16))
     if (successor === undefined) continue
     await consumers.add(stream, {

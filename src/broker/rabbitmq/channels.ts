@@ -4,7 +4,10 @@ import type { Log } from '../../core/log.ts'
 import { BrokerConnection } from '../connection.ts'
 import type { RabbitChannelLike, RabbitConnectionLike } from './rabbitmq-client.ts'
 
-/** Connections that have a listener for 'error'. Without one, Node ends the process when the server closes a connection. */
+/**
+ * The connections to which an 'error' listener was added. Without a listener, the process would crash when
+ * the server closes the connection.
+ */
 const guarded = new WeakSet<RabbitConnectionLike>()
 
 /** Opens channels on the application's connection and observes its state. */
@@ -14,7 +17,8 @@ export class RabbitChannels {
   readonly #unlisten: () => void
 
   constructor(driver: RabbitConnectionLike, { clock, log }: { readonly clock: Clock; readonly log: Log }) {
-    // Never removed: the connection outlives this adapter, and the application's own listener may be temporary.
+    // This listener is never removed, because the connection outlives the adapter and may have no other
+    // listener.
     if (!guarded.has(driver)) driver.on('error', () => {})
     guarded.add(driver)
     this.#driver = driver
@@ -37,11 +41,12 @@ export class RabbitChannels {
       driver.removeListener('connection', onConnection)
       driver.removeListener('connection.blocked', onBlocked)
     }
-    // The driver reports only the first failure of a series, which may be over already.
+    // The driver emits only the first of several consecutive failures, possibly before the listener was
+    // added.
     if (!driver.ready) connection.down(lastErrorOf(driver))
   }
 
-  /** @throws BROKER_UNAVAILABLE without a connection; the signal's reason; the driver's error */
+  /** Opens a channel. Throws BROKER_UNAVAILABLE if the driver is not connected. */
   async open(signal: AbortSignal): Promise<RabbitChannelLike> {
     await this.connection.ready(signal)
     const opening = this.#driver.acquire({ emitErrorsFromChannel: true }).then((channel) => {
@@ -51,7 +56,7 @@ export class RabbitChannels {
     try {
       return await orAbort(opening, signal)
     } catch (error) {
-      opening.then((late) => late.close()).catch(() => {}) // would otherwise stay open as long as the connection
+      opening.then((late) => late.close()).catch(() => {}) // do not leak a channel that opens after the abort
       throw error
     }
   }
@@ -62,7 +67,9 @@ export class RabbitChannels {
   }
 }
 
-/** The driver has no public way to ask for these. Both are only for messages, so they may be missing. */
+/**
+ * Private fields of the driver. They are used only in logs and errors, so it is harmless if they are missing.
+ */
 interface Internals {
   readonly _opt?: {
     readonly hosts?: readonly { readonly hostname: string; readonly port: string | number }[]

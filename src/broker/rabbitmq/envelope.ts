@@ -2,7 +2,7 @@ import type { Message } from '../broker.ts'
 import { parseEnvelope } from '../envelope.ts'
 import type { RabbitEnvelope, RabbitMessageLike } from './rabbitmq-client.ts'
 
-/** The application's headers are in one JSON text, so they never conflict with these names. */
+/** The application's headers are sent as JSON inside `HEADERS`, so they cannot conflict with these names. */
 const KEY = 'holdfast-key'
 const PUBLISHED_AT = 'holdfast-published-at-ms'
 const HEADERS = 'holdfast-headers'
@@ -10,7 +10,7 @@ const HEADERS = 'holdfast-headers'
 export interface RabbitAddress {
   readonly exchange: string
   readonly partition: number
-  /** Identifies the message if RabbitMQ returns it. */
+  /** Identifies the message if RabbitMQ returns it as unroutable. */
   readonly correlationId: string
 }
 
@@ -24,10 +24,10 @@ export function toEnvelope(message: Message, to: RabbitAddress): RabbitEnvelope 
     ...(Buffer.byteLength(message.id) <= 255 && { messageId: message.id }),
     correlationId: to.correlationId,
     contentType: 'application/json',
-    // Without an encoding the consumer's driver parses the JSON itself and changes large numbers.
+    // Without an encoding, the consumer's driver would parse the JSON and round large numbers.
     contentEncoding: 'utf-8',
     headers: {
-      // As text, because the driver sends a number as a double.
+      // Sent as a string, because the driver would encode a number as a double.
       [PUBLISHED_AT]: String(message.publishedAtMs),
       [HEADERS]: JSON.stringify({ id: message.id, headers: message.headers }),
       ...(message.key !== null && { [KEY]: message.key }),
@@ -35,7 +35,10 @@ export function toEnvelope(message: Message, to: RabbitAddress): RabbitEnvelope 
   }
 }
 
-/** Never throws. A message of another program gets an empty id, and the inbox turns it into a dead letter. */
+/**
+ * Converts a RabbitMQ delivery, and never throws. A message from another program gets an empty id, so the
+ * inbox stores it as a dead letter.
+ */
 export function fromDelivery(delivery: RabbitMessageLike, topic: string): Message {
   const { headers = {}, body } = delivery
   const own = parseEnvelope<{ id: string; headers: Record<string, string> }>(headers[HEADERS])

@@ -9,13 +9,13 @@ export interface RabbitLinkParts {
   readonly queue: string
   /** Creates the queues of the group, unless this process has already done so. */
   readonly declare: () => Promise<void>
-  /** Makes the next `declare` create them again, because they may be gone. */
+  /** Makes the next `declare` create the queues again, in case they were deleted. */
   readonly forget: () => void
 }
 
 /**
- * Consumes one queue over a separate channel. When the channel closes, RabbitMQ returns all unacknowledged messages
- * to the front of the queue, in order.
+ * Consumes one queue over a separate channel. When the channel closes, RabbitMQ returns all unacknowledged
+ * messages to the front of the queue, in order.
  */
 export class RabbitLink implements ServerConsumer {
   readonly #options: SubscribeOptions

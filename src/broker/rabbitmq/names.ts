@@ -1,15 +1,15 @@
 import { encodeName } from '../names.ts'
 
-/** Names on the server, each within RabbitMQ's limit of 255 bytes. */
+/** Builds the names of exchanges and queues, within RabbitMQ's limit of 255 bytes. */
 export interface RabbitNames {
   exchange(topic: string): string
-  /** Names the topic's number of partitions. No exchange has this name; see `topicExchange`. */
+  /** Returns the alternate exchange name that records the number of partitions. See `declareTopic`. */
   partitions(topic: string, partitions: number): string
   queue(topic: string, group: string, partition: number): string
 }
 
 export function rabbitNames(prefix: string): RabbitNames {
-  // Colons separate the parts and are encoded within them, so different topics, groups and partitions never share a name.
+  // Colons separate the parts of a name. Colons inside a part are encoded, so names cannot collide.
   const topicName = (topic: string): string => encodeName(topic, 100, '.')
   return {
     exchange: (topic) => `${prefix}:${topicName(topic)}`,

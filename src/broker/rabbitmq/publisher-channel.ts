@@ -4,7 +4,7 @@ import { toEnvelope } from './envelope.ts'
 import type { RabbitNames } from './names.ts'
 import type { RabbitChannelLike } from './rabbitmq-client.ts'
 
-/** One channel in confirm mode. It is replaced after any error. */
+/** A channel with publisher confirms. The adapter replaces it if it closes or times out. */
 export class PublisherChannel {
   readonly #channel: RabbitChannelLike
   readonly #names: RabbitNames
@@ -28,7 +28,7 @@ export class PublisherChannel {
     return this.#channel.active
   }
 
-  /** Never rejects. */
+  /** Publishes a message and waits for the server's confirmation. Never rejects. */
   async send(message: Message, partition: number): Promise<PublishResult> {
     const correlationId = String(++this.#sequence)
     try {
@@ -37,8 +37,8 @@ export class PublisherChannel {
         toEnvelope(message, { exchange, partition, correlationId }),
         Buffer.from(message.payload),
       )
-      // RabbitMQ returns an unroutable message before it confirms it, but the driver emits the return one turn of the
-      // event loop after the confirmation.
+      // RabbitMQ sends `basic.return` for an unroutable message before the confirmation. But the driver emits
+      // that event one turn of the event loop later, so wait for it.
       await new Promise((resolve) => setImmediate(resolve))
       if (!this.#returned.delete(correlationId)) return { kind: 'stored' }
       const reason = `no queue is bound for partition ${partition} of topic ${JSON.stringify(message.topic)}; declare a group first`

@@ -3,13 +3,14 @@ import type { RabbitNames } from './names.ts'
 import type { RabbitChannelLike } from './rabbitmq-client.ts'
 
 /**
- * The settings of every queue. They never change, because RabbitMQ refuses to declare a queue again with other settings.
+ * The arguments of every queue. Never change them: RabbitMQ refuses to redeclare a queue with different
+ * arguments.
  *
  * - Quorum queues are replicated and stored on disk.
- * - With a single active consumer, a successor waits until its predecessor's channel is gone. A stopped process
- *   therefore cannot share a partition.
- * - The delivery limit is unreachable: RabbitMQ 4 otherwise deletes a message after 20 deliveries, and only the consumer
- *   decides which messages become dead letters.
+ * - With a single active consumer, a new consumer waits until the previous consumer's channel is closed. A
+ *   frozen process and its replacement therefore never share a partition.
+ * - The delivery limit is practically infinite. By default RabbitMQ 4 deletes a message after 20 deliveries,
+ *   but only the inbox may decide that a message is a dead letter.
  */
 const ARGUMENTS = {
   'x-queue-type': 'quorum',
@@ -20,10 +21,10 @@ const ARGUMENTS = {
 /**
  * Creates the exchange of a topic, or checks the existing one.
  *
- * All publishers and consumers must agree on the number of partitions. So the exchange stores it, in the only argument
- * that RabbitMQ compares when an exchange is declared again: the name of an alternate exchange, which does not exist.
- * RabbitMQ ignores a missing alternate exchange, and returns unroutable messages as usual.
- * @throws CONFIG_INVALID if the topic has another number of partitions. RabbitMQ closes the channel then
+ * All publishers and consumers must use the same number of partitions. When an exchange is redeclared,
+ * RabbitMQ compares only one argument, `alternate-exchange`, so the number is encoded in that name. The
+ * alternate exchange does not exist. RabbitMQ ignores it and returns unroutable messages as usual.
+ * @throws CONFIG_INVALID if the topic has a different number of partitions. RabbitMQ also closes the channel.
  */
 export async function declareTopic(
   channel: RabbitChannelLike,
@@ -45,7 +46,9 @@ export async function declareTopic(
   }
 }
 
-/** Creates the exchange of a topic and the queues of a group for all partitions. Has no effect if they exist. */
+/**
+ * Creates the exchange of a topic and the queues of a group for all partitions. Has no effect if they exist.
+ */
 export async function declareGroup(
   channel: RabbitChannelLike,
   names: RabbitNames,

@@ -7,7 +7,7 @@ export interface RabbitConnectionLike {
   on(event: 'connection.blocked', listener: (reason: string) => void): unknown
   removeListener(
     event: 'error' | 'connection' | 'connection.blocked',
-    // biome-ignore lint/suspicious/noExplicitAny: the listeners of all events
+    // biome-ignore lint/suspicious/noExplicitAny: the arguments differ between events
     listener: (...args: any[]) => void,
   ): unknown
 }

@@ -30,28 +30,28 @@ import { PublisherChannel } from './publisher-channel.ts'
 import { declareGroup, declareTopic } from './queues.ts'
 import type { RabbitChannelLike, RabbitConnectionLike } from './rabbitmq-client.ts'
 
-/** Limits for calls that a server in trouble may leave unanswered. */
+/** Timeouts for requests to which an unhealthy server may never reply. */
 const SETUP_MS = 10_000
 const CLOSE_MS = 5_000
 
 /**
- * RabbitMQ closes the connection with an internal error if two processes create the same queue concurrently. A pause of
- * random length separates them.
+ * RabbitMQ closes the connection with an internal error if two processes create the same queue concurrently.
+ * Each process then retries after a random delay.
  */
 const DECLARE = { attemptsMax: 6, pauseMaxMs: 1_000 }
 
 export interface RabbitMqOptions {
-  /** Fixed for the life of a topic. Default 8. */
+  /** The number of partitions per topic. It cannot change after a topic is created. Default 8. */
   readonly partitions?: number | undefined
   /** Prefix of the names of all exchanges and queues. Default `holdfast`. */
   readonly prefix?: string | undefined
   /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
   readonly publishTimeoutMs?: number | undefined
-  /** Messages that are sent but not confirmed yet. Default 256. */
+  /** The maximum number of messages that are sent but not yet confirmed. Default 256. */
   readonly inFlightMax?: number | undefined
   /**
-   * Larger payloads are refused before they are sent, because RabbitMQ would close the channel for all messages.
-   * Default 16 MiB.
+   * Payloads above this size are refused without being sent. RabbitMQ closes the channel after an oversized
+   * message, which would fail all other messages in flight. Default 16 MiB.
    */
   readonly payloadBytesMax?: number | undefined
   readonly clock?: Clock | undefined
@@ -70,9 +70,9 @@ const Options = v.object({
 
 export interface RabbitMqBroker extends Broker {
   /**
-   * Creates the queues of a group. The group does not receive messages that were published before, and messages of a
-   * topic without any group are refused. So declare the groups when you set up the system.
-   * @throws CONFIG_INVALID if the topic has another number of partitions
+   * Creates the queues of a group. Declare all groups when you set up the system: a group receives only
+   * messages published after its declaration, and a topic without groups refuses messages.
+   * @throws CONFIG_INVALID if the topic has a different number of partitions
    */
   declare(options: { topic: string; group: string }): Promise<void>
   /** Deletes the queues of a group with their messages. */
@@ -80,11 +80,12 @@ export interface RabbitMqBroker extends Broker {
 }
 
 /**
- * RabbitMQ with quorum queues, over the application's own `Connection` of `rabbitmq-client`. `close` leaves the
- * connection open.
+ * Creates a broker for RabbitMQ with quorum queues. It uses the application's `Connection` from
+ * `rabbitmq-client`, which `close` leaves open.
  *
- * Guarantee: see `Broker`. `stored` means that a majority of the replicas of each queue has confirmed the message.
- * RabbitMQ does not check leases, so `publisher` is not used. With `from: 'earliest'` a group starts at its declaration.
+ * Guarantee: see `Broker`. `stored` means that a majority of each queue's replicas has confirmed the message.
+ * RabbitMQ does not check leases, so `publisher` is not used. Even with `from: 'earliest'`, a group receives
+ * only messages published after its declaration.
  * @throws CONFIG_INVALID for invalid options
  */
 export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions = {}): RabbitMqBroker {
@@ -103,9 +104,9 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
   const { connection } = channels
   const topics = new OncePerKey<void>()
   const groups = new OncePerKey<void>()
-  /** The groups of each topic that this object has declared. */
+  /** The groups that this broker instance has declared, by topic. */
   const declared = new Map<string, Set<string>>()
-  /** Fires if the connection is lost over which `groups` were declared. */
+  /** Aborted when the connection is lost. All groups must then be declared again. */
   let declaredUntil = connection.lost
   const prefetches = new Map<string, number>()
   let publisher: PublisherChannel | undefined
@@ -179,7 +180,7 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
         try {
           return await orAbort(channel.send(message, partitionOfMessage(message, partitions)), signal)
         } catch (error) {
-          // The time limit has passed. The next call must not use a channel that does not answer.
+          // After a timeout, discard the unresponsive channel so that the next call opens a new channel.
           if (!caller.aborted && !life.signal.aborted) dropPublisher(channel)
           return { kind: 'unknown', error }
         }
@@ -193,11 +194,14 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
     if (check !== true) return String(check)
     const bytes = Buffer.byteLength(message.payload)
     if (bytes > payloadBytesMax)
-      return `the payload has ${bytes} bytes, payloadBytesMax is ${payloadBytesMax}`
+      return `the payload has ${bytes} bytes, but payloadBytesMax is ${payloadBytesMax}`
     return undefined
   }
 
-  /** A channel that opens too late for the call that needed it serves the next call. */
+  /**
+   * Returns the channel for publishing, and opens it if needed. If the caller times out first, the channel is
+   * kept for the next call.
+   */
   function openPublisher(): Promise<PublisherChannel> {
     if (publisher?.usable) return Promise.resolve(publisher)
     topics.clear() // the server may have lost its exchanges
@@ -220,16 +224,17 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
     void channel.close()
   }
 
-  /** Uses a separate channel, because RabbitMQ closes the channel if the topic has another number of partitions. */
+  /** Declares the exchange on a separate channel, because RabbitMQ closes the channel if this fails. */
   function declareExchange(topic: string): Promise<void> {
     return topics.run(topic, async () => {
       await withChannel((channel) => declareTopic(channel, names, { topic, partitions }))
-      // A restored server may lack a group, and would confirm messages that only the other groups receive.
+      // A server that was restored from a backup may lack a group's queues. It would still confirm messages,
+      // and that group would miss them.
       for (const group of declared.get(topic) ?? []) await declare(topic, group)
     })
   }
 
-  /** Declares the queues once per connection, for all partitions that this process subscribes to. */
+  /** Declares the group's queues for all partitions, once per connection. */
   function declare(topic: string, group: string): Promise<void> {
     if (declaredUntil.aborted) groups.clear()
     declaredUntil = connection.lost
@@ -253,7 +258,8 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
     try {
       await within(clock, SETUP_MS, orAbort(work(channel), life.signal))
     } finally {
-      // Not awaited: the driver waits for the replies to earlier calls, and a queue without a leader never replies.
+      // Not awaited: the driver waits for the replies to earlier calls, and a queue without a leader never
+      // replies.
       void channel.close()
     }
   }

@@ -6,7 +6,7 @@ import type { OwnTransaction, Transaction } from '../../store/transaction.ts'
 import type { Message } from '../broker.ts'
 import { serverChanged } from './origins.ts'
 
-/** A message and its partition, by number and by id. */
+/** A message with the number and the row id of its partition. */
 export interface Placed {
   readonly partition: number
   readonly partitionId: bigint
@@ -14,12 +14,12 @@ export interface Placed {
 }
 
 /**
- * Appends messages to their partitions in three statements. Returns the new end of each partition.
+ * Appends messages to their partitions in three statements. Returns the new end offset of each partition.
  *
- * Guarantee: the offsets of a partition become visible in order and without gaps, because the partition's row is locked
- * until COMMIT. A reader that has seen an offset has seen all offsets below it.
- * @throws STORE_UNAVAILABLE if a partition's row is missing or belongs to another topic (see `isPartitionGone`), or if the
- * server is in another run than `serverRun`
+ * Guarantee: the offsets of a partition become visible in order and without gaps, because the partition's row
+ * is locked until COMMIT. A reader that has seen an offset has seen all offsets below it.
+ * @throws STORE_UNAVAILABLE if a partition's row is missing or belongs to a different topic (see
+ * `isPartitionGone`), or if the server has restarted or failed over since `serverRun` was read
  */
 export async function append(
   tx: OwnTransaction,
@@ -59,9 +59,9 @@ export async function append(
 }
 
 const reason =
-  'a partition of the queue has another id than before, because the store went back in time or its tables were emptied'
+  'the id of a queue partition has changed, for example after a restore, a failover or a truncation of the tables'
 
-/** Returns whether `append` failed because the remembered ids of the partitions are out of date. */
+/** Returns whether `append` failed because the cached partition ids are out of date. */
 export function isPartitionGone(error: unknown): boolean {
   return isHoldfastError(error, 'STORE_UNAVAILABLE') && error.details.reason === reason
 }
@@ -102,7 +102,10 @@ async function lockPartitions(
   }
 }
 
-/** Reads the new ends from the log, so that the text of the statement does not depend on the number of partitions. */
+/**
+ * Updates the end offset of each partition. The offsets come from a subquery instead of parameters, so the
+ * statement's text does not depend on the number of partitions.
+ */
 async function advance(tx: Transaction, ids: readonly bigint[]): Promise<void> {
   const partition = tx.store.table('queue_partition')
   const message = tx.store.table('queue_message')

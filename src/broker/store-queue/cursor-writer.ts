@@ -2,22 +2,23 @@ import type { Store } from '../../store/store.ts'
 import { type CursorPosition, type CursorProgress, writeCursors } from './cursors.ts'
 import { wentBack } from './went-back.ts'
 
-/** A subscription whose progress is stored from time to time. */
+/** The part of a subscription that `CursorWriter` uses. */
 export interface Progressing {
   readonly progress: CursorProgress
-  /** The store has confirmed this place. */
+  /** Called after the position has been committed. */
   stored(place: CursorPosition): void
-  /** Ends the subscription. */
+  /** Ends the subscription with an error. */
   lose(error: unknown): void
 }
 
 const WRITE_TIMEOUT_MS = 10_000
 
 /**
- * Stores the progress of all subscriptions in batches. The first change starts a wait of `everyMs`, and one transaction
- * then stores everything that has changed. A crash loses at most this much progress, so its messages are delivered again.
+ * Stores the cursors of all subscriptions in batches. `everyMs` after the first change, one transaction
+ * writes all changed cursors. If the process crashes before the write, the messages acknowledged in that
+ * interval are redelivered.
  *
- * A failed write ends the subscriptions in it, because the server may be another one afterwards.
+ * A failed write ends the affected subscriptions, because its cause may be a failover that lost data.
  */
 export class CursorWriter {
   readonly #store: Store
@@ -41,7 +42,7 @@ export class CursorWriter {
     this.#changed.delete(subscription)
   }
 
-  /** Resolves when all changes before the call are stored. Writes run one after another. */
+  /** Resolves when all changes made before the call are stored. Writes never overlap. */
   flush(): Promise<void> {
     const write = (): Promise<void> => this.#write()
     this.#writing = this.#writing.then(write, write)
@@ -54,7 +55,7 @@ export class CursorWriter {
     await this.#writing.catch(() => {})
   }
 
-  /** Never rejects. */
+  /** Flushes after `everyMs`. Never rejects. */
   async #flushLater(): Promise<void> {
     try {
       await this.#store.clock.sleep(this.#everyMs, this.#closing.signal)
@@ -63,7 +64,7 @@ export class CursorWriter {
     } finally {
       this.#scheduled = undefined
     }
-    await this.flush().catch(() => {}) // the subscriptions have the error
+    await this.flush().catch(() => {}) // `#write` has passed the error to the subscriptions
   }
 
   async #write(): Promise<void> {

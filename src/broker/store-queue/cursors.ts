@@ -4,25 +4,28 @@ import type { Store } from '../../store/store.ts'
 import type { Transaction } from '../../store/transaction.ts'
 import type { LogPosition } from './read.ts'
 
-/** How far one group is in one partition. */
+/** The position of a group in one partition. */
 export interface CursorPosition {
   /** The group has acknowledged every message below this offset. */
   readonly next: bigint
   /** Every message below this offset was delivered at least once. */
   readonly delivered: bigint
-  /** Grows with each write. Acknowledgments behind an unsettled message change no offset, so only this shows their loss. */
+  /**
+   * Incremented by each write, so that a lost write is always detected. The offsets are not enough: they do
+   * not change if messages are acknowledged while an older message is unsettled.
+   */
   readonly version: bigint
 }
 
-/** A place as the store has it. */
+/** A row of `queue_cursor`. */
 export interface Cursor extends CursorPosition {
   readonly id: bigint
   readonly partitionId: bigint
 }
 
-/** A place to store, and what proves that the store still has the log that was read. */
+/** A new position to store, with the values that `writeCursors` needs to detect data loss in the store. */
 export interface CursorProgress extends Cursor {
-  /** The cursor that the subscription has read or written last. */
+  /** The position that the subscription last read from the store or wrote to it. */
   readonly stored: CursorPosition
   readonly lastRead: LogPosition
 }
@@ -33,8 +36,8 @@ export interface GroupName {
 }
 
 /**
- * Creates the cursors of a group for all partitions of a topic. Existing cursors do not change. All partitions are
- * registered together, because retention keeps messages only for groups that have a cursor.
+ * Creates the cursors of a group for all partitions of a topic. Existing cursors do not change. All
+ * partitions are registered together, because retention keeps messages only for groups that have a cursor.
  */
 export async function registerGroup(
   store: Store,
@@ -42,7 +45,8 @@ export async function registerGroup(
   from: 'earliest' | 'latest',
 ): Promise<void> {
   const start = sql.raw(from === 'latest' ? 'p.next_offset' : 'p.first_offset')
-  // A counter would reuse ids after the store went back in time, and a subscription would move another group's cursor.
+  // The ids are random. A counter would reuse ids after a restore or failover, and a running subscription
+  // could then move another group's cursor.
   const firstId = BigInt(randomInt(2 ** 47))
   const cursor = store.table('queue_cursor')
   await store.transaction(
@@ -62,7 +66,7 @@ export async function registerGroup(
   )
 }
 
-/** Returns undefined if the partition or the cursor does not exist. */
+/** Returns a group's cursor, or undefined if the partition or the cursor does not exist. */
 export async function readCursor(
   store: Store,
   { topic, group }: GroupName,
@@ -97,17 +101,18 @@ export async function removeGroup(store: Store, { topic, group }: GroupName): Pr
   )
 }
 
-/** Limits the number of different statement texts. */
+/** The maximum number of cursors per statement. It limits the number of distinct statements to prepare. */
 const ARMS_MAX = 8
 
 /**
- * Stores the progress of several subscriptions. Returns the ids of the cursors whose log is still the one that was read.
+ * Stores the progress of several subscriptions. Returns the ids of the updated cursors.
  *
- * The others are not changed: the store went back in time, and the offsets now belong to other messages. This shows in a
- * stored cursor below the one that was written, or in another message in the place of the last one that was read.
+ * A cursor is not updated if the store has lost commits, because its offsets may now belong to different
+ * messages. There are two signs of such a loss: the stored cursor is lower than the subscription last saw it,
+ * or the last message that was read is no longer at its offset.
  *
- * A cursor never goes back. A process that lost its lease can store an older place than its successor. Both are true,
- * because everything below each was acknowledged.
+ * A cursor only moves forward. A process that has lost its lease may still write a position. This is safe,
+ * because all messages below that position were acknowledged.
  */
 export async function writeCursors(
   tx: Transaction,

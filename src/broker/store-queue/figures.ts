@@ -1,17 +1,17 @@
 import { sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 
-/** How far one group is behind in one topic. */
+/** The backlog of one group in one topic. */
 export interface GroupFigures {
   readonly topic: string
   readonly group: string
-  /** Messages that the group has not acknowledged or whose acknowledgment is not stored yet. */
+  /** The number of messages from the group's stored cursors to the end of the topic. */
   readonly backlog: number
-  /** Time since the oldest of them was appended, on the store's clock. 0 if there is none. */
+  /** The age of the oldest message in the backlog, by the store's clock. 0 if the backlog is empty. */
   readonly oldestAgeMs: number
 }
 
-/** Returns one row per topic and known group, sorted by both. */
+/** Returns the backlog of each registered group, sorted by topic and group. */
 export async function readGroupFigures(store: Store): Promise<GroupFigures[]> {
   const partition = store.table('queue_partition')
   const cursor = store.table('queue_cursor')

@@ -1,11 +1,15 @@
 /**
- * Keeps a batch from crossing a failover if the outbox and the queue share a database.
+ * Prevents a batch that was read before a failover from being appended after it. This matters if the outbox
+ * and the queue share a database.
  *
- * A relay reads message 2 of a key after message 1 was stored and deleted. Then a lagging standby takes over: it has message 1
- * in the outbox again, and may not have message 2 at all. Appending the batch there would break the order or invent a message.
+ * Example: a relay has sent and deleted message 1 of a key, and has read message 2. Then a lagging standby
+ * takes over. On the standby, message 1 is still in the outbox, and message 2 may not exist at all. Appending
+ * message 2 would break the order, or publish a message whose transaction was lost.
  *
- * The queue cannot know whether the two stores are one database. It therefore reads the run of the queue's server, and then asks
- * whether the relay's server is still in the run that returned the batch. The answer holds until one of the two runs ends.
+ * A `serverRun` identifies a server process, and changes after a restart or failover. The queue cannot know
+ * whether the two stores are the same database. So it first reads its own `serverRun`, and then checks that
+ * the outbox's `serverRun` has not changed since the batch was read. The result is cached until either value
+ * changes.
  */
 import { HoldfastError } from '../../core/errors.ts'
 import { within } from '../../core/timer.ts'
@@ -13,12 +17,12 @@ import { readServerRun } from '../../store/server-run.ts'
 import type { Store } from '../../store/store.ts'
 import type { BatchOrigin } from '../broker.ts'
 
-/** Far more than the number of outbox servers that one process relays from. */
+/** The size limit of the cache. A process relays from far fewer outbox servers than this. */
 const ORIGINS_MAX = 100
 
 export class Origins {
   readonly #store: Store
-  /** From the run of an outbox's server to the run of the queue's server. */
+  /** Maps an outbox's `serverRun` to the queue's `serverRun` at the time of the check. */
   readonly #confirmed = new Map<number, number>()
 
   constructor(store: Store) {
@@ -26,8 +30,8 @@ export class Origins {
   }
 
   /**
-   * Returns the only run of the queue's server that may store the batch.
-   * @throws STORE_UNAVAILABLE if the batch comes from a former server
+   * Returns the `serverRun` that the queue's server must still have when the batch is appended.
+   * @throws STORE_UNAVAILABLE if the outbox's server has restarted or failed over since the batch was read
    */
   async confirm(origin: BatchOrigin, timeoutMs: number): Promise<number> {
     const known = this.#confirmed.get(origin.serverRun)
@@ -45,7 +49,7 @@ export class Origins {
     return own
   }
 
-  /** Call it after a failed append, because the queue's server may be another one now. */
+  /** Clears the cache. Call it after a failed append, because the queue's server may have failed over. */
   clear(): void {
     this.#confirmed.clear()
   }

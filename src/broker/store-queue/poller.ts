@@ -1,14 +1,16 @@
 /**
- * Reads for all subscriptions of one queue object, so that any number of partitions costs one statement while they are
- * idle. The pauses grow from `pollMinMs` to `pollMaxMs` while no messages of other processes arrive, and end at `wake`.
+ * Polls for all subscriptions of one queue instance. While they are idle, a poll costs one statement for any
+ * number of partitions. The interval grows from `pollMinMs` to `pollMaxMs` while other processes publish
+ * nothing. If this process publishes, the poller reads immediately.
  *
- * The store can go back in time: after a failover to a lagging standby, or after a restore, offsets belong to other
- * messages, and handled messages are unhandled again. A subscription therefore keeps its position in memory only while
- * the store confirms it. It ends, and the subscriber continues at the stored cursor, if
+ * The store can lose commits, through a restore or a failover to a lagging standby. Offsets are then reused
+ * for different messages, and handled messages must be handled again. So a subscription cannot rely on its
+ * position in memory. It ends, and the subscriber resumes at the stored cursor, in these cases:
  *
- * - a read or the write of a cursor fails, because the server may be another one afterwards;
- * - the log is shorter, or the stored cursor lower, than this process has seen (checked at each read);
- * - another message has the offset of the last one that was read (checked at the next read and when the cursor is written).
+ * - A poll or a cursor write fails. The cause may be a failover.
+ * - The log is shorter, or the stored cursor is lower, than before. Each poll checks this.
+ * - The offset that was read last now holds a different message. The next read of messages and each cursor
+ *   write check this.
  */
 
 import { PollInterval } from '../../core/poll-interval.ts'
@@ -19,9 +21,9 @@ import type { Cursor, CursorPosition } from './cursors.ts'
 import { type LogEntry, type LogPosition, readPlaces, readRanges, type StoredPlace } from './read.ts'
 import { wentBack } from './went-back.ts'
 
-/** A subscription, as the poller sees it. */
+/** The part of a subscription that the poller uses. */
 export interface PolledSubscription {
-  /** The cursor that the subscription has read or written last. */
+  /** The cursor that the subscription last read from the store or wrote to it. */
   readonly cursor: Cursor
   readonly prefetch: number
   /** The offset to read next. */
@@ -29,11 +31,11 @@ export interface PolledSubscription {
   readonly lastRead: LogPosition | undefined
   /** The number of messages that may be delivered now. */
   readonly room: number
-  /** Has no effect after the subscription has ended. */
+  /** Delivers the entries to the subscriber, unless the subscription has ended. */
   accept(entries: readonly LogEntry[]): void
-  /** Reports that no undelivered message is below `offset`. */
+  /** Advances the read position to `offset`, past messages that retention has deleted. */
   skipTo(offset: bigint): void
-  /** Ends the subscription. */
+  /** Ends the subscription with an error. */
   lose(error: unknown): void
 }
 
@@ -42,7 +44,7 @@ export interface PollerOptions {
   readonly pollMaxMs: number
 }
 
-/** Rows of one partition that one statement reads. */
+/** The maximum number of messages that one poll reads for a subscription. */
 const LIMIT_MAX = 500
 const READ_TIMEOUT_MS = 30_000
 
@@ -50,11 +52,12 @@ export class Poller {
   readonly #store: Store
   readonly #options: PollerOptions
   readonly #feeds = new Set<PolledSubscription>()
-  /** The newest committed end of each partition that this process knows. */
+  /** The last known committed end offset, by partition id. */
   readonly #ends = new Map<bigint, bigint>()
   /**
-   * The newest end that a transaction of this process has tried to commit. If the transaction failed, the value is too
-   * high until other processes have filled the gap. Their messages are read nevertheless, at the slower pollInterval.
+   * The highest end offset that this process has tried to commit, by partition id. Messages beyond it come
+   * from other processes, and shorten the poll interval. After a failed commit the value is too high for a
+   * while, which only makes polling slower.
    */
   readonly #tried = new Map<bigint, bigint>()
   readonly #wakeup = new Wakeup()
@@ -77,23 +80,26 @@ export class Poller {
     this.#feeds.delete(feed)
   }
 
-  /** Reports that the feed has room for more messages. */
+  /** Called when a subscription can accept more messages. Wakes the poller if a read is worthwhile. */
   hasRoom(feed: PolledSubscription): void {
     if (this.#isWorthReading(feed)) this.#wakeup.notify()
   }
 
-  /** Reports that this process is about to commit messages up to these ends. A read can see them before `announce`. */
+  /**
+   * Records the end offsets that this process is about to commit. A poll may see the new messages before
+   * `announce` is called.
+   */
   expect(ends: ReadonlyMap<bigint, bigint>): void {
     raise(this.#tried, ends)
   }
 
-  /** Reports that this process has committed messages up to these ends. */
+  /** Records the end offsets that this process has committed, and wakes the poller. */
   announce(ends: ReadonlyMap<bigint, bigint>): void {
     raise(this.#ends, ends)
     this.#wakeup.notify()
   }
 
-  /** Reads until `life` ends. */
+  /** Polls until the background task is stopped. */
   async run(life: Life): Promise<void> {
     const { pollMinMs, pollMaxMs } = this.#options
     const pollInterval = new PollInterval()
@@ -105,16 +111,19 @@ export class Poller {
     }
   }
 
-  /** Returns true if there is something to read, and enough room to make a statement worth it. */
+  /** Returns true if unread messages exist and at least half of the subscription's prefetch is free. */
   #isWorthReading(feed: PolledSubscription): boolean {
     return feed.room * 2 >= feed.prefetch && feed.next < (this.#ends.get(feed.cursor.partitionId) ?? 0n)
   }
 
-  /** Reads once for each feed with room. Returns whether another process has published. Never rejects. */
+  /**
+   * Polls once for all subscriptions that can accept messages. Returns true if another process has published
+   * messages. Never rejects.
+   */
   async #read(signal: AbortSignal): Promise<boolean> {
     const wanted = [...this.#feeds]
       .filter((feed) => feed.room > 0)
-      // As of now, because cursors are written while the transaction runs.
+      // Capture the cursor now, because the cursor writer may advance it during the transaction.
       .map((feed) => ({ feed, stored: feed.cursor, limit: Math.min(feed.room, LIMIT_MAX) }))
     if (wanted.length === 0) return false
     const known = new Map(this.#ends)
@@ -146,7 +155,7 @@ export class Poller {
         const { partitionId } = stored
         const end = known.get(partitionId) ?? 0n
         hasFound ||= place.end > max(end, this.#tried.get(partitionId) ?? 0n)
-        // Unless this process has committed more in the meantime.
+        // Keep the known end offset if `announce` has raised it during the transaction.
         if ((this.#ends.get(partitionId) ?? 0n) === end) this.#ends.set(partitionId, place.end)
       }
       ready.forEach(({ feed, stored }, i) => {

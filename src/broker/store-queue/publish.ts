@@ -11,7 +11,7 @@ import { append, isPartitionGone, type Placed } from './append.ts'
 import type { Origins } from './origins.ts'
 import type { QueueTopics } from './topics.ts'
 
-/** Limits of one transaction of a batch. */
+/** A batch is split into chunks of at most this size. Each chunk is stored in one transaction. */
 const CHUNK_MESSAGES = 1_000
 const CHUNK_CHARACTERS = 8 * 1024 * 1024
 
@@ -27,9 +27,9 @@ interface Target {
 interface PublishCall {
   readonly signal: AbortSignal
   readonly publisher?: Publisher
-  /** Called before the COMMIT that makes these ends visible. */
+  /** Called with the new end offsets of the partitions, before COMMIT. */
   readonly onStoring: (ends: ReadonlyMap<bigint, bigint>) => void
-  /** Called after it. */
+  /** Called with the new end offsets of the partitions, after COMMIT. */
   readonly onStored: (ends: ReadonlyMap<bigint, bigint>) => void
 }
 
@@ -69,7 +69,9 @@ export async function publishBatch(
   }
   return results.map((result) => result ?? untried)
 
-  /** If the database refuses a value, halves the chunk until only the message with this value is left. Keeps the order. */
+  /**
+   * Stores a chunk in order. If the database rejects a value, bisects the chunk to find the invalid message.
+   */
   async function storeChunk(indexes: readonly number[]): Promise<void> {
     const wanted = indexes.filter((i) => !stopped.isBefore(batch[i] as Message, i))
     if (wanted.length === 0 || ended !== undefined) return
@@ -77,7 +79,7 @@ export async function publishBatch(
       call.onStored(await store(wanted.map((i) => batch[i] as Message)))
       for (const i of wanted) results[i] = STORED
     } catch (error) {
-      // The topic has another number of partitions. Messages of other topics must not wait for the operator.
+      // CONFIG_INVALID means that a topic has a different number of partitions. Other topics must continue.
       const isTopicRefused = isHoldfastError(error, 'CONFIG_INVALID')
       if (!isTopicRefused && !isAboutAValue(error)) {
         ended = error
@@ -95,7 +97,7 @@ export async function publishBatch(
       }
       const [only] = wanted
       if (wanted.length === 1 && only !== undefined) {
-        const reason = 'the database refuses one of its values'
+        const reason = 'it contains a value that the database cannot store'
         results[only] = neverAccepted('store-queue', reason, { cause: error })
         stopped.add(batch[only] as Message, only)
         return
@@ -124,7 +126,7 @@ export async function publishBatch(
         return ends
       }
       return await target.store.transaction(appendFenced, {
-        // After the wait for a partition's row, the transaction must see what others have appended.
+        // After waiting for a partition's row lock, the transaction must see other publishers' messages.
         isolation: 'read-committed',
         timeoutMs: leftMs(),
         signal: call.signal,
@@ -137,7 +139,7 @@ export async function publishBatch(
   }
 }
 
-/** The epoch of the relay's lease is its fencing token. */
+/** Throws STALE_FENCE if another relay has taken over. The lease's epoch serves as the fencing token. */
 function presentEpoch(
   tx: OwnTransaction,
   source: string,
@@ -148,7 +150,7 @@ function presentEpoch(
 
 const STORED: PublishResult = { kind: 'stored' }
 
-/** Returns the error for a batch of which nothing was stored. */
+/** Returns the error that `publish` throws if it has not stored any message. */
 function asRejection(error: unknown, signal: AbortSignal): unknown {
   if (signal.aborted && error === signal.reason) return error
   if (
@@ -160,7 +162,10 @@ function asRejection(error: unknown, signal: AbortSignal): unknown {
   return new HoldfastError('BROKER_UNAVAILABLE', { broker: 'store-queue' }, { cause: error })
 }
 
-/** Returns whether one row is at fault: SQLSTATE class 22 (data exception) or 54 (limit exceeded), or SQLITE_TOOBIG. */
+/**
+ * Returns true if the database rejected a value: SQLSTATE class 22 (data exception), class 54 (limit
+ * exceeded), or SQLITE_TOOBIG.
+ */
 function isAboutAValue(error: unknown): boolean {
   return (
     isHoldfastError(error, 'STATEMENT_FAILED') &&
@@ -168,7 +173,10 @@ function isAboutAValue(error: unknown): boolean {
   )
 }
 
-/** The first message of each key that was not stored. No later message of the key may be stored, across topics. */
+/**
+ * Records the first refused message of each key. Later messages with that key must not be stored in any
+ * topic.
+ */
 class StoppedKeys {
   readonly #first = new Map<string, number>()
 

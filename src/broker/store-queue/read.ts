@@ -3,12 +3,12 @@ import type { Transaction } from '../../store/transaction.ts'
 import type { Message } from '../broker.ts'
 import type { CursorPosition } from './cursors.ts'
 
-/** A stored cursor and the end of its partition, which is the offset of the next message. */
+/** A stored cursor with its partition's end offset, which the next appended message will get. */
 export interface StoredPlace extends CursorPosition {
   readonly end: bigint
 }
 
-/** Returns the places of these cursors by id. One statement with two index lookups per cursor. */
+/** Returns the state of each cursor, by id. Runs one statement, with two index lookups per cursor. */
 export async function readPlaces(
   tx: Transaction,
   cursorIds: readonly bigint[],
@@ -42,7 +42,7 @@ export interface Range {
   readonly partitionId: bigint
   readonly from: bigint
   readonly limit: number
-  /** The message before `from`, which shows whether the log is still the one that was read. */
+  /** The last message that was read. If its offset now holds a different message, the store has lost data. */
   readonly lastRead: LogPosition | undefined
 }
 
@@ -51,29 +51,29 @@ export interface LogEntry {
   readonly message: Omit<Message, 'topic'>
   /** Size of payload and headers. */
   readonly bytes: number
-  /** On the store's clock. */
+  /** When the message was appended, by the store's clock. */
   readonly appendedAtMs: bigint
 }
 
-/** Names one message for good. An offset alone can belong to another message after the store went back in time. */
+/** Identifies a message in the log. The offset is not enough, because offsets are reused after a restore. */
 export interface LogPosition {
   readonly offset: bigint
   readonly messageId: string
   readonly appendedAtMs: bigint
 }
 
-/** The messages of one range have at most this many bytes together, unless the first one alone has more. */
+/** The limit on the total size of the messages read for one range. The first message may exceed it. */
 export const RANGE_BYTES_MAX = 4 * 1024 * 1024
 
-/** Larger payloads are read separately, after their sizes are known. */
+/** Messages above this size are loaded by a second statement, and only if they fit in `RANGE_BYTES_MAX`. */
 const LARGE_FROM_BYTES = 8 * 1024
 
-/** Limits the number of different statement texts. */
+/** The maximum number of ranges per statement. It limits the number of distinct statements to prepare. */
 const RANGES_MAX = 8
 
 /**
- * Returns the first messages of each range, in order of their offsets, or undefined if another message has the offset of
- * `lastRead`. The transaction must have one snapshot.
+ * Returns the messages of each range, ordered by offset. The result for a range is undefined if the offset of
+ * `lastRead` now holds a different message. All statements of `tx` must read the same snapshot.
  */
 export async function readRanges(
   tx: Transaction,
@@ -91,7 +91,10 @@ export async function readRanges(
   return found
 }
 
-/** A missing row proves nothing, because retention deletes rows. */
+/**
+ * Returns true if the offset of `lastRead` holds a different message. A missing row does not count, because
+ * retention may have deleted it.
+ */
 function isReplaced({ lastRead }: Range, rows: readonly Row[]): boolean {
   if (lastRead === undefined) return false
   const row = rows.find(({ log_offset }) => BigInt(log_offset) === lastRead.offset)
@@ -129,13 +132,13 @@ function readRows(tx: Transaction, ranges: readonly Range[]): Promise<Row[]> {
   return tx.query<Row>(sql.join(arms, ' union all '))
 }
 
-/** Leaves out the messages that do not fit into `RANGE_BYTES_MAX`, and reads the large payloads of the others. */
+/** Returns the messages that fit in `RANGE_BYTES_MAX`, and loads the payloads that `readRows` has omitted. */
 async function readLarge(
   tx: Transaction,
   { partitionId, from, limit }: Range,
   rows: readonly Row[],
 ): Promise<LogEntry[]> {
-  // UNION ALL does not keep the order of its arms.
+  // UNION ALL does not guarantee the row order of its subqueries.
   const sorted = rows
     .map((row) => ({ ...row, offset: BigInt(row.log_offset) }))
     .sort((a, b) => (a.offset < b.offset ? -1 : 1))

@@ -4,21 +4,21 @@ import type { Store } from '../../store/store.ts'
 import type { Transaction } from '../../store/transaction.ts'
 
 export interface QueueRetentionOptions {
-  /** How long messages are kept after every known group has acknowledged them. */
+  /** The age at which a message is deleted if all registered groups have acknowledged it. */
   readonly retentionMs: number
-  /** How long messages are kept that a group has not acknowledged. Default: forever. */
+  /** How long messages are kept if a group has not acknowledged them. Default: forever. */
   readonly retentionMaxMs?: number | undefined
 }
 
-/** Rows that one transaction deletes. */
+/** The maximum number of rows that one transaction deletes. */
 const BATCH = 1_000
 
 /**
- * Deletes old messages from the beginning of each partition, in one transaction per partition. Returns the number of
- * deleted messages. `more` is true if a batch was full.
+ * Deletes old messages from the beginning of each partition, in one transaction per partition. Returns the
+ * number of deleted messages. `more` is true if a batch was full.
  *
- * Several processes may run it concurrently. A group is known from its first subscription on. A topic without groups keeps
- * all messages until `retentionMaxMs`.
+ * Several processes may sweep concurrently. A topic without registered groups keeps its messages for
+ * `retentionMaxMs`.
  */
 export async function sweep(
   store: Store,
@@ -29,7 +29,7 @@ export async function sweep(
   let more = false
   const reading = { readOnly: true, signal }
   for (const candidate of await store.transaction((tx) => findCandidates(tx), reading)) {
-    // Only saves a write transaction if nothing is old.
+    // This read-only check avoids a write transaction if there is nothing to delete.
     const boundary = await store.transaction((tx) => findBoundary(tx, candidate, options), reading)
     if (boundary <= candidate.first) continue
     const count = await store.transaction((tx) => removeOld(tx, candidate.id, options), {
@@ -46,7 +46,9 @@ interface Candidate {
   readonly id: bigint
   readonly first: bigint
   readonly end: bigint
-  /** Every known group has acknowledged everything below this offset. The beginning of the log if no group is known. */
+  /**
+   * All registered groups have acknowledged the messages below this offset. Equals `first` without groups.
+   */
   readonly consumed: bigint
 }
 
@@ -69,7 +71,7 @@ async function findCandidates(tx: Transaction, id?: bigint): Promise<Candidate[]
   }))
 }
 
-/** Returns the offset at which the next batch ends. */
+/** Returns the offset below which messages can be deleted, limited to one batch. */
 async function findBoundary(
   tx: Transaction,
   { id, first, end, consumed }: Candidate,
@@ -78,7 +80,8 @@ async function findBoundary(
   const { store } = tx
   const limit = min(end, first + BigInt(BATCH))
   const message = store.table('queue_message')
-  // Messages from the future would block the partition's retention. They are at least as old as the next message.
+  // If the clock was once ahead, the first messages may have future timestamps, which would block retention.
+  // Use the timestamp of the first later message that is not in the future: they are at least that old.
   const next = sql`from ${message} where partition_id = ${id} and log_offset >= ${first} and appended_at_ms <= ${store.dialect.nowMs} order by log_offset limit 1`
   const appendedAtMs = sql`case when log_offset < (select log_offset ${next}) then (select appended_at_ms ${next}) else appended_at_ms end`
   // The batch ends before the first message that must stay.
@@ -94,7 +97,10 @@ async function findBoundary(
   return row?.stay == null ? limit : BigInt(row.stay)
 }
 
-/** Decides and deletes in one transaction. Between two transactions the store can go back in time and reuse the offsets. */
+/**
+ * Finds and deletes old messages in the same transaction. Between two transactions, a failover could assign
+ * their offsets to new messages.
+ */
 async function removeOld(tx: Transaction, id: bigint, options: QueueRetentionOptions): Promise<number> {
   const [candidate] = await findCandidates(tx, id)
   if (candidate === undefined) return 0
@@ -103,7 +109,7 @@ async function removeOld(tx: Transaction, id: bigint, options: QueueRetentionOpt
     sql`delete from ${tx.store.table('queue_message')} where partition_id = ${id} and log_offset >= ${candidate.first} and log_offset < ${boundary}`,
   )
   await failpoint('store-queue.sweep.deleted')
-  // Last, because publishers of the partition wait for this row until COMMIT.
+  // Update this row last, because its lock blocks the partition's publishers until COMMIT.
   await tx.execute(
     sql`update ${tx.store.table('queue_partition')} set first_offset = ${boundary} where id = ${id} and first_offset < ${boundary}`,
   )

@@ -32,27 +32,37 @@ import { QueueTopics } from './topics.ts'
 import { wentBack } from './went-back.ts'
 
 export interface StoreQueueOptions {
-  /** Fixed for the life of a topic. Default 8. */
+  /** The number of partitions per topic. It cannot change after a topic is created. Default 8. */
   readonly partitions?: number | undefined
   /**
-   * The name of the store that this process publishes from (`orders`), unique among the stores that share the queue. With
-   * it, the queue refuses a relay whose lease another relay has taken over. Needs the tables of `holdfast/fence` in the
-   * queue's store.
+   * A name for the store that contains this process's outbox, such as `orders`. It must be unique among the
+   * stores that share the queue. If it is set, the queue rejects a relay after another relay has taken over.
+   * Requires the tables of `holdfast/fence` in the queue's store.
    */
   readonly source?: string | undefined
-  /** Pause between two reads while messages arrive, in milliseconds. Default 5. */
+  /** The poll interval while messages are arriving. Default 5. */
   readonly pollMinMs?: number | undefined
-  /** The longest pause. A pause is a fifth of the time since the last message. Default 500. */
+  /**
+   * The longest poll interval. When idle, the interval is a fifth of the time since the last message. Default
+   * 500.
+   */
   readonly pollMaxMs?: number | undefined
-  /** Interval at which acknowledgments are stored, in milliseconds. After a crash, at most this much is repeated. Default 50. */
+  /**
+   * How often acknowledgments are stored. After a crash, messages that were acknowledged in the last interval
+   * are redelivered. Default 50.
+   */
   readonly ackEveryMs?: number | undefined
   /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
   readonly publishTimeoutMs?: number | undefined
-  /** How many messages a group reads beyond its oldest unacknowledged message in a partition. Default 10,000. */
+  /**
+   * How many messages a group reads beyond its oldest unacknowledged message in a partition. Default 10,000.
+   */
   readonly aheadMax?: number | undefined
-  /** How long messages are kept after every known group has acknowledged them. Default one hour. */
+  /**
+   * The age at which a message is deleted if all registered groups have acknowledged it. Default one hour.
+   */
   readonly retentionMs?: number | undefined
-  /** How long messages are kept that a group has not acknowledged. Default: forever. */
+  /** How long messages are kept if a group has not acknowledged them. Default: forever. */
   readonly retentionMaxMs?: number | undefined
   /** Interval at which old messages are deleted, in milliseconds. Default 5,000. */
   readonly sweepEveryMs?: number | undefined
@@ -85,18 +95,20 @@ const DeclareOptions = v.object({
 
 export interface StoreQueue extends Broker {
   /**
-   * Registers a group before its first subscription. It then receives all messages published from now on, and with
-   * `from: 'earliest'` (default) also those that the queue still has.
+   * Registers a group before its first subscription. The group receives all messages published from now on.
+   * With `from: 'earliest'` (the default), it also receives the messages that are already in the queue.
    */
   declare(options: { topic: string; group: string; from?: 'earliest' | 'latest' }): Promise<void>
-  /** Deletes the position of a group, so that no messages are kept for it. Stop its consumers before. */
+  /**
+   * Deletes a group's cursors, so that the queue no longer keeps messages for it. Stop its consumers first.
+   */
   removeGroup(options: { topic: string; group: string }): Promise<void>
-  /** Deletes one batch of old messages per partition. Processes with subscriptions do this by themselves. */
+  /** Deletes one batch of old messages per partition. Processes with subscriptions do this automatically. */
   sweep(): Promise<{ removed: number }>
   figures(): Promise<{ readonly groups: readonly GroupFigures[] }>
 }
 
-/** Reads for the subscriptions and deletes old messages, while there are subscriptions. */
+/** The background task that polls and deletes old messages. It runs only while subscriptions are open. */
 interface Service {
   readonly poller: Poller
   readonly part: Background
@@ -106,12 +118,13 @@ interface Service {
 const STOP_MS = 1_000
 
 /**
- * A store as the queue: one SQLite file or one PostgreSQL database that the services share. It needs `queueTables`.
- * `close` leaves the store open.
+ * Creates a broker that keeps its messages in a SQLite file or PostgreSQL database that the services share.
+ * The store needs `queueTables`, and `close` leaves it open.
  *
- * Guarantee: see `Broker`. `stored` means committed in the store. Each partition is a log, and each group has a cursor in
- * it. Messages that a crashed process did not acknowledge are delivered to the next subscription immediately. If the store
- * goes back in time, subscriptions are lost and continue at the stored cursor.
+ * Guarantee: see `Broker`. `stored` means that the message is committed. Each partition is a log in which
+ * each group has a cursor. After a crash, unacknowledged messages are delivered to the next subscription
+ * immediately. If the store loses commits in a restore or failover, the subscriptions fail, and new
+ * subscriptions resume at the stored cursor.
  * @throws CONFIG_INVALID for invalid options
  */
 export function storeQueue(store: Store, options: StoreQueueOptions = {}): StoreQueue {
@@ -129,7 +142,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
   }
   const cursors = new CursorWriter(store, ackEveryMs)
   const life = new BrokerLifecycle<QueueSubscription>('store-queue')
-  /** Undefined without subscriptions, so that the process can end. */
+  /** Undefined while there are no subscriptions, so that polling does not keep the process alive. */
   let service: Service | undefined
   let stopped: Promise<unknown> = Promise.resolve()
 
@@ -186,7 +199,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
     { topic, group, partition, prefetch, from = 'earliest' }: SubscribeOptions,
     deliver: (delivery: Delivery) => void,
   ): Promise<QueueSubscription> {
-    topics.forget(topic) // a store that went back in time may have lost the topic, or have it with other partitions
+    topics.forget(topic) // after a restore or failover, the cached partition ids may be wrong
     await topics.ids(topic)
     await registerGroup(store, { topic, group }, from)
     const cursor = await readCursor(store, { topic, group }, partition)
@@ -226,7 +239,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
     return { poller, part }
   }
 
-  /** Resolves when the reads of all former subscriptions have ended. */
+  /** Stops the background task. Resolves when this task and all earlier tasks have ended. */
   function stopService(): Promise<unknown> {
     stopped = Promise.all([stopped, service?.part.stop()])
     service = undefined

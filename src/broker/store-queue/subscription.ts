@@ -7,11 +7,14 @@ import { type LogEntry, type LogPosition, RANGE_BYTES_MAX } from './read.ts'
 import { Window, type WindowEntry } from './window.ts'
 
 export interface SubscriptionHooks {
-  /** The group has made progress. */
+  /** Called when messages were delivered or settled, so that the cursor must be stored. */
   onProgress(subscription: QueueSubscription): void
-  /** A message was settled, so another one may be read. */
+  /** Called when a message was settled, so that the subscription may accept more messages. */
   onRoom(subscription: QueueSubscription): void
-  /** `isLost` if the store no longer confirms the position, so that the progress must not be stored. */
+  /**
+   * Called when the subscription ends. If `isLost` is true, its position may be invalid and must not be
+   * stored.
+   */
   onClose(subscription: QueueSubscription, isLost: boolean): Promise<void>
 }
 
@@ -20,7 +23,7 @@ export interface QueueSubscriptionOptions extends Pick<SubscribeOptions, 'topic'
   readonly cursor: Cursor
 }
 
-/** One partition of a topic, read for one group. */
+/** A group's subscription to one partition of the store queue. */
 export class QueueSubscription implements Subscription, PolledSubscription, Progressing {
   readonly #options: QueueSubscriptionOptions
   readonly #window: Window
@@ -64,8 +67,9 @@ export class QueueSubscription implements Subscription, PolledSubscription, Prog
   }
 
   /**
-   * Acknowledged messages behind an unsettled one stay in the window, so its size has a limit too. Another read can add
-   * `RANGE_BYTES_MAX`, so the payloads in memory have at most twice as much.
+   * The number of further messages that may be delivered. `aheadMax` is needed because acknowledged messages
+   * stay in the window while an older message is unsettled. Reading pauses at `RANGE_BYTES_MAX` of unsettled
+   * messages. One read can add as much again, so memory use is limited to twice that size.
    */
   get room(): number {
     if (this.#closed !== undefined || this.#window.openBytes >= RANGE_BYTES_MAX) return 0
@@ -73,7 +77,7 @@ export class QueueSubscription implements Subscription, PolledSubscription, Prog
     return Math.max(0, Math.min(prefetch - this.#window.open, aheadMax - this.#window.size))
   }
 
-  /** Must not be read before the first message has arrived. */
+  /** The position to store. Available only after the first message has arrived. */
   get progress(): CursorProgress {
     return {
       ...this.#cursor,

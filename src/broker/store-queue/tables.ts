@@ -4,11 +4,11 @@ import type { TableSet } from '../../store/migrations.ts'
 /**
  * The tables of the queue.
  *
- * `queue_partition`: one row per partition of a topic. The next message gets `next_offset`. The log begins at
- * `first_offset`, because retention deletes older messages. A publisher locks the row until COMMIT.
- * `queue_message`: the log. The offsets of a partition have no gaps.
- * `queue_cursor`: one row per group and partition. The group has acknowledged every message below `next_offset`, and every
- * message below `delivered_offset` was delivered at least once.
+ * - `queue_partition` has one row per partition of a topic. The next message gets `next_offset`. Retention
+ *   has deleted the messages below `first_offset`. A publisher locks the row until COMMIT.
+ * - `queue_message` is the log. The offsets of a partition have no gaps.
+ * - `queue_cursor` has one row per group and partition. The group has acknowledged every message below
+ *   `next_offset`. Every message below `delivered_offset` was delivered at least once.
  */
 export const queueTables: TableSet = {
   capability: 'queue',

@@ -6,7 +6,7 @@ import { otherPartitions } from '../check.ts'
 import { OncePerKey } from '../once.ts'
 import { queueTables } from './tables.ts'
 
-/** Creates topics when they are first used, and remembers the ids of their partitions. */
+/** Creates topics on first use, and caches the ids of their partitions. */
 export class QueueTopics {
   readonly #store: Store
   readonly #partitions: number
@@ -20,15 +20,16 @@ export class QueueTopics {
   }
 
   /**
-   * Returns the ids of a topic's partitions in order of their numbers. They can be out of date if the store went back in
-   * time, so a write must check them.
-   * @throws CONFIG_INVALID if the topic has another number of partitions; SCHEMA_REVISION
+   * Returns the ids of a topic's partitions, ordered by partition number. The cached ids can be wrong after a
+   * restore or failover, so each write must check them.
+   * @throws CONFIG_INVALID if the topic has a different number of partitions
+   * @throws SCHEMA_REVISION if the queue's tables are missing or incompatible
    */
   ids(topic: string): Promise<readonly bigint[]> {
     return this.#known.run(topic, () => this.#find(topic))
   }
 
-  /** Makes the next `ids` read them again. */
+  /** Removes the topic from the cache. */
   forget(topic: string): void {
     this.#known.forget(topic)
   }
@@ -48,8 +49,9 @@ export class QueueTopics {
   }
 
   /**
-   * Concurrent creators compete for partition 0, and only the winner inserts the others. Otherwise a loser with a higher
-   * number would add partitions to a topic that is in use.
+   * Creates the partitions of a topic. Only the process that inserts partition 0 inserts the other
+   * partitions. Otherwise a concurrent process with a higher `partitions` option could add partitions to a
+   * topic that is already in use.
    */
   #create(topic: string): Promise<readonly bigint[]> {
     const others = Array.from({ length: this.#partitions - 1 }, (_, i) => i + 1)

@@ -1,12 +1,12 @@
 import { HoldfastError } from '../../core/errors.ts'
 
 /**
- * The error that ends a subscription if the store no longer has what this process read or wrote. The subscriber then
- * subscribes again and continues at the stored cursor.
+ * Returns the error that ends a subscription if the store has lost rows that this process read or wrote. The
+ * subscriber then resubscribes and resumes at the stored cursor.
  */
 export function wentBack(): HoldfastError<'STORE_UNAVAILABLE'> {
   return new HoldfastError('STORE_UNAVAILABLE', {
     reason:
-      'the queue no longer has messages or cursors that were stored before, for example after a failover or a restore; reading again from the stored cursor',
+      'the queue has lost messages or cursors, for example in a failover or a restore; resuming at the stored cursor',
   })
 }

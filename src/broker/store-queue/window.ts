@@ -1,4 +1,4 @@
-/** A message that was read and that the group has not finished with. */
+/** The state of a delivered message. It is `open` until the subscriber acknowledges or releases it. */
 export interface WindowEntry {
   readonly offset: bigint
   readonly bytes: number
@@ -6,10 +6,11 @@ export interface WindowEntry {
 }
 
 /**
- * The messages that one subscription has read beyond its cursor, in order of the log. Uses no clock and no I/O.
+ * A sliding window over the messages that one subscription has delivered, ordered by offset.
  *
- * The cursor is the end of the contiguous acknowledged prefix. Every message below it was acknowledged, and after a crash
- * all messages from the cursor on are delivered again. A released message stays in the window and holds the cursor.
+ * Messages can be acknowledged in any order, but the store keeps only a cursor: the offset of the oldest
+ * unacknowledged message. After a crash, all messages from the cursor onward are redelivered. A released
+ * message stays in the window, so the cursor cannot move past it.
  */
 export class Window {
   #entries: WindowEntry[] = []
@@ -26,22 +27,22 @@ export class Window {
     return this.#entries[this.#head]?.offset ?? this.#next
   }
 
-  /** The offset to read next; everything below was delivered. */
+  /** The offset to read next. All messages below it were delivered. */
   get next(): bigint {
     return this.#next
   }
 
-  /** Messages that were delivered and not settled. */
+  /** The number of messages that are delivered but not settled. */
   get open(): number {
     return this.#open
   }
 
-  /** Size of their payloads. */
+  /** The total size of the unsettled messages. */
   get openBytes(): number {
     return this.#openBytes
   }
 
-  /** Messages from the cursor to `next`. */
+  /** The number of messages from the cursor to `next`. */
   get size(): number {
     return this.#entries.length - this.#head
   }
@@ -55,12 +56,12 @@ export class Window {
     return entry
   }
 
-  /** Skips offsets whose messages retention has deleted. */
+  /** Skips the offsets of messages that retention has deleted. */
   skipTo(offset: bigint): void {
     if (offset > this.#next) this.#next = offset
   }
 
-  /** Has no effect on an entry that is settled. */
+  /** Settles an entry and advances the cursor if possible. Ignores an entry that is already settled. */
   settle(entry: WindowEntry, state: 'acknowledged' | 'released'): void {
     if (entry.state !== 'open') return
     entry.state = state
