@@ -17,7 +17,10 @@ import { type OpenPipe, SERVED, type System } from './systems.ts'
 const BATCH = 100
 const KEYS = 1_000
 
-/** Messages per second from the first publish to the last delivery: by the bare client, the adapter, and the outbox. */
+/**
+ * Measures messages per second from the first publish to the last delivery. Each broker is measured with its
+ * driver alone, through the adapter, and through the outbox.
+ */
 export const bench: Bench = {
   async run(options) {
     const samples: Sample[] = []
@@ -83,7 +86,8 @@ async function measure(open: OpenPipe, batches: number) {
   const item = () => ({ key: `key-${++sent % KEYS}`, payload: `"${String(sent).padEnd(200, '.')}"` })
   const carry = async (count: number): Promise<void> => {
     for (let i = 0; i < count; i++) await pipe.send(Array.from({ length: BATCH }, item))
-    await until(() => seen.size === sent, { everyMs: 2 }).catch(() => {}) // reported as lost
+    // After a timeout, the missing messages are reported as lost.
+    await until(() => seen.size === sent, { everyMs: 2 }).catch(() => {})
   }
   await carry(Math.ceil(batches / 5)) // warm-up
   const startMs = performance.now()

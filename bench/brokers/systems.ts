@@ -1,4 +1,4 @@
-/** Each broker with its bare client. The drivers and servers are those of the tests. */
+/** Opens each broker through its adapter and through its driver alone, on the same servers as the tests. */
 import { jetstream, jetstreamManager } from '@nats-io/jetstream'
 import { connect, headers } from '@nats-io/transport-node'
 import * as driver from '@platformatic/kafka'

@@ -26,7 +26,7 @@ const servers = [
 const neverAborted = { signal: new AbortController().signal }
 
 for (const { name, server } of servers) {
-  describeWith(server, `connections to ${name}`, (url) => {
+  describeWith(server, `the adapter for ${name}`, (url) => {
     const ends: (() => Promise<unknown>)[] = []
     afterEach(async () => {
       for (const end of ends.splice(0)) await end()
@@ -47,7 +47,7 @@ for (const { name, server } of servers) {
       return { broker: await open({ log }, given.href), proxy, address: given.host }
     }
 
-    it('end a subscription when they break, so that the prefetch limits the copies in memory', async () => {
+    it('ends a subscription when the connection breaks, and never exceeds the prefetch', async () => {
       const { log } = listen()
       const { broker, proxy } = await openThroughProxy(log)
       const topic = randomUUID()
@@ -78,7 +78,7 @@ for (const { name, server } of servers) {
       expect(held.map((d) => d.message.id)).toEqual(batch.slice(0, 10).map(({ id }) => id))
     })
 
-    it('may break while a consumer works: it handles every message once, in the order of each key', async () => {
+    it('lets a consumer handle each message once and in key order although connections break', async () => {
       const { broker, proxy } = await openThroughProxy(listen().log)
       const topic = randomUUID()
       await using opened = await (stores[0] as (typeof stores)[number]).open()
@@ -98,7 +98,8 @@ for (const { name, server } of servers) {
       })
       await until(() => consumer.figures().partitions === 8, { deadlineMs: 30_000 })
       const batch = Array.from({ length: 400 }, (_, i) => message(topic, `m${i}`, `k${i % 20}`))
-      // A server on a busy machine may confirm too late, so publish until all messages are stored, as a relay does.
+      // A server on a busy machine may confirm too late, so publish until all messages are stored, as a relay
+      // does.
       await until(async () => {
         const results = await broker.publish(batch, neverAborted)
         return results.every(({ kind }) => kind === 'stored')
@@ -117,7 +118,7 @@ for (const { name, server } of servers) {
       }
     })
 
-    it('do not add messages to a consumer with slow handlers when they break', async () => {
+    it('does not pile up messages in a slow consumer when connections break', async () => {
       const { log } = listen()
       const { broker, proxy } = await openThroughProxy(log)
       const topic = randomUUID()
@@ -147,7 +148,7 @@ for (const { name, server } of servers) {
       await until(() => consumer.figures().handled === 60)
     })
 
-    it('limit unsettled messages in bytes, keep their order, and return to the full prefetch', async () => {
+    it('limits the bytes of unsettled messages, keeps the order, and restores the prefetch', async () => {
       const broker = await open({ partitions: 1 })
       const topic = randomUUID()
       const held: Delivery[] = []
@@ -176,7 +177,7 @@ for (const { name, server } of servers) {
       await settleUpTo(730, 50)
     })
 
-    it('are reported with address and reason when the server is gone', async () => {
+    it('reports an unreachable server with its address', async () => {
       const { log, lines } = listen()
       const { broker, proxy, address } = await openThroughProxy(log)
       const topic = randomUUID()
@@ -197,7 +198,7 @@ for (const { name, server } of servers) {
       expect(lines.at(-1)?.[0]).toBe('info')
     })
 
-    it('never carry a message into a partition that no consumer of the topic reads', async () => {
+    it('never stores a message in a partition that the consumers do not read', async () => {
       const [consumer, publisher] = [await open({ partitions: 4 }), await open({ partitions: 16 })]
       const topic = randomUUID()
       const got = new Set<string>()
@@ -214,7 +215,7 @@ for (const { name, server } of servers) {
       await until(() => stored.every((id) => got.has(id)))
       const place = { topic, group: 'other', partition: 0, prefetch: 1 }
       await expect(publisher.subscribe(place, () => {})).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
-      // The disagreement about one topic does not affect another.
+      // A wrong number of partitions for one topic does not affect other topics.
       const other = randomUUID()
       await (await publisher.subscribe({ ...place, topic: other }, () => {})).close()
       const [, second] = await publisher.publish(

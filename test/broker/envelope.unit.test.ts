@@ -3,11 +3,11 @@ import { fromNats } from '../../src/broker/nats/envelope.ts'
 import type { NatsMessageLike } from '../../src/broker/nats/nats-client.ts'
 import { fromDelivery } from '../../src/broker/rabbitmq/envelope.ts'
 
-/** A subscription that failed over such a message would get it again, and never what stands behind it. */
-describe('a message that no Holdfast wrote', () => {
+/** If such a message made a subscription fail, it would be redelivered forever and block its partition. */
+describe('a message from another program', () => {
   const unnamed = { id: '', topic: 't', key: null, headers: {}, publishedAtMs: 0 }
 
-  it('comes from RabbitMQ with its text and without an id', () => {
+  it('arrives from RabbitMQ with its payload and an empty id', () => {
     expect(fromDelivery({ body: Buffer.from('hello') }, 't')).toEqual({ ...unnamed, payload: 'hello' })
     expect(fromDelivery({ body: { a: 1 }, headers: { 'holdfast-headers': '{' } }, 't')).toEqual({
       ...unnamed,
@@ -19,7 +19,7 @@ describe('a message that no Holdfast wrote', () => {
     })
   })
 
-  it('comes from NATS with its text and without an id', () => {
+  it('arrives from NATS with its payload and an empty id', () => {
     for (const header of [undefined, '', '{', 'null', '7']) {
       const message = { string: () => 'hello', headers: { get: () => header } } as unknown as NatsMessageLike
       expect(fromNats(message, 't')).toEqual({ ...unnamed, payload: 'hello' })

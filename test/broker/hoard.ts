@@ -1,4 +1,4 @@
-/** A process that takes messages and keeps them, for the tests that kill it. */
+/** A child process that prints the id of each delivered message and never acknowledges it. */
 import { openBroker } from './open-broker.ts'
 
 const { url, topic, group, partition, prefetch } = JSON.parse(process.argv[2] ?? '{}')

@@ -5,8 +5,8 @@ import type { Message, PublishResult } from '../../src/broker/index.ts'
 
 const signal = new AbortController().signal
 
-describe('publishing in the order of keys', () => {
-  it('stores a prefix of every key, across topics, whatever fails and whatever answers first', async () => {
+describe('publishInKeyOrder', () => {
+  it('sends the messages of each key in order, across topics, and stops at their first failure', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(
@@ -49,7 +49,7 @@ describe('publishing in the order of keys', () => {
     )
   })
 
-  it('sends nothing more once the signal has fired', async () => {
+  it('stops sending when the signal is aborted', async () => {
     const stop = new AbortController()
     let sent = 0
     const results = await publishInKeyOrder(
@@ -65,7 +65,7 @@ describe('publishing in the order of keys', () => {
   })
 })
 
-/** 0 refused, 1 unknown, else stored. */
+/** Maps 0 to `refused`, 1 to `unknown`, and all other numbers to `stored`. */
 function resultOf(kind: number): PublishResult {
   if (kind === 0) return { kind: 'refused', error: new Error('refused') }
   if (kind === 1) return { kind: 'unknown', error: new Error('unknown') }

@@ -6,7 +6,7 @@ import { type RoundEntry, Rounds } from '../../src/broker/kafka/rounds.ts'
 const REFUSED = { kind: 'refused', error: 'no' } as const
 const VALUES = [Buffer.alloc(1), Buffer.alloc(300_000)]
 
-it('stores a prefix of each key, in order, whichever batches fail', () => {
+it('stores the messages of each key in order and without gaps, whichever batches fail', () => {
   const message = fc.tuple(fc.constantFrom('a', 'b', null), fc.constantFrom('t', 'u', 't', ''), fc.nat(1))
   const replies = fc.array(fc.constantFrom('store', 'refuse', 'isolate', 'none'))
   fc.assert(
@@ -36,7 +36,7 @@ it('stores a prefix of each key, in order, whichever batches fail', () => {
   )
 })
 
-it('returns names that Kafka accepts and tells apart', () => {
+it('encodes topics as valid Kafka names that do not collide', () => {
   const names = ['a.b', 'a_b', 'a b', 'a-b', 'a--b', 'ü'.repeat(200)].map((topic) =>
     topicName('p'.repeat(40), topic),
   )

@@ -1,4 +1,4 @@
-/** How a NATS link handles lost, repeated and earlier deliveries, with a server that the test controls. */
+/** Tests lost and repeated deliveries and takeovers against a fake NATS server. */
 import { describe, expect, it } from 'vitest'
 import { NatsLink } from '../../src/broker/nats/link.ts'
 import { natsNames } from '../../src/broker/nats/names.ts'
@@ -6,14 +6,14 @@ import type { NatsConsumerInfo, NatsMessageLike } from '../../src/broker/nats/na
 
 const STREAM = { config: {}, state: { last_seq: 100 } }
 
-describe('a NATS link', () => {
-  it('is lost if a delivery is missing, and its successor starts after the acknowledged messages', async () => {
+describe('a NATS consumer', () => {
+  it('fails if a delivery is missing, and its successor starts after the acknowledged messages', async () => {
     const server = play()
     const first = await open(server)
     server.send({ seq: 11, dseq: 1 })
     server.send({ seq: 15, dseq: 2 })
     first.got[0]?.acknowledge()
-    server.send({ seq: 19, dseq: 4 }) // delivery 3 contained the message at 17
+    server.send({ seq: 19, dseq: 4 }) // delivery 3, with stream sequence 17, was lost
     expect(first.lost).toEqual([expect.objectContaining({ message: expect.stringContaining('delivery 3') })])
     expect(first.got.map(({ id }) => id)).toEqual(['11', '15'])
     await first.link.close()
@@ -53,7 +53,7 @@ describe('a NATS link', () => {
     expect(got.map((d) => d.redelivered)).toEqual([true, false])
   })
 
-  it('does not acknowledge a new message that has the sequence of an earlier one', async () => {
+  it('does not acknowledge a new message that reuses a sequence number', async () => {
     const server = play()
     const { got, lost } = await open(server)
     server.send({ seq: 1, dseq: 1 })
@@ -81,7 +81,7 @@ describe('a NATS link', () => {
     expect(server.made[0]).toMatchObject({ opt_start_seq: 1 })
   })
 
-  it('is lost if its consumer is deleted', async () => {
+  it('fails if it is deleted on the server', async () => {
     const server = play()
     const { lost } = await open(server)
     server.end()
@@ -94,7 +94,7 @@ function at(acknowledged: number, delivered: number) {
   return { ack_floor: { stream_seq: acknowledged }, delivered: { stream_seq: delivered } }
 }
 
-/** Plays the server: keeps the consumers, and sends the test's messages to the newest one. */
+/** Returns a fake server that stores consumers and sends the test's messages to the newest consumer. */
 function play() {
   let callback: (message: NatsMessageLike) => void = () => {}
   let end = (): void => {}

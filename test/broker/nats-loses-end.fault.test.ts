@@ -14,7 +14,7 @@ import { publishAll } from './publish-all.ts'
 
 const own = await ownNats()
 
-describeWith(own ?? { missing: 'it is not installed' }, 'a NATS stream that loses its end', (url) => {
+describeWith(own ?? { missing: 'it is not installed' }, 'a truncated NATS stream', (url) => {
   const server = own as OwnServer
   const connect = async () => {
     const { broker, close } = await openBroker(url, { partitions: 1, log: silentLog })
@@ -22,7 +22,7 @@ describeWith(own ?? { missing: 'it is not installed' }, 'a NATS stream that lose
     return broker
   }
 
-  /** Does not see the outage, like a publisher that is connected to another server of a cluster. */
+  /** Opens a broker that does not notice the outage, as if it were connected to another node of a cluster. */
   const connectUnaware = async () => {
     const driver = await connectDriver({ servers: url, maxReconnectAttempts: -1, reconnectTimeWait: 100 })
     const client = Object.assign(jetstream(driver), { getConnection: undefined })
@@ -38,7 +38,7 @@ describeWith(own ?? { missing: 'it is not installed' }, 'a NATS stream that lose
   }
 
   it.each(['running', 'new', 'distant'])(
-    'delivers all messages with which a %s publisher refills it',
+    'delivers all messages that a %s publisher sends afterwards',
     async (topic) => {
       const unaware = topic === 'distant' ? await connectUnaware() : undefined
       let broker = unaware?.broker ?? (await connect())
@@ -81,7 +81,10 @@ describeWith(own ?? { missing: 'it is not installed' }, 'a NATS stream that lose
   )
 })
 
-/** The server writes positions with a delay. The fourth byte of the file is the acknowledged sequence, if that is below 128. */
+/**
+ * Reads the consumer's position from disk, where the server writes it with a delay. The file's fourth byte is
+ * the acknowledged sequence number, provided that the number is below 128.
+ */
 function storedPosition(stream: string): number | undefined {
   const [consumer = ''] = readdirSync(join(stream, 'obs'))
   return readFileSync(join(stream, 'obs', consumer, 'o.dat'))[3]

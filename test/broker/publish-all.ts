@@ -1,7 +1,7 @@
 import type { Broker, Message } from '../../src/broker/index.ts'
 import { until } from '../support/wait.ts'
 
-/** Publishes as a relay does: until the broker has confirmed each message. */
+/** Publishes the messages and retries, like a relay, until all are stored. */
 export async function publishAll(broker: Broker, messages: readonly Message[]): Promise<void> {
   let left = messages
   await until(async () => {

@@ -1,4 +1,4 @@
-/** What is peculiar to RabbitMQ. */
+/** Tests behavior that is specific to RabbitMQ. */
 import { randomUUID } from 'node:crypto'
 import { afterEach, expect, it } from 'vitest'
 import type { Message } from '../../src/broker/index.ts'
@@ -33,7 +33,7 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
     expect(await publish(broker, [message(topic)])).toMatchObject([{ kind: 'refused' }])
   })
 
-  it('refuses a payload above payloadBytesMax and goes on with the others', async () => {
+  it('refuses a payload above payloadBytesMax and stores the other messages', async () => {
     const broker = await open()
     const topic = randomUUID()
     await broker.declare({ topic, group: 'g' })
@@ -44,7 +44,7 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
     ])
   })
 
-  it('serves the first of two subscribers of a partition, and the second when the first is gone', async () => {
+  it('delivers to a second subscriber of a partition only after the first has closed', async () => {
     const [one, two] = [await open(), await open()]
     const topic = randomUUID()
     const got: string[] = []
@@ -70,7 +70,7 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
   })
 })
 
-/** FNV sends it to partition 0 of 8. */
+/** `partitionOf` maps this key to partition 0 of 8. */
 const keyOfPartition0 = 'k18'
 
 function message(topic: string, key = 'k'): Message {

@@ -1,7 +1,6 @@
 import { vi } from 'vitest'
 import { describeBrokerContract } from '../contracts/broker.ts'
 import { describeWith, ownRabbitmq, rabbitmqServer } from '../support/servers.ts'
-import { kit } from './kit.ts'
 import { setUpOn } from './set-up.ts'
 
 vi.setConfig({ testTimeout: 90_000 }) // RabbitMQ takes up to ten seconds to start again
@@ -9,5 +8,5 @@ vi.setConfig({ testTimeout: 90_000 }) // RabbitMQ takes up to ten seconds to sta
 const own = await ownRabbitmq()
 
 describeWith(own ?? (await rabbitmqServer()), 'RabbitMQ', (url) => {
-  describeBrokerContract(kit, 'RabbitMQ', setUpOn(url, own), { restarts: own === undefined ? 0 : 1 })
+  describeBrokerContract('RabbitMQ', setUpOn(url, own), { restarts: own === undefined ? 0 : 1 })
 })

@@ -1,4 +1,4 @@
-/** NATS and RabbitMQ are restored from a copy of their files, and the processes that use them continue. */
+/** NATS and RabbitMQ are restored from a backup while their clients keep running. */
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { silentLog } from 'holdfast'
@@ -15,8 +15,8 @@ for (const { name, own, files } of [
   { name: 'NATS', own: await ownNats(), files: 'jetstream' },
   { name: 'RabbitMQ', own: await ownRabbitmq(), files: 'mnesia' },
 ]) {
-  describeWith(own ?? { missing: 'it is not installed' }, `${name} that goes back in time`, (url) => {
-    it('delivers all new messages, also to a group that the copy does not have', async () => {
+  describeWith(own ?? { missing: 'it is not installed' }, `${name} after a restore`, (url) => {
+    it('delivers all new messages, even to a group that is missing from the backup', async () => {
       const server = own as OwnServer
       const folder = join(server.folder, files)
       const { broker, close } = await openBroker(url, { partitions: 1, log: silentLog })

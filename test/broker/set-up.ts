@@ -2,7 +2,7 @@ import type { BrokerServer, BrokerSetup } from '../contracts/broker.ts'
 import { hoarder } from './hoarding.ts'
 import { type OpenBroker, openBroker } from './open-broker.ts'
 
-/** The set-up of the broker at a URL; `server` where it may be killed. */
+/** Returns the contract suite's `setUp` function for a broker URL. Pass `server` if tests may kill it. */
 export function setUpOn(url: string, server?: BrokerServer): () => Promise<BrokerSetup> {
   return async () => {
     const opened: OpenBroker[] = []

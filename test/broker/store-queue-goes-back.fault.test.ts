@@ -1,4 +1,4 @@
-/** The store of a queue goes back in time, and the processes that use it continue. */
+/** The queue's store is restored to an earlier state while publishers and consumers keep running. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Delivery, Message } from '../../src/broker/index.ts'
 import { type StoreQueueOptions, storeQueue } from '../../src/broker/store-queue/index.ts'
@@ -23,7 +23,7 @@ const kinds = {
   },
 }
 
-describe.each(Object.entries(kinds))('store queue on %s that goes back in time', (_kind, make) => {
+describe.each(Object.entries(kinds))('store queue on %s after a restore', (_kind, make) => {
   let url: string
   const ends: (() => Promise<unknown>)[] = []
 
@@ -44,7 +44,7 @@ describe.each(Object.entries(kinds))('store queue on %s that goes back in time',
     return queue
   }
 
-  /** Publishes as a relay does: until the queue has confirmed each message. */
+  /** Publishes `count` messages and retries, like a relay, until each is stored. */
   async function publish(queue: ReturnType<typeof open>, name: string, count: number): Promise<string[]> {
     const ids = Array.from({ length: count }, (_, i) => `${name}${i}`)
     for (const id of ids)
@@ -52,7 +52,7 @@ describe.each(Object.entries(kinds))('store queue on %s that goes back in time',
     return ids
   }
 
-  /** Subscribes again after each loss, as a consumer does. */
+  /** Subscribes, and resubscribes after each failure like a consumer. Returns the list of errors. */
   function consume(queue: ReturnType<typeof open>, onDelivery: (delivery: Delivery) => void) {
     let isStopped = false
     const losses: unknown[] = []
@@ -80,10 +80,10 @@ describe.each(Object.entries(kinds))('store queue on %s that goes back in time',
   }
 
   it.each([
-    ['fewer', 20],
-    ['as many', 30],
-    ['more', 50],
-  ])('delivers all new messages if %s were published than it has lost', async (_title, count) => {
+    ['fewer than', 20],
+    ['as many as', 30],
+    ['more than', 50],
+  ])('delivers all new messages if they are %s the lost messages', async (_title, count) => {
     const [publisher, consumer] = [open(), open()]
     const seen = new Set<string>()
     const losses = consume(consumer, (delivery) => {
@@ -119,7 +119,7 @@ describe.each(Object.entries(kinds))('store queue on %s that goes back in time',
     await until(() => fresh.every((id) => seen.has(id)), { what: 'the new messages' })
   })
 
-  it('does not continue in a log that was refilled past its position', async () => {
+  it('rereads a log that has grown past the old position of the subscription', async () => {
     const [publisher, consumer] = [open(), open({ ackEveryMs: 600_000 })]
     await publisher.declare({ topic: 't', group: 'g' })
     const goBack = await keepState(url)
@@ -189,7 +189,7 @@ describe.each(Object.entries(kinds))('store queue on %s that goes back in time',
   it('does not put messages into the partitions of another topic', async () => {
     const [early, late] = [open(), open()]
     const goBack = await keepState(url)
-    await publish(early, 'lost', 1) // creates the topic, whose ids the other topic then gets
+    await publish(early, 'lost', 1) // after the restore, topic u reuses this topic's partition ids
     await goBack()
     await until(async () => (await late.publish([message('other', 'u')], { signal }))[0]?.kind === 'stored')
     await publish(early, 'fresh', 1)

@@ -2,17 +2,15 @@ import pg from 'pg'
 import { afterAll } from 'vitest'
 import { describeBrokerContract } from '../contracts/broker.ts'
 import { startPostgres } from '../support/postgres-server.ts'
-import { kit } from './kit.ts'
 import { setUpOn } from './set-up.ts'
 import { migrateQueue } from './store-queue-stores.ts'
 
-/** A server of its own, since the suite crashes it. */
+/** The suite crashes its server, so it cannot use the shared server. */
 const server = startPostgres()
 let databases = 0
 afterAll(async () => (await server).stop())
 
 describeBrokerContract(
-  kit,
   'store queue on PostgreSQL',
   async () => {
     const url = await createDatabase()

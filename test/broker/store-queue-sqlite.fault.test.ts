@@ -1,11 +1,9 @@
 import { describeBrokerContract } from '../contracts/broker.ts'
 import { tempFolder } from '../support/files.ts'
-import { kit } from './kit.ts'
 import { setUpOn } from './set-up.ts'
 import { migrateQueue } from './store-queue-stores.ts'
 
 describeBrokerContract(
-  kit,
   'store queue on SQLite',
   async () => {
     const folder = tempFolder('queue')

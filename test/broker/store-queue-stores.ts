@@ -1,4 +1,4 @@
-/** Opens the store that a process of the tests uses as the queue, named by its URL. */
+/** Opens and migrates the queue's store, given its URL. */
 import pg from 'pg'
 import { queueTables } from '../../src/broker/store-queue/index.ts'
 import { migrate } from '../../src/store/migrations.ts'

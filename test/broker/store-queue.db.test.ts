@@ -1,4 +1,4 @@
-/** What is peculiar to the store queue; what every broker does is in the contract suite. */
+/** Tests behavior that is specific to the store queue. The contract suite covers the common behavior. */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Delivery, Message } from '../../src/broker/index.ts'
@@ -49,7 +49,7 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
     return queue
   }
 
-  it('stores nothing of a key behind a refused message, of another topic either', async () => {
+  it('does not store later messages with the key of a refused message, even in other topics', async () => {
     const queue = open()
     const of = (id: string, topic: string, key: string, payload = '1'): Message => ({
       id,
@@ -66,7 +66,7 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
     expect(results.map((r) => r.kind)).toEqual(['refused', 'unknown', 'stored'])
   })
 
-  it('refuses a relay whose epoch a newer one has overtaken, and says so', async () => {
+  it('rejects a relay with an outdated epoch with STALE_FENCE', async () => {
     const queue = open({ source: 'orders' })
     const other = open({ source: 'payments' })
     const as = (epoch: bigint) => ({
@@ -83,7 +83,7 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
     expect(await storedIds()).toEqual(['1', '2', '3'])
   })
 
-  it('refuses to work with another number of partitions than the topic was made with', async () => {
+  it('refuses to use a topic that has a different number of partitions', async () => {
     await open().publish([message('1')], { signal })
     const wrong = open({ partitions: 3 })
     const other = { ...message('3'), topic: 'other', key: 'other' }
@@ -147,7 +147,7 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
     expect(got.sort()).toEqual(['new 0', 'new 1'])
   })
 
-  it('never moves a cursor back when an older process stores its place late', async () => {
+  it('never moves a cursor back when a replaced process stores its position late', async () => {
     const [slow, fast] = [open(), open()]
     const key = keyOf(0)
     await slow.publish(
@@ -171,7 +171,7 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
     expect(Math.max(...(await cursors()).map(Number))).toBe(4)
   })
 
-  it('removes what every group has consumed and is old enough, and nothing else', async () => {
+  it('deletes acknowledged messages after retentionMs, and all messages after retentionMaxMs', async () => {
     const queue = open({ partitions: 1, retentionMs: 60_000, retentionMaxMs: 120_000 })
     await queue.publish(
       Array.from({ length: 10 }, (_, i) => message(String(i))),
@@ -189,7 +189,7 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
     }
     await consume('fast', 10)
     await consume('slow', 4)
-    expect(await queue.sweep()).toEqual({ removed: 0 }) // all consumed by `fast`, but young
+    expect(await queue.sweep()).toEqual({ removed: 0 }) // all messages are newer than retentionMs
     await age(90_000)
     expect(await queue.sweep()).toEqual({ removed: 4 })
     expect(await storedIds()).toEqual(['4', '5', '6', '7', '8', '9'])
@@ -209,14 +209,14 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
     expect(got).toEqual(['after'])
   })
 
-  it('keeps everything of a topic that no group has read', async () => {
+  it('keeps all messages of a topic without groups', async () => {
     const queue = open({ retentionMs: 0 })
     await queue.publish([message('1'), message('2')], { signal })
     await age(1e9)
     expect(await queue.sweep()).toEqual({ removed: 0 })
   })
 
-  it('bounds how far a group runs ahead of a message that is never settled', async () => {
+  it('limits how far a group reads beyond an unsettled message', async () => {
     const queue = open({ partitions: 1, aheadMax: 20 })
     await queue.publish(
       Array.from({ length: 100 }, (_, i) => message(String(i))),
@@ -258,7 +258,7 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
     expect(statements / ((performance.now() - start) / 10)).toBeLessThan(1.5)
   })
 
-  it('does not take a message of its own process, met before publish has its answer, for one of another', async () => {
+  it('does not poll faster if it reads its own message before publish has returned', async () => {
     let looks = 0
     const seen: Delivery[] = []
     const late: Store = {
@@ -285,11 +285,11 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
     publishing = false
     const [beganMs, before] = [store.clock.monotonic(), looks]
     await until(() => looks >= before + 6)
-    // Six at the pace for messages of others take 6 ms.
+    // After a message from another process, six polls would take only 6 ms.
     expect(store.clock.monotonic() - beganMs).toBeGreaterThan(LINGER_MS)
   })
 
-  it('rejects `done` when its tables are gone', async () => {
+  it('rejects `done` when its tables are dropped', async () => {
     const queue = open()
     const subscription = await queue.subscribe(
       { topic: 't', group: 'g', partition: 0, prefetch: 5 },
@@ -299,7 +299,7 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
     await expect(subscription.done).rejects.toMatchObject({ code: 'SCHEMA_REVISION' })
   })
 
-  it('names missing tables when it is used', async () => {
+  it('throws SCHEMA_REVISION on first use if tables are missing', async () => {
     await store.execute(sql`drop table ${store.table('revision')}`)
     await expect(open().publish([message('1')], { signal })).rejects.toMatchObject({
       code: 'SCHEMA_REVISION',
@@ -376,7 +376,7 @@ function message(id: string, key = 'k'): Message {
   return { id, topic: 't', key, payload: '{}', headers: {}, publishedAtMs: 1 }
 }
 
-/** A key that goes to this one of two partitions. */
+/** Returns a key that maps to `partition` in a topic with two partitions. */
 function keyOf(partition: number): string {
   for (let i = 0; ; i++) if (partitionOf(`k${i}`, 2) === partition) return `k${i}`
 }

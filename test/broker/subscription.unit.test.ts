@@ -1,4 +1,4 @@
-/** The life of a subscription, over a link that the test controls. */
+/** Tests the lifecycle of a subscription with a fake server consumer. */
 import { describe, expect, it } from 'vitest'
 import { BrokerConnection } from '../../src/broker/connection.ts'
 import type { Delivery, Message } from '../../src/broker/index.ts'

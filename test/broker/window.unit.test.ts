@@ -18,7 +18,7 @@ describe('window of a subscription', () => {
     expect([window.cursor, window.open, window.size]).toEqual([9n, 0, 1])
   })
 
-  it('counts the first settlement of a message only', () => {
+  it('ignores a second attempt to settle a message', () => {
     const window = new Window(0n)
     const entry = window.add(0n)
     window.settle(entry, 'released')
@@ -26,7 +26,7 @@ describe('window of a subscription', () => {
     expect([window.cursor, window.open]).toEqual([0n, 0])
   })
 
-  it('agrees with a naive list, whatever is settled in whatever order', () => {
+  it('matches a simple list when messages are settled in random order', () => {
     fc.assert(
       fc.property(
         fc.array(fc.tuple(fc.integer({ min: 1, max: 3 }), fc.nat(300), fc.boolean()), { maxLength: 400 }),

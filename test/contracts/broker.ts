@@ -1,4 +1,4 @@
-/** What every broker must do, written once; each adapter runs it. */
+import { afterEach, beforeEach, describe } from 'vitest'
 import type { Broker } from '../../src/broker/index.ts'
 import { describeCrashes } from './broker/crashes.ts'
 import { describeDelivery } from './broker/delivery.ts'
@@ -11,32 +11,30 @@ export type { BrokerServer, BrokerSetup } from './broker/scene.ts'
 
 export interface BrokerContractOptions {
   /**
-   * How often the last test kills the server and starts it again. 0 where there is no server, or none that the tests
-   * may kill: the tests that do so are then left out.
+   * How often the last test kills and restarts the server. Use 0 if there is no server that the tests may
+   * kill. The restart tests are then omitted.
    */
   readonly restarts: number
 }
 
 /**
- * What every broker must do, run against a real server.
+ * Defines the tests that every broker adapter must pass against a real server.
  *
  * `setUp` is called once per test. Topics and groups have random names, so a shared server is fine.
  */
 export function describeBrokerContract(
-  kit: TestKit,
   name: string,
   setUp: () => Promise<BrokerSetup>,
-  options: BrokerContractOptions,
+  { restarts }: BrokerContractOptions,
 ): void {
-  const { restarts } = options
-  kit.describe(`broker contract: ${name}`, () => {
+  describe(`broker contract: ${name}`, () => {
     let setup: BrokerSetup | undefined
     const brokers: Broker[] = []
 
-    kit.beforeEach(async () => {
+    beforeEach(async () => {
       setup = await setUp()
     })
-    kit.afterEach(async () => {
+    afterEach(async () => {
       for (const broker of brokers.splice(0)) await broker.close()
       await setup?.dispose()
       setup = undefined
@@ -51,9 +49,9 @@ export function describeBrokerContract(
         return broker
       },
     }
-    describeDelivery(kit, scene)
-    describeSettling(kit, scene)
-    describeRefusals(kit, scene)
-    describeCrashes(kit, scene, restarts)
+    describeDelivery(scene)
+    describeSettling(scene)
+    describeRefusals(scene)
+    describeCrashes(scene, restarts)
   })
 }

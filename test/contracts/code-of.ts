@@ -1,4 +1,7 @@
-/** The code of the error with which a promise rejects, or the thrown value where it has none; `fulfilled` otherwise. */
+/**
+ * Returns the code of the error with which the promise rejects, or the error itself if it does not have a
+ * code. Returns 'fulfilled' if the promise resolves.
+ */
 export function codeOf(promise: Promise<unknown>): Promise<unknown> {
   return promise.then(
     () => 'fulfilled',

@@ -1,8 +1,7 @@
-import { kit } from '../broker/kit.ts'
 import { setUpOn } from '../broker/set-up.ts'
 import { describeBrokerContract } from '../contracts/broker.ts'
 import { describeKafka } from './world.ts'
 
 await describeKafka('one node', {}, (node) => {
-  describeBrokerContract(kit, 'Kafka', setUpOn(node.url, node), { restarts: 1 })
+  describeBrokerContract('Kafka', setUpOn(node.url, node), { restarts: 1 })
 })

@@ -66,7 +66,7 @@ await describeKafka('one node', { change }, (node) => {
   const { url } = node
   const scene = () => ({ broker: open(url), topic: randomTopic() })
 
-  it('refuses a topic with another number of partitions, and names the remedy', async () => {
+  it('refuses a topic with a different number of partitions, and names the remedy', async () => {
     const { broker, topic } = scene()
     await open(url, { partitions: 2 }).declare({ topic })
     await expect(readAll(broker, topic, 'g')).rejects.toThrow('set the option partitions to 2')
@@ -76,7 +76,7 @@ await describeKafka('one node', { change }, (node) => {
     expect(results.map(({ kind }) => kind)).toEqual(['refused', 'unknown', 'stored'])
   })
 
-  it('refuses only the message that is too large, for good, and stops its key in all topics', async () => {
+  it('permanently refuses an oversized message, and skips later messages with its key', async () => {
     const { broker, topic } = scene()
     const other = randomTopic()
     await createTopic(url, topic, { 'max.message.bytes': '2000' })
@@ -185,7 +185,7 @@ await describeKafka('one node', { change }, (node) => {
     expect(await drain(broker, topic)).toEqual(after)
   })
 
-  it('starts at the end behind a batch that it cannot decompress', async () => {
+  it('starts at the end even if it cannot decompress the last batch', async () => {
     const { broker, topic } = scene()
     await fill(broker, topic, 1)
     await produceJavaSnappy(url, topic)
@@ -300,7 +300,7 @@ await describeKafka('one node', { change }, (node) => {
     expect(await drain(broker, topic)).toEqual(batch)
   })
 
-  it('stores other topics if the cluster has too few nodes for a new one', async () => {
+  it('publishes to existing topics if the cluster has too few nodes to create a new topic', async () => {
     const topic = randomTopic()
     await fill(open(url), topic, 1)
     const broker = open(url, { replicas: 3, publishTimeoutMs: 7_000 })
@@ -353,7 +353,7 @@ await describeKafka('one node', { change }, (node) => {
     expect(await demo.exited, demo.stdout() + demo.stderr()).toBe(0)
   })
 
-  it('skips nothing after a log has lost its end, even if it was refilled', async () => {
+  it('skips nothing after a log was truncated, even if the log has grown again', async () => {
     const broker = open(url)
     const refills = { shorter: 2, 'one-shorter': 5, equal: 6, longer: 20, running: 20 }
     const topics = Object.keys(refills)

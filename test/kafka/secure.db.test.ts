@@ -49,7 +49,7 @@ function login(password: string, tls: object = { ca: readFileSync(file('ca')) })
 }
 
 await describeKafka('TLS, SASL and ACLs', { change }, ({ url }) => {
-  it('works with the documented ACLs, and names what is missing before', async () => {
+  it('reports missing ACLs, and works after the documented ACLs are granted', async () => {
     const allow = (resourceType: Rule['resourceType'], ...operations: Rule['operation'][]) => {
       const rule = {
         resourceType,
@@ -77,7 +77,7 @@ await describeKafka('TLS, SASL and ACLs', { change }, ({ url }) => {
     await reader.untilAll(batch)
   })
 
-  it('names a wrong password and an unknown certificate', async () => {
+  it('reports a wrong password and an untrusted certificate', async () => {
     await expect(login('wrong').declare({ topic: 't' })).rejects.toThrow('SASL authentication failed')
     await expect(login('secret', {}).declare({ topic: 't' })).rejects.toThrow('self-signed certificate')
   })

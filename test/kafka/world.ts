@@ -6,7 +6,9 @@ import { type KafkaBroker, type KafkaOptions, kafka } from '../../src/broker/kaf
 import { type KafkaServerOptions, kafkaIsMissing, ownKafka } from '../support/kafka.ts'
 import type { OwnServer } from '../support/servers.ts'
 
-/** Describes a suite with its own cluster. Without Java the suite is skipped, with the reason in its title. */
+/**
+ * Describes a suite with its own cluster. Without Java the suite is skipped, with the reason in its title.
+ */
 export async function describeKafka(
   title: string,
   options: KafkaServerOptions,
@@ -66,7 +68,7 @@ export async function setOffset(url: string, topic: string, committedOffset: big
   await operate(url, (c) => driver.offsetCommitV8.api.async(c, 'holdfast.g', -1, '', null, topics))
 }
 
-/** A frozen node accepts connections and never replies. */
+/** Runs `act` while the node is frozen by SIGSTOP. A frozen node accepts connections but never replies. */
 export async function whileFrozen(node: OwnServer, act: () => Promise<unknown>): Promise<void> {
   const pid = Number(readFileSync(join(node.folder, 'group'), 'utf8'))
   process.kill(pid, 'SIGSTOP')

@@ -1,15 +1,13 @@
+import { expect, it } from 'vitest'
 import { type Message, type PublishResult, partitionOfMessage } from '../../../src/broker/index.ts'
-import type { TestKit } from '../test-kit.ts'
 import { byKey, firstsByKey, messages, randomTopic } from './messages.ts'
 import { publishAll, publishUntilStored } from './publish.ts'
 import { readAll, readPartition } from './read.ts'
 import type { BrokerScene, BrokerServer } from './scene.ts'
 
-/** What is left when a subscriber is killed, or the server. */
-export function describeCrashes({ it, expect }: TestKit, scene: BrokerScene, restarts: number): void {
-  const equal = (actual: unknown, expected: unknown): void => expect(actual).toEqual(expected)
-
-  it('redelivers what a killed process held, within seconds and in order', async () => {
+/** Tests that messages survive a crash of the subscriber or the server. */
+export function describeCrashes(scene: BrokerScene, restarts: number): void {
+  it('redelivers the unsettled messages of a killed process within seconds and in order', async () => {
     const { hoard } = scene.setup
     const broker = await scene.open()
     const topic = randomTopic()
@@ -18,23 +16,17 @@ export function describeCrashes({ it, expect }: TestKit, scene: BrokerScene, res
     await (await readPartition(broker, topic, 'g', partition)).close()
     await publishAll(broker, batch)
     const { held } = await hoard({ topic, group: 'g', partition, count: 10 })
-    equal(
-      held.slice(0, 10),
-      batch.slice(0, 10).map((m) => m.id),
-    )
+    expect(held.slice(0, 10)).toEqual(batch.slice(0, 10).map((m) => m.id))
     const startMs = performance.now()
     const reader = await readPartition(broker, topic, 'g', partition)
     await reader.until(30)
-    equal(performance.now() - startMs < 8_000, true)
-    equal(
-      reader.messages.map((m) => m.id),
-      batch.map((m) => m.id),
-    )
+    expect(performance.now() - startMs < 8_000).toEqual(true)
+    expect(reader.messages.map((m) => m.id)).toEqual(batch.map((m) => m.id))
   })
 
   if (restarts === 0) return
 
-  it('answers a publish within its bound while the server is gone, and goes on when it is back', async () => {
+  it('settles publish within its timeout while the server is down, and recovers afterwards', async () => {
     const server = scene.setup.server as BrokerServer
     const broker = await scene.open()
     const topic = randomTopic()
@@ -47,22 +39,19 @@ export function describeCrashes({ it, expect }: TestKit, scene: BrokerScene, res
     const results = await broker
       .publish(batch.slice(8), { signal: new AbortController().signal })
       .catch((e: unknown) => e)
-    equal(performance.now() - startMs < 12_000, true)
+    expect(performance.now() - startMs < 12_000).toEqual(true)
     if (Array.isArray(results)) {
-      equal(
-        (results as PublishResult[]).some((r) => r.kind === 'stored'),
-        false,
-      )
+      expect((results as PublishResult[]).some((r) => r.kind === 'stored')).toEqual(false)
     } else {
-      equal((results as { code?: string }).code, 'BROKER_UNAVAILABLE')
+      expect((results as { code?: string }).code).toEqual('BROKER_UNAVAILABLE')
     }
     await server.start()
     await publishUntilStored(broker, batch.slice(8))
     await reader.untilAll(batch)
-    equal(firstsByKey(reader.messages), byKey(batch))
+    expect(firstsByKey(reader.messages)).toEqual(byKey(batch))
   })
 
-  it('loses nothing and keeps first deliveries in order when the server is killed again and again', async () => {
+  it('loses nothing and keeps first deliveries in order when the server is killed repeatedly', async () => {
     const server = scene.setup.server as BrokerServer
     const broker = await scene.open()
     const topic = randomTopic()
@@ -78,6 +67,6 @@ export function describeCrashes({ it, expect }: TestKit, scene: BrokerScene, res
     }
     await publishing
     await reader.untilAll(batch)
-    equal(firstsByKey(reader.messages), byKey(batch))
+    expect(firstsByKey(reader.messages)).toEqual(byKey(batch))
   })
 }

@@ -1,15 +1,13 @@
 import { randomUUID } from 'node:crypto'
+import { expect, it } from 'vitest'
 import type { Broker, Message } from '../../../src/broker/index.ts'
-import type { TestKit } from '../test-kit.ts'
 import { byKey, message, messages, randomTopic } from './messages.ts'
 import { publishAll } from './publish.ts'
 import { readAll } from './read.ts'
 import type { BrokerScene } from './scene.ts'
 
-/** What was published comes to every group, once and in the order of each key. */
-export function describeDelivery({ it, expect }: TestKit, scene: BrokerScene): void {
-  const equal = (actual: unknown, expected: unknown): void => expect(actual).toEqual(expected)
-
+/** Tests that every group receives each message once, in order per key. */
+export function describeDelivery(scene: BrokerScene): void {
   it('delivers the messages of each key once and in the order of publishing', async () => {
     const broker = await scene.open()
     const topic = randomTopic()
@@ -18,8 +16,8 @@ export function describeDelivery({ it, expect }: TestKit, scene: BrokerScene): v
     await publishAll(broker, batch.slice(0, 200))
     await publishAll(broker, batch.slice(200))
     await reader.until(300)
-    equal(byKey(reader.messages), byKey(batch))
-    equal(reader.messages.length, 300)
+    expect(byKey(reader.messages)).toEqual(byKey(batch))
+    expect(reader.messages.length).toEqual(300)
   })
 
   it('delivers every field as it was published', async () => {
@@ -42,10 +40,10 @@ export function describeDelivery({ it, expect }: TestKit, scene: BrokerScene): v
     await publishAll(broker, sent)
     await reader.until(sent.length)
     const byId = (list: readonly Message[]) => [...list].sort((a, b) => (a.id < b.id ? -1 : 1))
-    equal(byId(reader.messages), byId(sent))
+    expect(byId(reader.messages)).toEqual(byId(sent))
   })
 
-  it('keeps topics and groups apart whose names differ in one odd character', async () => {
+  it('distinguishes topics whose names differ only in a special character', async () => {
     const broker = await scene.open()
     const base = randomTopic()
     const topics = [`${base}.a`, `${base}_a`, `${base} a`, `${base}=2Ea`, `${base}:a`, `${base}/a`]
@@ -56,14 +54,11 @@ export function describeDelivery({ it, expect }: TestKit, scene: BrokerScene): v
     )
     for (const [i, reader] of readers.entries()) {
       await reader.until(1)
-      equal(
-        reader.messages.map((m) => m.payload),
-        [JSON.stringify(topics[i])],
-      )
+      expect(reader.messages.map((m) => m.payload)).toEqual([JSON.stringify(topics[i])])
     }
   })
 
-  it('gives every group all messages', async () => {
+  it('delivers all messages to every group', async () => {
     const broker = await scene.open()
     const topic = randomTopic()
     const readers = [await readAll(broker, topic, 'one'), await readAll(await scene.open(), topic, 'two')]
@@ -71,11 +66,11 @@ export function describeDelivery({ it, expect }: TestKit, scene: BrokerScene): v
     await publishAll(broker, batch)
     for (const reader of readers) {
       await reader.until(60)
-      equal(byKey(reader.messages), byKey(batch))
+      expect(byKey(reader.messages)).toEqual(byKey(batch))
     }
   })
 
-  it('delivers what was published while nobody was subscribed', async () => {
+  it('delivers messages that were published while the group was not subscribed', async () => {
     const broker = await scene.open()
     const topic = randomTopic()
     await (await readAll(broker, topic, 'g')).close()
@@ -83,10 +78,10 @@ export function describeDelivery({ it, expect }: TestKit, scene: BrokerScene): v
     await publishAll(broker, batch)
     const reader = await readAll(await scene.open(), topic, 'g')
     await reader.until(20)
-    equal(byKey(reader.messages), byKey(batch))
+    expect(byKey(reader.messages)).toEqual(byKey(batch))
   })
 
-  it('carries a payload of 500 KB', async () => {
+  it('delivers a payload of 500 KB', async () => {
     const broker = await scene.open()
     const topic = randomTopic()
     const reader = await readAll(broker, topic, 'g')
@@ -94,14 +89,11 @@ export function describeDelivery({ it, expect }: TestKit, scene: BrokerScene): v
     const small = message(topic, 'k')
     await publishAll(broker, [large, small])
     await reader.until(2)
-    equal(
-      reader.messages.map((m) => m.id),
-      [large.id, small.id],
-    )
-    equal(reader.messages[0]?.payload === large.payload, true)
+    expect(reader.messages.map((m) => m.id)).toEqual([large.id, small.id])
+    expect(reader.messages[0]?.payload === large.payload).toEqual(true)
   })
 
-  it('takes concurrent publishers of the same keys', async () => {
+  it('keeps the order of each publisher if several publish the same keys concurrently', async () => {
     const publishers = [await scene.open(), await scene.open(), await scene.open()]
     const topic = randomTopic()
     const reader = await readAll(publishers[0] as Broker, topic, 'g')
@@ -115,7 +107,7 @@ export function describeDelivery({ it, expect }: TestKit, scene: BrokerScene): v
     await reader.until(300)
     for (const batch of batches) {
       const ids = new Set(batch.map((m) => m.id))
-      equal(byKey(reader.messages.filter((m) => ids.has(m.id))), byKey(batch))
+      expect(byKey(reader.messages.filter((m) => ids.has(m.id)))).toEqual(byKey(batch))
     }
   })
 }

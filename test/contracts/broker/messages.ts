@@ -9,7 +9,7 @@ export function message(topic: string, key: string | null): Message {
   return { id: randomUUID(), topic, key, payload: '{}', headers: {}, publishedAtMs: 1_700_000_000_000 }
 }
 
-/** Ids of each key, in order. */
+/** Groups the message ids by key, keeping their order. */
 export function byKey(list: readonly Message[]): Record<string, string[]> {
   const keys: Record<string, string[]> = {}
   for (const { key, id } of list) {
@@ -20,7 +20,7 @@ export function byKey(list: readonly Message[]): Record<string, string[]> {
   return Object.fromEntries(Object.entries(keys).sort(([a], [b]) => (a < b ? -1 : 1)))
 }
 
-/** The same, each id where it came first. */
+/** Like `byKey`, but keeps only the first occurrence of each id. */
 export function firstsByKey(list: readonly Message[]): Record<string, string[]> {
   const seen = new Set<string>()
   return byKey(list.filter(({ id }) => !seen.has(id) && seen.add(id)))

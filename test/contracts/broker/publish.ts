@@ -9,12 +9,12 @@ export async function publishAll(broker: Broker, batch: readonly Message[]): Pro
   if (bad !== undefined) throw new Error(bad.kind, { cause: bad.error })
 }
 
-/** Publishes as a relay does: what is not stored is sent again, later messages of the key after it. */
+/** Publishes the batch and retries the remaining messages in order, like a relay, until all are stored. */
 export async function publishUntilStored(broker: Broker, batch: readonly Message[]): Promise<void> {
   const endMs = performance.now() + WAIT_MS
   let rest = batch
   while (rest.length > 0) {
-    if (performance.now() > endMs) throw new Error(`gave up publishing: ${rest.length} are not stored`)
+    if (performance.now() > endMs) throw new Error(`timed out with ${rest.length} messages not stored`)
     const results = await broker
       .publish(rest, { signal: new AbortController().signal })
       .catch((error: unknown) => {

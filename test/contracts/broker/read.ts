@@ -9,7 +9,7 @@ export interface TopicReader {
   readonly messages: readonly Message[]
   /** Waits for this many deliveries, duplicates included. */
   until(count: number): Promise<void>
-  /** Waits until each of these was delivered. */
+  /** Waits until all given messages have been delivered. */
   untilAll(messages: readonly Message[]): Promise<void>
   close(): Promise<void>
 }
@@ -74,7 +74,10 @@ async function read(
   }
 }
 
-/** Subscribes again after a lost subscription, as a consumer does. Resolves when `signal` has fired and all is closed. */
+/**
+ * Resubscribes whenever the subscription is lost, like a consumer. Closes the subscription and resolves when
+ * `signal` is aborted.
+ */
 async function keepSubscribed(
   first: Subscription,
   subscribe: () => Promise<Subscription>,

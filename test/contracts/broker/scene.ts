@@ -1,28 +1,28 @@
 import type { Broker } from '../../../src/broker/index.ts'
 
-/** A server that a test may kill and bring back with its data. */
+/** A server that a test may kill and restart. It keeps its data. */
 export interface BrokerServer {
   kill(): Promise<void>
   start(): Promise<void>
 }
 
-/** One set-up of a broker, made for one test. */
+/** The resources that an adapter provides for one test. */
 export interface BrokerSetup {
-  /** One more broker object, as another process would make one. The suite closes it. */
+  /** Opens an independent broker instance, as another process would. The suite closes it. */
   open(): Promise<Broker>
-  /** A process that subscribes, keeps what it gets without settling, and is killed. */
+  /** Starts a subscriber process that never acknowledges, and kills it after `count` deliveries. */
   readonly hoard: (options: { topic: string; group: string; partition: number; count: number }) => Promise<{
-    /** Ids of what the process had in hand when it was killed. */
+    /** The ids of the messages that the process had received when it was killed. */
     readonly held: readonly string[]
   }>
-  /** Needed with `restarts`. */
+  /** Required if `restarts` is above 0. */
   readonly server?: BrokerServer
   dispose(): Promise<void>
 }
 
-/** What the tests of all sections stand on: a set-up of the test's own. */
+/** Provides each test of the suite with its own set-up. */
 export interface BrokerScene {
   readonly setup: BrokerSetup
-  /** One more broker object, closed after the test. */
+  /** Opens a broker instance that is closed after the test. */
   open(): Promise<Broker>
 }

@@ -1,15 +1,13 @@
+import { expect, it } from 'vitest'
 import { type Message, partitionOfMessage } from '../../../src/broker/index.ts'
-import type { TestKit } from '../test-kit.ts'
 import { byKey, messages, randomTopic } from './messages.ts'
 import { publishAll } from './publish.ts'
 import { readAll, readPartition } from './read.ts'
 import type { BrokerScene } from './scene.ts'
 
-/** What a subscriber has done with its deliveries when it closes, and what the next one then gets. */
-export function describeSettling({ it, expect }: TestKit, scene: BrokerScene): void {
-  const equal = (actual: unknown, expected: unknown): void => expect(actual).toEqual(expected)
-
-  it('does not deliver again what was acknowledged before close', async () => {
+/** Tests acknowledging, releasing, the prefetch limit and closing. */
+export function describeSettling(scene: BrokerScene): void {
+  it('does not redeliver messages that were acknowledged before close', async () => {
     const broker = await scene.open()
     const topic = randomTopic()
     const first = await readAll(broker, topic, 'g')
@@ -20,10 +18,10 @@ export function describeSettling({ it, expect }: TestKit, scene: BrokerScene): v
     const marker = messages(topic, 3, 3)
     await publishAll(broker, marker)
     await second.until(3)
-    equal(byKey(second.messages), byKey(marker))
+    expect(byKey(second.messages)).toEqual(byKey(marker))
   })
 
-  it('delivers what was released, and what was not settled, to the next subscriber, in order', async () => {
+  it('redelivers released and unsettled messages to the next subscriber, in order', async () => {
     const broker = await scene.open()
     const topic = randomTopic()
     const batch = messages(topic, 10, 1)
@@ -38,38 +36,32 @@ export function describeSettling({ it, expect }: TestKit, scene: BrokerScene): v
       d.release()
     })
     await first.close()
-    for (const late of first.deliveries) late.ack() // after close: no effect, no error
+    for (const late of first.deliveries) late.ack() // ignored after close
     const second = await readPartition(await scene.open(), topic, 'g', partition)
     await second.until(7)
-    equal(
-      second.messages.map((m) => m.id),
-      batch.slice(3).map((m) => m.id),
-    )
-    equal(
-      second.deliveries.map((d) => d.redelivered),
-      Array(7).fill(true),
-    )
+    expect(second.messages.map((m) => m.id)).toEqual(batch.slice(3).map((m) => m.id))
+    expect(second.deliveries.map((d) => d.redelivered)).toEqual(Array(7).fill(true))
   })
 
-  it('hands out at most `prefetch` unsettled messages', async () => {
+  it('delivers at most `prefetch` unsettled messages', async () => {
     const broker = await scene.open()
     const topic = randomTopic()
     const batch = messages(topic, 25, 1)
     const partition = partitionOfMessage(batch[0] as Message, broker.partitions)
     const reader = await readPartition(broker, topic, 'g', partition, { settle: false, prefetch: 4 })
     await publishAll(broker, batch)
-    let open_ = 0
+    let unsettledMax = 0
     for (let settled = 0; settled < 25; settled++) {
       await reader.until(Math.min(25, settled + 4))
-      // Room for something to go wrong: the broker gets time to hand out a fifth.
+      // Wait, so that a faulty broker has time to deliver a fifth message.
       await turns(20)
-      open_ = Math.max(open_, reader.deliveries.length - settled)
+      unsettledMax = Math.max(unsettledMax, reader.deliveries.length - settled)
       reader.deliveries[settled]?.ack()
     }
-    equal(open_, 4)
+    expect(unsettledMax).toEqual(4)
   })
 
-  it('ends a subscription by closing the broker, and closing twice is fine', async () => {
+  it('ends its subscriptions when it is closed, and can be closed twice', async () => {
     const broker = await scene.open()
     const reader = await readAll(broker, randomTopic(), 'g')
     await broker.close()
@@ -78,7 +70,7 @@ export function describeSettling({ it, expect }: TestKit, scene: BrokerScene): v
     const error = await broker
       .publish(messages('t', 1, 1), { signal: new AbortController().signal })
       .catch((e: unknown) => e)
-    equal((error as { code?: string }).code, 'BROKER_CLOSED')
+    expect((error as { code?: string }).code).toEqual('BROKER_CLOSED')
   })
 }
 

@@ -1,4 +1,4 @@
-/** Includes the restart of a server, which can take half a minute on a busy machine. */
+/** Long enough for a server restart, which can take half a minute on a busy machine. */
 export const WAIT_MS = 120_000
 
 export const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms))
@@ -6,7 +6,7 @@ export const sleep = (ms: number): Promise<void> => new Promise((resolve) => set
 export async function waitUntil(ready: () => boolean, what: () => string): Promise<void> {
   const endMs = performance.now() + WAIT_MS
   while (!ready()) {
-    if (performance.now() > endMs) throw new Error(`gave up waiting for ${what()}`)
+    if (performance.now() > endMs) throw new Error(`timed out waiting for ${what()}`)
     await sleep(5)
   }
 }

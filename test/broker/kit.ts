@@ -1,3 +1,0 @@
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-
-export const kit = { describe, it, expect, beforeEach, afterEach }
