@@ -1,6 +1,7 @@
 import { setMaxListeners } from 'node:events'
 import { orAbort } from '../core/abort.ts'
 import type { Clock } from '../core/clock.ts'
+import { deferred } from '../core/deferred.ts'
 import type { Log } from '../core/log.ts'
 import { type Alarm, after, within } from '../core/timer.ts'
 import { brokerUnavailable } from './unavailable.ts'
@@ -85,10 +86,7 @@ export class BrokerConnection {
   }
 
   #begin(): Outage {
-    let end!: () => void
-    const over = new Promise<void>((resolve) => {
-      end = resolve
-    })
+    const { promise: over, resolve: end } = deferred<void>()
     const alarm = after(this.#options.clock, READY_MS, () => this.#report(outage), { idle: true })
     const outage: Outage = { reason: undefined, isLogged: false, alarm, over, end }
     this.#lost.abort(new Error('the connection was lost'))

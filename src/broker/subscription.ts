@@ -22,6 +22,7 @@
  */
 import { orAbort } from '../core/abort.ts'
 import type { Clock } from '../core/clock.ts'
+import { deferred } from '../core/deferred.ts'
 import { within } from '../core/timer.ts'
 import type { Delivery, Message, SubscribeOptions, Subscription } from './broker.ts'
 import { ByteLimit } from './byte-limit.ts'
@@ -94,13 +95,12 @@ export async function subscribeOver(
 }
 
 export class LinkSubscription implements Subscription {
-  readonly done: Promise<void>
+  readonly #done = deferred<void>()
+  readonly done: Promise<void> = this.#done.promise
   readonly #source: LinkSource
   readonly #place: SubscriptionPlace
   readonly #deliver: (delivery: Delivery) => void
   readonly #ended = new AbortController()
-  #finish!: () => void
-  #fail!: (error: unknown) => void
   #closed: Promise<void> | undefined
   #isLost = false
   #hasReleased = false
@@ -112,11 +112,6 @@ export class LinkSubscription implements Subscription {
     this.#source = source
     this.#place = place
     this.#deliver = deliver
-    this.done = new Promise((resolve, reject) => {
-      this.#finish = resolve
-      this.#fail = reject
-    })
-    this.done.catch(() => {}) // a subscriber that ignores `done` must not end the process
   }
 
   async start(): Promise<void> {
@@ -177,7 +172,7 @@ export class LinkSubscription implements Subscription {
     const closing = this.#closeLink().catch(() => {})
     // A lost consumer gets no replies from the server, so waiting would only delay the next subscription.
     if (!this.#isLost) await closing
-    this.#finish()
+    this.#done.resolve()
   }
 
   #lose(reason: unknown): void {
@@ -185,7 +180,7 @@ export class LinkSubscription implements Subscription {
     const error = brokerUnavailable(this.#place.connection.label, reason)
     this.#isLost = true
     this.#ended.abort(error)
-    this.#fail(error)
+    this.#done.reject(error)
     void this.close()
   }
 

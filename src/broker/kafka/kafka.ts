@@ -13,14 +13,14 @@ import {
   valueThat,
 } from '../../core/option-schemas.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
-import { checkMessage, checkSubscription, declaredGroup, declaredTopic, prefixOf } from '../check.ts'
+import { checkMessage, declaredGroup, declaredTopic, prefixOf } from '../check.ts'
 import { BrokerConnection } from '../connection.ts'
 import { BrokerLifecycle } from '../lifecycle.ts'
 import { partitionOfMessage } from '../partition.ts'
 import { type Prepared, prepareTopics } from '../prepare-topics.ts'
-import { publishInTime } from '../publish-in-time.ts'
 import { neverAccepted } from '../refused.ts'
-import { type LinkSubscription, subscribeOver } from '../subscription.ts'
+import { type PublishSignals, serverBroker } from '../server-broker.ts'
+import type { LinkSubscription } from '../subscription.ts'
 import { Cluster } from './cluster.ts'
 import { bytesOf, toKafka } from './envelope.ts'
 import type { KafkaAddress, KafkaDriverLike } from './kafka-client.ts'
@@ -124,30 +124,19 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
     clock,
     log,
   })
-  const prefetches = new Map<string, number>()
 
-  const broker: KafkaBroker = {
-    name: 'kafka',
-    partitions,
-    timeoutMs: publishTimeoutMs,
-
-    async publish(batch, { signal }) {
-      life.assertOpen()
-      signal.throwIfAborted()
-      return life.publishing(publish(batch, signal))
-    },
-
-    async subscribe(subscription, deliver) {
-      life.assertOpen()
-      checkSubscription(subscription, partitions)
-      const parts = { cluster, topics, starts, log, place: placeOf(subscription) }
-      const createLink = (options: SubscribeOptions) => new KafkaLink(options, parts)
-      return subscribeOver(
-        { options: subscription, createLink },
-        { life, connection, clock, prefetches },
-        deliver,
-      )
-    },
+  return {
+    ...serverBroker({
+      name: 'kafka',
+      partitions,
+      publishTimeoutMs,
+      clock,
+      life,
+      connection,
+      publish,
+      createLink,
+      close: async () => cluster.close(),
+    }),
 
     async declare(options) {
       life.assertOpen()
@@ -164,21 +153,18 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
         sum += await cluster.retry(() => lagOf(placeOf({ ...names, partition })), life.signal)
       return sum
     },
-
-    close: () => life.close(async () => cluster.close()),
-    [Symbol.asyncDispose]: () => broker.close(),
   }
-  return broker
 
-  function publish(batch: readonly Message[], caller: AbortSignal): Promise<PublishResult[]> {
-    const limits = { label: cluster.label, clock, timeoutMs: publishTimeoutMs }
-    return publishInTime(limits, [caller, life.signal], async (signal) => {
-      const prepared = await prepareTopics('kafka', batch, (topic) => prepare(topic, signal), signal)
-      return producer.send(
-        batch.map((message) => ({ key: message.key, content: contentOf(message, prepared) })),
-        signal,
-      )
-    })
+  function createLink(options: SubscribeOptions): KafkaLink {
+    return new KafkaLink(options, { cluster, topics, starts, log, place: placeOf(options) })
+  }
+
+  async function publish(batch: readonly Message[], { signal }: PublishSignals): Promise<PublishResult[]> {
+    const prepared = await prepareTopics('kafka', batch, (topic) => prepare(topic, signal), signal)
+    return producer.send(
+      batch.map((message) => ({ key: message.key, content: contentOf(message, prepared) })),
+      signal,
+    )
   }
 
   function contentOf(

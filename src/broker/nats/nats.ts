@@ -14,15 +14,15 @@ import {
   resolveOptions,
 } from '../../core/option-schemas.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
-import { checkMessage, checkSubscription, declaredTopic, otherPartitions, prefixOf } from '../check.ts'
+import { checkMessage, declaredTopic, otherPartitions, prefixOf } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
 import { BrokerLifecycle } from '../lifecycle.ts'
 import { OncePerKey } from '../once.ts'
 import { partitionOfMessage } from '../partition.ts'
 import { type Prepared, prepareTopics } from '../prepare-topics.ts'
-import { publishInTime } from '../publish-in-time.ts'
 import { neverAccepted } from '../refused.ts'
-import { type LinkSubscription, subscribeOver } from '../subscription.ts'
+import { type PublishSignals, serverBroker } from '../server-broker.ts'
+import type { LinkSubscription } from '../subscription.ts'
 import { observeConnection } from './connection.ts'
 import { deduplicationId, writeHeaders } from './envelope.ts'
 import { isMissing, NatsLink, unlessMissing } from './link.ts'
@@ -115,7 +115,6 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
   const names = natsNames(prefix)
   const life = new BrokerLifecycle<LinkSubscription>('nats')
   const { connection, close } = observeConnection(jetstream, { clock, log })
-  const prefetches = new Map<string, number>()
   const managers = new OncePerKey<JetStreamManagerLike>()
   /** Caches each topic's number of partitions, which is read from its stream. */
   const topics = new OncePerKey<number>()
@@ -123,63 +122,50 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
   let checked = { lost: connection.lost, topics: new OncePerKey<void>() }
   const lastUsedMs = new Map<string, number>()
 
-  const broker: NatsBroker = {
-    name: 'nats',
-    partitions,
-    timeoutMs: publishTimeoutMs,
-
-    async publish(batch, { signal }): Promise<readonly PublishResult[]> {
-      life.assertOpen()
-      signal.throwIfAborted()
-      return life.publishing(publish(batch, signal))
-    },
-
-    async subscribe(subscription, deliver) {
-      life.assertOpen()
-      checkSubscription(subscription, partitions)
-      const { topic } = subscription
-      const prepare = async (): Promise<JetStreamManagerLike> => {
-        topics.forget(topic) // the stream may have been deleted or restored since the last subscription
-        const actual = await partitionsOf(topic)
-        if (actual !== partitions) throw otherPartitions('nats', topic, partitions, { actual })
-        return manager()
-      }
-      const createLink = (options: SubscribeOptions) =>
-        new NatsLink(options, { jetstream, prepare, names, partitions, ackWaitMs })
-      return subscribeOver(
-        { options: subscription, createLink },
-        { life, connection, clock, prefetches },
-        deliver,
-      )
-    },
+  return {
+    ...serverBroker({
+      name: 'nats',
+      partitions,
+      publishTimeoutMs,
+      clock,
+      life,
+      connection,
+      publish,
+      createLink,
+      close: async () => close(),
+    }),
 
     async declare(options) {
       life.assertOpen()
       await partitionsOf(declaredTopic('nats.declare', options).topic)
     },
-
-    close: () => life.close(async () => close()),
-    [Symbol.asyncDispose]: () => broker.close(),
   }
-  return broker
 
-  function publish(batch: readonly Message[], caller: AbortSignal): Promise<PublishResult[]> {
-    const limits = { label: connection.label, clock, timeoutMs: publishTimeoutMs }
-    return publishInTime(limits, [caller, life.signal], async (signal) => {
-      await connection.ready(signal)
-      const { lost } = connection
-      const prepared = await prepareTopics('nats', batch, prepareToPublish, signal)
-      const send = async (message: Message): Promise<PublishResult> => {
-        const check = checkMessage(message)
-        if (check !== true) return neverAccepted('nats', check)
-        const topic = prepared.get(message.topic) as Prepared<number>
-        if ('failure' in topic) return topic.failure
-        // The driver would buffer the message and send it after reconnecting, before `rewindConsumers` runs.
-        if (lost.aborted) return { kind: 'unknown', error: lost.reason }
-        return sendTo(topic.value, message, signal)
-      }
-      return publishInKeyOrder(batch, send, { inFlightMax, signal })
-    })
+  function createLink(options: SubscribeOptions): NatsLink {
+    const { topic } = options
+    const prepare = async (): Promise<JetStreamManagerLike> => {
+      topics.forget(topic) // the stream may have been deleted or restored since the last subscription
+      const actual = await partitionsOf(topic)
+      if (actual !== partitions) throw otherPartitions('nats', topic, partitions, { actual })
+      return manager()
+    }
+    return new NatsLink(options, { jetstream, prepare, names, partitions, ackWaitMs })
+  }
+
+  async function publish(batch: readonly Message[], { signal }: PublishSignals): Promise<PublishResult[]> {
+    await connection.ready(signal)
+    const { lost } = connection
+    const prepared = await prepareTopics('nats', batch, prepareToPublish, signal)
+    const send = async (message: Message): Promise<PublishResult> => {
+      const check = checkMessage(message)
+      if (check !== true) return neverAccepted('nats', check)
+      const topic = prepared.get(message.topic) as Prepared<number>
+      if ('failure' in topic) return topic.failure
+      // The driver would buffer the message and send it after reconnecting, before `rewindConsumers` runs.
+      if (lost.aborted) return { kind: 'unknown', error: lost.reason }
+      return sendTo(topic.value, message, signal)
+    }
+    return publishInKeyOrder(batch, send, { inFlightMax, signal })
   }
 
   async function prepareToPublish(topic: string): Promise<number> {

@@ -46,7 +46,7 @@ export function fromDelivery(delivery: RabbitMessageLike, topic: string): Messag
     id: own.id ?? '',
     topic,
     key: typeof headers[KEY] === 'string' ? headers[KEY] : null,
-    payload: Buffer.isBuffer(body) ? body.toString() : typeof body === 'string' ? body : JSON.stringify(body),
+    payload: Buffer.isBuffer(body) || typeof body === 'string' ? body.toString() : JSON.stringify(body),
     headers: own.headers ?? {},
     publishedAtMs: Number(headers[PUBLISHED_AT] ?? 0),
   }

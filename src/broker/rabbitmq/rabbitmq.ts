@@ -13,15 +13,15 @@ import {
 } from '../../core/option-schemas.ts'
 import { within } from '../../core/timer.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
-import { checkMessage, checkSubscription, declaredGroup, prefixOf } from '../check.ts'
+import { checkMessage, declaredGroup, prefixOf } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
 import { BrokerLifecycle } from '../lifecycle.ts'
 import { OncePerKey } from '../once.ts'
 import { partitionOfMessage } from '../partition.ts'
 import { prepareTopics } from '../prepare-topics.ts'
-import { publishInTime } from '../publish-in-time.ts'
 import { neverAccepted } from '../refused.ts'
-import { type LinkSubscription, subscribeOver } from '../subscription.ts'
+import { type PublishSignals, serverBroker } from '../server-broker.ts'
+import type { LinkSubscription } from '../subscription.ts'
 import { brokerUnavailable } from '../unavailable.ts'
 import { RabbitChannels } from './channels.ts'
 import { RabbitLink } from './link.ts'
@@ -108,38 +108,21 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
   const declared = new Map<string, Set<string>>()
   /** Aborted when the connection is lost. All groups must then be declared again. */
   let declaredUntil = connection.lost
-  const prefetches = new Map<string, number>()
   let publisher: PublisherChannel | undefined
   let opening: Promise<PublisherChannel> | undefined
 
-  const broker: RabbitMqBroker = {
-    name: 'rabbitmq',
-    partitions,
-    timeoutMs: publishTimeoutMs,
-
-    async publish(batch, { signal }): Promise<readonly PublishResult[]> {
-      life.assertOpen()
-      signal.throwIfAborted()
-      return life.publishing(publish(batch, signal))
-    },
-
-    async subscribe(subscription, deliver) {
-      life.assertOpen()
-      checkSubscription(subscription, partitions)
-      const { topic, group, partition } = subscription
-      const createLink = (options: SubscribeOptions) =>
-        new RabbitLink(options, {
-          channels,
-          queue: names.queue(topic, group, partition),
-          declare: () => declare(topic, group),
-          forget: () => groups.forget(groupKey(topic, group)),
-        })
-      return subscribeOver(
-        { options: subscription, createLink },
-        { life, connection, clock, prefetches },
-        deliver,
-      )
-    },
+  return {
+    ...serverBroker({
+      name: 'rabbitmq',
+      partitions,
+      publishTimeoutMs,
+      clock,
+      life,
+      connection,
+      publish,
+      createLink,
+      close,
+    }),
 
     async declare(options) {
       life.assertOpen()
@@ -157,36 +140,43 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
           await channel.queueDelete({ queue: names.queue(topic, group, partition) })
       })
     },
-
-    close: () =>
-      life.close(async () => {
-        if (publisher !== undefined) await within(clock, CLOSE_MS, publisher.close()).catch(() => {})
-        channels.close()
-      }),
-    [Symbol.asyncDispose]: () => broker.close(),
   }
-  return broker
 
-  function publish(batch: readonly Message[], caller: AbortSignal): Promise<PublishResult[]> {
-    const limits = { label: connection.label, clock, timeoutMs: publishTimeoutMs }
-    return publishInTime(limits, [caller, life.signal], async (signal) => {
-      const channel = await orAbort(openPublisher(), signal)
-      const prepared = await prepareTopics('rabbitmq', batch, declareExchange, signal)
-      const send = async (message: Message): Promise<PublishResult> => {
-        const refusal = refusalOf(message)
-        if (refusal !== undefined) return neverAccepted('rabbitmq', refusal)
-        const topic = prepared.get(message.topic)
-        if (topic !== undefined && 'failure' in topic) return topic.failure
-        try {
-          return await orAbort(channel.send(message, partitionOfMessage(message, partitions)), signal)
-        } catch (error) {
-          // After a timeout, discard the unresponsive channel so that the next call opens a new channel.
-          if (!caller.aborted && !life.signal.aborted) dropPublisher(channel)
-          return { kind: 'unknown', error }
-        }
-      }
-      return publishInKeyOrder(batch, send, { inFlightMax, signal })
+  function createLink(options: SubscribeOptions): RabbitLink {
+    const { topic, group, partition } = options
+    return new RabbitLink(options, {
+      channels,
+      queue: names.queue(topic, group, partition),
+      declare: () => declare(topic, group),
+      forget: () => groups.forget(groupKey(topic, group)),
     })
+  }
+
+  async function close(): Promise<void> {
+    if (publisher !== undefined) await within(clock, CLOSE_MS, publisher.close()).catch(() => {})
+    channels.close()
+  }
+
+  async function publish(
+    batch: readonly Message[],
+    { signal, callerSignal }: PublishSignals,
+  ): Promise<PublishResult[]> {
+    const channel = await orAbort(openPublisher(), signal)
+    const prepared = await prepareTopics('rabbitmq', batch, declareExchange, signal)
+    const send = async (message: Message): Promise<PublishResult> => {
+      const refusal = refusalOf(message)
+      if (refusal !== undefined) return neverAccepted('rabbitmq', refusal)
+      const topic = prepared.get(message.topic)
+      if (topic !== undefined && 'failure' in topic) return topic.failure
+      try {
+        return await orAbort(channel.send(message, partitionOfMessage(message, partitions)), signal)
+      } catch (error) {
+        // After a timeout, discard the unresponsive channel so that the next call opens a new channel.
+        if (!callerSignal.aborted && !life.signal.aborted) dropPublisher(channel)
+        return { kind: 'unknown', error }
+      }
+    }
+    return publishInKeyOrder(batch, send, { inFlightMax, signal })
   }
 
   function refusalOf(message: Message): string | undefined {

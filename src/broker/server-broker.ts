@@ -1,0 +1,57 @@
+import type { Clock } from '../core/clock.ts'
+import type { Broker, Message, PublishResult, SubscribeOptions } from './broker.ts'
+import { checkSubscription } from './check.ts'
+import type { BrokerConnection } from './connection.ts'
+import type { BrokerLifecycle } from './lifecycle.ts'
+import { publishInTime } from './publish-in-time.ts'
+import { type LinkSubscription, type ServerConsumer, subscribeOver } from './subscription.ts'
+
+/** The parts of a broker that differ between Kafka, RabbitMQ and NATS. */
+export interface BrokerAdapter {
+  readonly name: string
+  readonly partitions: number
+  readonly publishTimeoutMs: number
+  readonly clock: Clock
+  readonly life: BrokerLifecycle<LinkSubscription>
+  readonly connection: BrokerConnection
+  publish(batch: readonly Message[], signals: PublishSignals): Promise<PublishResult[]>
+  createLink(options: SubscribeOptions): ServerConsumer
+  /** Releases the adapter's resources, after all subscriptions and `publish` calls have ended. */
+  close(): Promise<void>
+}
+
+export interface PublishSignals {
+  /** Aborted on a timeout, when the broker closes, or when `callerSignal` is aborted. */
+  readonly signal: AbortSignal
+  /** The signal that was passed to `Broker.publish`. */
+  readonly callerSignal: AbortSignal
+}
+
+/** Builds a `Broker` from an adapter, adding validation, timeouts and an orderly shutdown. */
+export function serverBroker(adapter: BrokerAdapter): Broker {
+  const { name, partitions, publishTimeoutMs: timeoutMs, clock, life, connection, createLink } = adapter
+  const context = { life, connection, clock, prefetches: new Map<string, number>() }
+  const close = () => life.close(adapter.close)
+  return {
+    name,
+    partitions,
+    timeoutMs,
+
+    async publish(batch, { signal: callerSignal }) {
+      life.assertOpen()
+      callerSignal.throwIfAborted()
+      const limits = { label: connection.label, clock, timeoutMs }
+      const publish = (signal: AbortSignal) => adapter.publish(batch, { signal, callerSignal })
+      return life.publishing(publishInTime(limits, [callerSignal, life.signal], publish))
+    },
+
+    async subscribe(options, deliver) {
+      life.assertOpen()
+      checkSubscription(options, partitions)
+      return subscribeOver({ options, createLink }, context, deliver)
+    },
+
+    close,
+    [Symbol.asyncDispose]: close,
+  }
+}
