@@ -12,7 +12,7 @@ import { until } from '../../test/support/wait.ts'
 import { type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import type { Bench, BenchOptions } from '../main.ts'
-import { type OpenPipe, SERVED, type System } from './systems.ts'
+import { type OpenPipe, SERVER_BROKERS, type System } from './systems.ts'
 
 const BATCH = 100
 const KEYS = 1_000
@@ -29,7 +29,7 @@ export const bench: Bench = {
       samples.push(
         ...(await compare('store queue', async (store) => ({ broker: storeQueue(store) }), options)),
       )
-    for (const [name, { start, open }] of Object.entries(SERVED)) {
+    for (const [name, { start, open }] of Object.entries(SERVER_BROKERS)) {
       if (!isWanted(name)) continue
       const folder = openRunFolder()
       try {
@@ -55,16 +55,21 @@ function compare(
     const store = postgres(pool)
     await migrate(store, allTables)
     const { broker, bare, close } = await open(store)
-    const ways = {
+    const variants = {
       adapter: overAdapter(broker),
       outbox: overOutbox(broker, store),
       ...(bare && { 'bare client': bare }),
     }
     const samples: Sample[] = []
     for (let round = 1; round <= rounds; round++) {
-      for (const [system, way] of Object.entries(ways)) {
+      for (const [system, variant] of Object.entries(variants)) {
         progress(`round ${round}: ${metric}, ${system}`)
-        samples.push({ metric, system, unit: 'messages/s', ...(await measure(way, Math.ceil(300 * scale))) })
+        samples.push({
+          metric,
+          system,
+          unit: 'messages/s',
+          ...(await measure(variant, Math.ceil(300 * scale))),
+        })
       }
     }
     await broker.close()
@@ -84,14 +89,14 @@ async function measure(open: OpenPipe, batches: number) {
     seen.add(payload)
   })
   const item = () => ({ key: `key-${++sent % KEYS}`, payload: `"${String(sent).padEnd(200, '.')}"` })
-  const carry = async (count: number): Promise<void> => {
+  const sendAndReceive = async (count: number): Promise<void> => {
     for (let i = 0; i < count; i++) await pipe.send(Array.from({ length: BATCH }, item))
     // After a timeout, the missing messages are reported as lost.
     await until(() => seen.size === sent, { everyMs: 2 }).catch(() => {})
   }
-  await carry(Math.ceil(batches / 5)) // warm-up
+  await sendAndReceive(Math.ceil(batches / 5)) // warm-up
   const startMs = performance.now()
-  await carry(batches)
+  await sendAndReceive(batches)
   const value = (batches * BATCH * 1_000) / (performance.now() - startMs)
   await pipe.close()
   return { value, lost: sent - seen.size, duplicated: deliveries - seen.size }

@@ -29,7 +29,10 @@ export interface System {
   close?(): Promise<unknown>
 }
 
-export const SERVED: Record<string, { start(): Promise<Server>; open(url: string): Promise<System> }> = {
+export const SERVER_BROKERS: Record<
+  string,
+  { start(): Promise<Server>; open(url: string): Promise<System> }
+> = {
   Kafka: { start: () => kafkaServer({ jvm: ['-Xmx1g'] }), open: openKafka },
   RabbitMQ: { start: rabbitmqServer, open: openRabbitmq },
   NATS: { start: natsServer, open: openNats },

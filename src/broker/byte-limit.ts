@@ -5,7 +5,7 @@ export const UNSETTLED_BYTES_MAX = 8 * 1024 * 1024
 const PREFETCH_MIN = 4
 
 /** The prefetch is raised again if the average size of this many messages allows it. */
-const SAMPLE = 500
+const SAMPLE_SIZE = 500
 
 /**
  * Computes a prefetch that keeps the unsettled messages below `UNSETTLED_BYTES_MAX`. This is needed because
@@ -14,7 +14,7 @@ const SAMPLE = 500
  */
 export class ByteLimit {
   /** The prefetch to switch to, or undefined while the current prefetch suits the message sizes. */
-  wanted: number | undefined
+  nextPrefetch: number | undefined
   readonly #prefetch: number
   readonly #prefetchMax: number
   #unsettled = 0
@@ -37,11 +37,11 @@ export class ByteLimit {
     this.#sampled += 1
     this.#sampledBytes += bytes
     if (this.#unsettledBytes > UNSETTLED_BYTES_MAX && this.#unsettled > PREFETCH_MIN) {
-      this.wanted = this.#fitting(this.#unsettledBytes / this.#unsettled)
-    } else if (this.#sampled === SAMPLE) {
-      const fitting = this.#fitting(this.#sampledBytes / SAMPLE)
+      this.nextPrefetch = this.#prefetchFor(this.#unsettledBytes / this.#unsettled)
+    } else if (this.#sampled === SAMPLE_SIZE) {
+      const fitting = this.#prefetchFor(this.#sampledBytes / SAMPLE_SIZE)
       if (fitting > this.#prefetch && fitting >= Math.min(2 * this.#prefetch, this.#prefetchMax))
-        this.wanted = fitting
+        this.nextPrefetch = fitting
       this.#sampled = 0
       this.#sampledBytes = 0
     }
@@ -53,7 +53,7 @@ export class ByteLimit {
   }
 
   /** Returns a prefetch that uses half of the byte limit. The other half absorbs variations in size. */
-  #fitting(meanBytes: number): number {
+  #prefetchFor(meanBytes: number): number {
     return Math.min(
       this.#prefetchMax,
       Math.max(PREFETCH_MIN, Math.floor(UNSETTLED_BYTES_MAX / 2 / meanBytes)),

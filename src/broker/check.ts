@@ -15,17 +15,17 @@ const Topic = v.object({ topic: storedName() })
 const Group = v.object({ topic: storedName(), group: storedName() })
 
 /** Validates options that consist of a topic. Throws CONFIG_INVALID if they are invalid. */
-export function declaredTopic(subject: string, options: unknown): v.InferOutput<typeof Topic> {
+export function resolveTopicOptions(subject: string, options: unknown): v.InferOutput<typeof Topic> {
   return resolveOptions(subject, Topic, options)
 }
 
 /** Validates options that consist of a topic and a group. Throws CONFIG_INVALID if they are invalid. */
-export function declaredGroup(subject: string, options: unknown): v.InferOutput<typeof Group> {
+export function resolveGroupOptions(subject: string, options: unknown): v.InferOutput<typeof Group> {
   return resolveOptions(subject, Group, options)
 }
 
 /** Returns the schema of an adapter's `prefix` option. `characters` describes `pattern` in error messages. */
-export function prefixOf(pattern: RegExp, characters: string) {
+export function prefixSchema(pattern: RegExp, characters: string) {
   return valueThat<string>(
     `a string of 1 to 40 ${characters}`,
     (value) => typeof value === 'string' && pattern.test(value),
@@ -45,7 +45,7 @@ export function checkSubscription(options: SubscribeOptions, partitions: number)
 }
 
 /** Returns the error for a `partitions` option that differs from the topic's actual number of partitions. */
-export function otherPartitions(
+export function partitionCountMismatch(
   broker: string,
   topic: string,
   partitions: number,

@@ -13,7 +13,7 @@ interface Outage {
   reason: unknown
   isLogged: boolean
   readonly alarm: Alarm
-  readonly over: Promise<void>
+  readonly ended: Promise<void>
   readonly end: () => void
 }
 
@@ -31,7 +31,7 @@ export interface ConnectionOptions {
  */
 export class BrokerConnection {
   readonly #options: ConnectionOptions
-  #lost = newSignal()
+  #lost = newController()
   #outage: Outage | undefined
 
   constructor(options: ConnectionOptions) {
@@ -52,7 +52,7 @@ export class BrokerConnection {
 
   /** Records that the driver is disconnected. Call it again if the reason becomes known later. */
   down(reason?: unknown): void {
-    this.#outage ??= this.#begin()
+    this.#outage ??= this.#beginOutage()
     if (reason === undefined || this.#outage.reason !== undefined) return
     this.#outage.reason = reason
     this.#report(this.#outage)
@@ -63,7 +63,7 @@ export class BrokerConnection {
     const outage = this.#outage
     if (outage === undefined) return
     this.#outage = undefined
-    this.#lost = newSignal()
+    this.#lost = newController()
     outage.alarm.cancel()
     outage.end()
     if (outage.isLogged) this.#options.log.info('reconnected to the broker', this.#fields())
@@ -77,7 +77,7 @@ export class BrokerConnection {
   async ready(signal: AbortSignal): Promise<void> {
     const outage = this.#outage
     if (outage === undefined) return
-    await within(this.#options.clock, READY_MS, orAbort(outage.over, signal), () => this.#error(outage))
+    await within(this.#options.clock, READY_MS, orAbort(outage.ended, signal), () => this.#error(outage))
   }
 
   /** Cancels the timer that would log the current outage. */
@@ -85,10 +85,10 @@ export class BrokerConnection {
     this.#outage?.alarm.cancel()
   }
 
-  #begin(): Outage {
-    const { promise: over, resolve: end } = deferred<void>()
+  #beginOutage(): Outage {
+    const { promise: ended, resolve: end } = deferred<void>()
     const alarm = after(this.#options.clock, READY_MS, () => this.#report(outage), { idle: true })
-    const outage: Outage = { reason: undefined, isLogged: false, alarm, over, end }
+    const outage: Outage = { reason: undefined, isLogged: false, alarm, ended, end }
     this.#lost.abort(new Error('the connection was lost'))
     return outage
   }
@@ -113,7 +113,7 @@ export class BrokerConnection {
   }
 }
 
-function newSignal(): AbortController {
+function newController(): AbortController {
   const controller = new AbortController()
   setMaxListeners(0, controller.signal) // one listener for each subscription
   return controller

@@ -20,12 +20,12 @@ export async function publishInKeyOrder(
   { inFlightMax, signal }: InKeyOrderOptions,
 ): Promise<PublishResult[]> {
   const results: (PublishResult | undefined)[] = batch.map(() => undefined)
-  const lanes = laneOfEachKey(batch)
+  const groups = groupByKey(batch)
   let next = 0
 
   async function work(): Promise<void> {
-    for (let lane = lanes[next++]; lane !== undefined; lane = lanes[next++]) {
-      for (const i of lane) {
+    for (let group = groups[next++]; group !== undefined; group = groups[next++]) {
+      for (const i of group) {
         if (signal.aborted) return
         const sent = send(batch[i] as Message)
         const result = sent instanceof Promise ? await sent : sent
@@ -36,31 +36,31 @@ export async function publishInKeyOrder(
   }
 
   const workers: Promise<void>[] = []
-  while (workers.length < inFlightMax && next < lanes.length) workers.push(work())
+  while (workers.length < inFlightMax && next < groups.length) workers.push(work())
   await Promise.all(workers)
   if (!results.includes(undefined)) return results as PublishResult[]
-  const untried: PublishResult = {
+  const notSent: PublishResult = {
     kind: 'unknown',
     error: signal.aborted ? signal.reason : new HoldfastError('MESSAGE_NOT_SENT', undefined),
   }
-  return results.map((result) => result ?? untried)
+  return results.map((result) => result ?? notSent)
 }
 
 /**
  * Groups the indexes of the batch by key, ignoring topics. Each message without a key forms its own group.
  */
-function laneOfEachKey(batch: readonly Message[]): number[][] {
-  const lanes: number[][] = []
+function groupByKey(batch: readonly Message[]): number[][] {
+  const groups: number[][] = []
   const byKey = new Map<string, number[]>()
   batch.forEach(({ key }, i) => {
-    const lane = key === null ? undefined : byKey.get(key)
-    if (lane !== undefined) {
-      lane.push(i)
+    const group = key === null ? undefined : byKey.get(key)
+    if (group !== undefined) {
+      group.push(i)
       return
     }
     const fresh = [i]
-    lanes.push(fresh)
+    groups.push(fresh)
     if (key !== null) byKey.set(key, fresh)
   })
-  return lanes
+  return groups
 }

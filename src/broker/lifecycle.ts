@@ -29,7 +29,7 @@ export class BrokerLifecycle<S extends { close(): Promise<unknown> }> {
   }
 
   /** Registers a running `publish` call, so that `close` waits for it. */
-  async publishing<T>(call: Promise<T>): Promise<T> {
+  async trackPublish<T>(call: Promise<T>): Promise<T> {
     this.#publishing.add(call)
     try {
       return await call
@@ -41,7 +41,7 @@ export class BrokerLifecycle<S extends { close(): Promise<unknown> }> {
   /**
    * Registers and starts a subscription. Closes it if the start fails or the broker closes in the meantime.
    */
-  async subscribing(subscription: S, start: () => Promise<void>): Promise<S> {
+  async startSubscription(subscription: S, start: () => Promise<void>): Promise<S> {
     this.#subscriptions.add(subscription)
     try {
       await start()
@@ -63,16 +63,16 @@ export class BrokerLifecycle<S extends { close(): Promise<unknown> }> {
    * Rejects new calls, closes the subscriptions, waits for running `publish` calls, and then runs `cleanUp`.
    * Repeated calls return the same promise.
    */
-  close(rest: () => Promise<unknown> = async () => {}): Promise<void> {
-    this.#closing ??= this.#close(rest)
+  close(cleanUp: () => Promise<unknown> = async () => {}): Promise<void> {
+    this.#closing ??= this.#close(cleanUp)
     return this.#closing
   }
 
-  async #close(rest: () => Promise<unknown>): Promise<void> {
+  async #close(cleanUp: () => Promise<unknown>): Promise<void> {
     this.#stop.abort(new HoldfastError('BROKER_CLOSED', { broker: this.#name }))
     const closed = await Promise.allSettled([...this.#subscriptions].map((s) => s.close()))
     await Promise.allSettled(this.#publishing)
-    await rest()
+    await cleanUp()
     const failed = closed.find((end) => end.status === 'rejected')
     if (failed !== undefined) throw failed.reason
   }

@@ -7,7 +7,8 @@ import type { Message } from './broker.ts'
  * @see http://www.isthe.com/chongo/tech/comp/fnv/
  */
 export function partitionOf(key: string, partitions: number): number {
-  if (typeof key !== 'string' || !Number.isInteger(partitions) || partitions < 1) refuse(key, partitions)
+  if (typeof key !== 'string' || !Number.isInteger(partitions) || partitions < 1)
+    throwInvalidArguments(key, partitions)
   let hash = 0x811c9dc5
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193)
   hash = Math.imul(hash ^ (hash >>> 15), 0x2c1b3c6d)
@@ -20,6 +21,6 @@ export function partitionOfMessage(message: Pick<Message, 'key' | 'id'>, partiti
   return partitionOf(message.key ?? message.id, partitions)
 }
 
-function refuse(key: unknown, partitions: unknown): void {
+function throwInvalidArguments(key: unknown, partitions: unknown): void {
   checkArguments('partitionOf', isText('key', key), isCount('partitions', partitions, 1, 2 ** 31))
 }

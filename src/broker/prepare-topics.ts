@@ -4,7 +4,7 @@ import { isPermanent } from '../core/errors.ts'
 import type { Message, PublishResult } from './broker.ts'
 import { refused } from './refused.ts'
 
-export type Prepared<T> = { readonly value: T } | { readonly failure: PublishResult }
+export type PreparedTopic<T> = { readonly value: T } | { readonly failure: PublishResult }
 
 /**
  * Calls `prepare` once for each topic of a batch. If a topic fails, its entry contains `failure`, the result
@@ -16,14 +16,14 @@ export async function prepareTopics<T>(
   batch: readonly Message[],
   prepare: (topic: string) => Promise<T>,
   signal: AbortSignal,
-): Promise<ReadonlyMap<string, Prepared<T>>> {
+): Promise<ReadonlyMap<string, PreparedTopic<T>>> {
   const topics = [...new Set(batch.map((m) => m.topic))].filter((topic) => isName('topic', topic) === true)
   const results = await orAbort(Promise.allSettled(topics.map(prepare)), signal)
   const retryable = results.filter((result) => result.status === 'rejected' && !isPermanent(result.reason))
   if (topics.length > 0 && retryable.length === topics.length)
     throw (retryable[0] as PromiseRejectedResult).reason
   return new Map(
-    topics.map((topic, i): [string, Prepared<T>] => {
+    topics.map((topic, i): [string, PreparedTopic<T>] => {
       const result = results[i] as PromiseSettledResult<T>
       if (result.status === 'fulfilled') return [topic, { value: result.value }]
       return [topic, { failure: failureOf(broker, result.reason) }]

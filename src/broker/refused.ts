@@ -2,7 +2,11 @@ import { HoldfastError } from '../core/errors.ts'
 import type { PublishResult } from './broker.ts'
 
 /** Returns the result for a message that the broker can never accept, for example because it is too large. */
-export function neverAccepted(broker: string, reason: string, options: ErrorOptions = {}): PublishResult {
+export function refusedPermanently(
+  broker: string,
+  reason: string,
+  options: ErrorOptions = {},
+): PublishResult {
   return { ...refused(broker, reason, options), isFinal: true }
 }
 

@@ -3,8 +3,8 @@ import type { Broker, Message, PublishResult, SubscribeOptions } from './broker.
 import { checkSubscription } from './check.ts'
 import type { BrokerConnection } from './connection.ts'
 import type { BrokerLifecycle } from './lifecycle.ts'
-import { publishInTime } from './publish-in-time.ts'
-import { type LinkSubscription, type ServerConsumer, subscribeOver } from './subscription.ts'
+import { publishWithTimeout } from './publish-timeout.ts'
+import { openSubscription, type ServerConsumer, type ServerSubscription } from './subscription.ts'
 
 /** The parts of a broker that differ between Kafka, RabbitMQ and NATS. */
 export interface BrokerAdapter {
@@ -12,10 +12,10 @@ export interface BrokerAdapter {
   readonly partitions: number
   readonly publishTimeoutMs: number
   readonly clock: Clock
-  readonly life: BrokerLifecycle<LinkSubscription>
+  readonly lifecycle: BrokerLifecycle<ServerSubscription>
   readonly connection: BrokerConnection
   publish(batch: readonly Message[], signals: PublishSignals): Promise<PublishResult[]>
-  createLink(options: SubscribeOptions): ServerConsumer
+  createConsumer(options: SubscribeOptions): ServerConsumer
   /** Releases the adapter's resources, after all subscriptions and `publish` calls have ended. */
   close(): Promise<void>
 }
@@ -29,26 +29,34 @@ export interface PublishSignals {
 
 /** Builds a `Broker` from an adapter, adding validation, timeouts and an orderly shutdown. */
 export function serverBroker(adapter: BrokerAdapter): Broker {
-  const { name, partitions, publishTimeoutMs: timeoutMs, clock, life, connection, createLink } = adapter
-  const context = { life, connection, clock, prefetches: new Map<string, number>() }
-  const close = () => life.close(adapter.close)
+  const {
+    name,
+    partitions,
+    publishTimeoutMs: timeoutMs,
+    clock,
+    lifecycle,
+    connection,
+    createConsumer,
+  } = adapter
+  const context = { lifecycle, connection, clock, prefetches: new Map<string, number>() }
+  const close = () => lifecycle.close(adapter.close)
   return {
     name,
     partitions,
     timeoutMs,
 
     async publish(batch, { signal: callerSignal }) {
-      life.assertOpen()
+      lifecycle.assertOpen()
       callerSignal.throwIfAborted()
       const limits = { label: connection.label, clock, timeoutMs }
       const publish = (signal: AbortSignal) => adapter.publish(batch, { signal, callerSignal })
-      return life.publishing(publishInTime(limits, [callerSignal, life.signal], publish))
+      return lifecycle.trackPublish(publishWithTimeout(limits, [callerSignal, lifecycle.signal], publish))
     },
 
     async subscribe(options, deliver) {
-      life.assertOpen()
+      lifecycle.assertOpen()
       checkSubscription(options, partitions)
-      return subscribeOver({ options, createLink }, context, deliver)
+      return openSubscription({ options, createConsumer }, context, deliver)
     },
 
     close,

@@ -37,7 +37,7 @@ const CLOSE_MS = 5_000
 /** Reads one partition from a broker server. Each adapter implements this interface. */
 export interface ServerConsumer {
   /** Starts the consumer. Resolves when it is ready to receive messages. */
-  open(events: LinkEvents): Promise<void>
+  open(events: ServerConsumerEvents): Promise<void>
   /**
    * Stops the deliveries, and resolves when the server has received the pending acknowledgments. Must also
    * release the resources of a failed or unfinished `open`.
@@ -45,7 +45,7 @@ export interface ServerConsumer {
   close(): Promise<unknown>
 }
 
-export interface LinkEvents {
+export interface ServerConsumerEvents {
   /** Aborted when the consumer is closed or lost. */
   readonly signal: AbortSignal
   /** Returns true if the subscription drops all further deliveries from this consumer. */
@@ -56,21 +56,21 @@ export interface LinkEvents {
    */
   deliver(message: Message, redelivered: boolean, acknowledge: () => void): void
   /** Ends the subscription with an error, for example if the server has stopped delivering. */
-  lose(reason: unknown): void
+  fail(reason: unknown): void
 }
 
-export interface LinkSource {
+export interface SubscriptionRequest {
   readonly options: SubscribeOptions
-  readonly createLink: (options: SubscribeOptions) => ServerConsumer
+  readonly createConsumer: (options: SubscribeOptions) => ServerConsumer
 }
 
-export interface SubscriptionPlace {
+export interface SubscriptionContext {
   /**
    * The prefetch that `ByteLimit` last chose for each topic. New subscriptions start with this value, because
    * too many large messages can break the connection.
    */
   readonly prefetches: Map<string, number>
-  readonly life: BrokerLifecycle<LinkSubscription>
+  readonly lifecycle: BrokerLifecycle<ServerSubscription>
   readonly connection: BrokerConnection
   readonly clock: Clock
 }
@@ -79,85 +79,89 @@ export interface SubscriptionPlace {
  * Opens a server consumer and passes its messages to `deliver`. Rethrows permanent errors unchanged, and
  * wraps other errors in BROKER_UNAVAILABLE.
  */
-export async function subscribeOver(
-  source: LinkSource,
-  place: SubscriptionPlace,
+export async function openSubscription(
+  request: SubscriptionRequest,
+  context: SubscriptionContext,
   deliver: (delivery: Delivery) => void,
 ): Promise<Subscription> {
-  const { life, connection } = place
-  const subscription = new LinkSubscription(source, place, deliver)
+  const { lifecycle, connection } = context
+  const subscription = new ServerSubscription(request, context, deliver)
   try {
-    return await life.subscribing(subscription, () => subscription.start())
+    return await lifecycle.startSubscription(subscription, () => subscription.start())
   } catch (error) {
-    life.assertOpen()
+    lifecycle.assertOpen()
     throw brokerUnavailable(connection.label, error)
   }
 }
 
-export class LinkSubscription implements Subscription {
+export class ServerSubscription implements Subscription {
   readonly #done = deferred<void>()
   readonly done: Promise<void> = this.#done.promise
-  readonly #source: LinkSource
-  readonly #place: SubscriptionPlace
+  readonly #request: SubscriptionRequest
+  readonly #context: SubscriptionContext
   readonly #deliver: (delivery: Delivery) => void
   readonly #ended = new AbortController()
   #closed: Promise<void> | undefined
   #isLost = false
   #hasReleased = false
-  #link: ServerConsumer | undefined
-  #linkEnded = new AbortController()
-  #linkClosed: Promise<unknown> = Promise.resolve()
+  #consumer: ServerConsumer | undefined
+  #consumerEnded = new AbortController()
+  #consumerClosed: Promise<unknown> = Promise.resolve()
 
-  constructor(source: LinkSource, place: SubscriptionPlace, deliver: (delivery: Delivery) => void) {
-    this.#source = source
-    this.#place = place
+  constructor(
+    request: SubscriptionRequest,
+    context: SubscriptionContext,
+    deliver: (delivery: Delivery) => void,
+  ) {
+    this.#request = request
+    this.#context = context
     this.#deliver = deliver
   }
 
   async start(): Promise<void> {
-    const { connection, prefetches } = this.#place
+    const { connection, prefetches } = this.#context
     const { signal } = this.#ended
     await connection.ready(signal)
     const { lost } = connection
-    lost.addEventListener('abort', () => this.#lose(lost.reason), { once: true, signal })
-    const { topic, prefetch } = this.#source.options
-    await this.#openLink(Math.min(prefetch, prefetches.get(topic) ?? prefetch))
+    lost.addEventListener('abort', () => this.#fail(lost.reason), { once: true, signal })
+    const { topic, prefetch } = this.#request.options
+    await this.#openConsumer(Math.min(prefetch, prefetches.get(topic) ?? prefetch))
   }
 
-  async #openLink(prefetch: number): Promise<void> {
+  async #openConsumer(prefetch: number): Promise<void> {
     this.#ended.signal.throwIfAborted()
-    const { clock } = this.#place
-    const { options, createLink } = this.#source
+    const { clock } = this.#context
+    const { options, createConsumer } = this.#request
     const limit = new ByteLimit({ prefetch, prefetchMax: options.prefetch })
-    this.#linkEnded = new AbortController()
-    const { signal } = this.#linkEnded
-    this.#link = createLink({ ...options, prefetch })
-    const opening = this.#link.open({
+    this.#consumerEnded = new AbortController()
+    const { signal } = this.#consumerEnded
+    this.#consumer = createConsumer({ ...options, prefetch })
+    const opening = this.#consumer.open({
       signal,
-      isPaused: () => limit.wanted !== undefined,
+      isPaused: () => limit.nextPrefetch !== undefined,
       deliver: (message, redelivered, acknowledge) => this.#accept(limit, message, redelivered, acknowledge),
-      lose: (reason) => {
-        if (!signal.aborted) this.#lose(reason)
+      fail: (reason) => {
+        if (!signal.aborted) this.#fail(reason)
       },
     })
     await within(clock, OPEN_MS, orAbort(opening, this.#ended.signal))
   }
 
-  #closeLink(): Promise<unknown> {
-    const link = this.#link
-    this.#link = undefined
-    this.#linkEnded.abort(this.#ended.signal.reason)
-    if (link !== undefined) this.#linkClosed = within(this.#place.clock, CLOSE_MS, link.close())
-    return this.#linkClosed
+  #closeConsumer(): Promise<unknown> {
+    const consumer = this.#consumer
+    this.#consumer = undefined
+    this.#consumerEnded.abort(this.#ended.signal.reason)
+    if (consumer !== undefined) this.#consumerClosed = within(this.#context.clock, CLOSE_MS, consumer.close())
+    return this.#consumerClosed
   }
 
-  async #replaceLink(prefetch: number): Promise<void> {
+  async #replaceConsumer(prefetch: number): Promise<void> {
     if (this.#hasReleased)
       throw new Error(
         'cannot change the prefetch of a subscription that has released messages; subscribe again',
       )
-    await this.#closeLink()
-    await this.#openLink(prefetch)
+    await this.#closeConsumer()
+    await this.#openConsumer(prefetch)
   }
 
   close(): Promise<void> {
@@ -166,18 +170,18 @@ export class LinkSubscription implements Subscription {
   }
 
   async #close(): Promise<void> {
-    const { life } = this.#place
+    const { lifecycle } = this.#context
     this.#ended.abort(new DOMException('the subscription was closed', 'AbortError'))
-    life.forget(this)
-    const closing = this.#closeLink().catch(() => {})
+    lifecycle.forget(this)
+    const closing = this.#closeConsumer().catch(() => {})
     // A lost consumer gets no replies from the server, so waiting would only delay the next subscription.
     if (!this.#isLost) await closing
     this.#done.resolve()
   }
 
-  #lose(reason: unknown): void {
+  #fail(reason: unknown): void {
     if (this.#ended.signal.aborted) return
-    const error = brokerUnavailable(this.#place.connection.label, reason)
+    const error = brokerUnavailable(this.#context.connection.label, reason)
     this.#isLost = true
     this.#ended.abort(error)
     this.#done.reject(error)
@@ -185,18 +189,19 @@ export class LinkSubscription implements Subscription {
   }
 
   #accept(limit: ByteLimit, message: Message, redelivered: boolean, acknowledge: () => void): void {
-    if (this.#ended.signal.aborted || limit.wanted !== undefined) return
+    if (this.#ended.signal.aborted || limit.nextPrefetch !== undefined) return
     const bytes = bytesOf(message)
     limit.add(bytes)
-    if (limit.wanted !== undefined) this.#place.prefetches.set(this.#source.options.topic, limit.wanted)
+    if (limit.nextPrefetch !== undefined)
+      this.#context.prefetches.set(this.#request.options.topic, limit.nextPrefetch)
     let isSettled = false
     const settle = (act: () => void): void => {
       if (isSettled || this.#ended.signal.aborted) return
       isSettled = true
       act()
       limit.settle(bytes)
-      if (limit.wanted !== undefined && limit.isEmpty)
-        this.#replaceLink(limit.wanted).catch((error: unknown) => this.#lose(error))
+      if (limit.nextPrefetch !== undefined && limit.isEmpty)
+        this.#replaceConsumer(limit.nextPrefetch).catch((error: unknown) => this.#fail(error))
     }
     try {
       this.#deliver({
@@ -210,7 +215,7 @@ export class LinkSubscription implements Subscription {
           }),
       })
     } catch (error) {
-      this.#lose(error) // thrown by the subscriber
+      this.#fail(error) // thrown by the subscriber
     }
   }
 
@@ -218,7 +223,7 @@ export class LinkSubscription implements Subscription {
     try {
       acknowledge()
     } catch (error) {
-      this.#lose(error) // the driver throws if its connection is closed
+      this.#fail(error) // the driver throws if its connection is closed
     }
   }
 }

@@ -27,28 +27,28 @@ const neverAborted = { signal: new AbortController().signal }
 
 for (const { name, server } of servers) {
   describeWith(server, `the adapter for ${name}`, (url) => {
-    const ends: (() => Promise<unknown>)[] = []
+    const cleanups: (() => Promise<unknown>)[] = []
     afterEach(async () => {
-      for (const end of ends.splice(0)) await end()
+      for (const end of cleanups.splice(0)) await end()
     })
 
     async function open(options: Parameters<typeof openBroker>[1] = {}, at = url): Promise<Broker> {
       const { broker, close } = await openBroker(at, options)
-      ends.unshift(() => broker.close(), close)
+      cleanups.unshift(() => broker.close(), close)
       return broker
     }
 
     async function openThroughProxy(log: Log): Promise<{ broker: Broker; proxy: TcpProxy; address: string }> {
       const { hostname, port } = new URL(url)
       const proxy = await tcpProxy({ target: { host: hostname, port: Number(port) } })
-      ends.push(() => proxy.close())
+      cleanups.push(() => proxy.close())
       const given = new URL(url)
       given.host = `${proxy.host}:${proxy.port}`
       return { broker: await open({ log }, given.href), proxy, address: given.host }
     }
 
     it('ends a subscription when the connection breaks, and never exceeds the prefetch', async () => {
-      const { log } = listen()
+      const { log } = recordingLog()
       const { broker, proxy } = await openThroughProxy(log)
       const topic = randomUUID()
       let held: Delivery[] = []
@@ -79,7 +79,7 @@ for (const { name, server } of servers) {
     })
 
     it('lets a consumer handle each message once and in key order although connections break', async () => {
-      const { broker, proxy } = await openThroughProxy(listen().log)
+      const { broker, proxy } = await openThroughProxy(recordingLog().log)
       const topic = randomUUID()
       await using opened = await (stores[0] as (typeof stores)[number]).open()
       let start!: () => void
@@ -119,7 +119,7 @@ for (const { name, server } of servers) {
     })
 
     it('does not pile up messages in a slow consumer when connections break', async () => {
-      const { log } = listen()
+      const { log } = recordingLog()
       const { broker, proxy } = await openThroughProxy(log)
       const topic = randomUUID()
       await using opened = await (stores[1] as (typeof stores)[number]).open()
@@ -178,7 +178,7 @@ for (const { name, server } of servers) {
     })
 
     it('reports an unreachable server with its address', async () => {
-      const { log, lines } = listen()
+      const { log, lines } = recordingLog()
       const { broker, proxy, address } = await openThroughProxy(log)
       const topic = randomUUID()
       await (await broker.subscribe({ topic, group: 'g', partition: 0, prefetch: 1 }, () => {})).close()
@@ -201,10 +201,10 @@ for (const { name, server } of servers) {
     it('never stores a message in a partition that the consumers do not read', async () => {
       const [consumer, publisher] = [await open({ partitions: 4 }), await open({ partitions: 16 })]
       const topic = randomUUID()
-      const got = new Set<string>()
+      const received = new Set<string>()
       for (let partition = 0; partition < 4; partition++) {
         await consumer.subscribe({ topic, group: 'g', partition, prefetch: 50 }, (d) => {
-          got.add(d.message.id)
+          received.add(d.message.id)
           d.ack()
         })
       }
@@ -212,7 +212,7 @@ for (const { name, server } of servers) {
       const results = await publisher.publish(batch, neverAborted)
       const stored = batch.filter((_, i) => results[i]?.kind === 'stored').map(({ id }) => id)
       for (const result of results) expect(['stored', 'refused']).toContain(result.kind)
-      await until(() => stored.every((id) => got.has(id)))
+      await until(() => stored.every((id) => received.has(id)))
       const place = { topic, group: 'other', partition: 0, prefetch: 1 }
       await expect(publisher.subscribe(place, () => {})).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
       // A wrong number of partitions for one topic does not affect other topics.
@@ -229,7 +229,7 @@ for (const { name, server } of servers) {
 
 describeWith(await rabbitmqServer(), 'a wrong address of RabbitMQ', () => {
   it('is logged immediately without the password, and fails the first publish', async () => {
-    const { log, lines } = listen()
+    const { log, lines } = recordingLog()
     const { broker, close } = await openBroker('amqp://orders:secret@127.0.0.1:1', { log })
     try {
       const error = await broker.publish([message('t', 'a')], neverAborted).catch((e: unknown) => e)
@@ -245,7 +245,7 @@ describeWith(await rabbitmqServer(), 'a wrong address of RabbitMQ', () => {
   })
 })
 
-function listen(): { log: Log; lines: [string, string, unknown][] } {
+function recordingLog(): { log: Log; lines: [string, string, unknown][] } {
   const lines: [string, string, unknown][] = []
   const keep = (level: string) => (text: string, fields?: unknown) => void lines.push([level, text, fields])
   return { log: { debug: () => {}, info: keep('info'), warn: keep('warn'), error: keep('error') }, lines }

@@ -1,5 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { startPositionsTopic } from '../../src/broker/kafka/names.ts'
 import { encodeName } from '../../src/broker/names.ts'
 import { natsNames } from '../../src/broker/nats/names.ts'
 import { partitionOf } from '../../src/broker/partition.ts'
@@ -46,6 +47,7 @@ describe('names on the server', () => {
   })
 
   it('never change, because servers store them', () => {
+    expect(startPositionsTopic('holdfast')).toBe('holdfast.group--starts')
     expect(encodeName('order placed/ü~', 100)).toBe('order=20placed=2F=C3=BC=7E')
     expect(encodeName('x'.repeat(50), 45)).toBe('xxxx~77cf12060d47183ea8c40345e7389e7e05cb0753')
     expect(['a', 'order-17', 'ü', ''].map((key) => partitionOf(key, 8))).toEqual([4, 6, 5, 5])

@@ -8,13 +8,13 @@ import { until } from '../support/wait.ts'
 import { openBroker } from './open-broker.ts'
 
 describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
-  const ends: (() => Promise<unknown>)[] = []
+  const cleanups: (() => Promise<unknown>)[] = []
   afterEach(async () => {
-    for (const end of ends.splice(0)) await end()
+    for (const end of cleanups.splice(0)) await end()
   })
   async function open(): Promise<RabbitMqBroker> {
     const { broker, close } = await openBroker(url)
-    ends.push(() => broker.close(), close)
+    cleanups.push(() => broker.close(), close)
     return broker as RabbitMqBroker
   }
   const publish = (broker: RabbitMqBroker, batch: Message[]) =>
@@ -47,15 +47,15 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
   it('delivers to a second subscriber of a partition only after the first has closed', async () => {
     const [one, two] = [await open(), await open()]
     const topic = randomUUID()
-    const got: string[] = []
+    const received: string[] = []
     const at = { topic, group: 'g', prefetch: 10 }
     const partition = 0
     const first = await one.subscribe({ ...at, partition }, (d) => {
-      got.push(`first ${d.message.payload}`)
+      received.push(`first ${d.message.payload}`)
       if (d.message.payload === '1') d.ack()
     })
     await two.subscribe({ ...at, partition }, (d) => {
-      got.push(`second ${d.message.payload}`)
+      received.push(`second ${d.message.payload}`)
       d.ack()
     })
     const key = keyOfPartition0
@@ -63,10 +63,10 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
       one,
       ['1', '2', '3'].map((payload) => ({ ...message(topic, key), payload })),
     )
-    await until(() => got.length === 3)
+    await until(() => received.length === 3)
     await first.close()
-    await until(() => got.length === 5)
-    expect(got).toEqual(['first 1', 'first 2', 'first 3', 'second 2', 'second 3'])
+    await until(() => received.length === 5)
+    expect(received).toEqual(['first 1', 'first 2', 'first 3', 'second 2', 'second 3'])
   })
 })
 

@@ -1,5 +1,5 @@
 import type { BrokerServer, BrokerSetup } from '../contracts/broker.ts'
-import { hoarder } from './hoarding.ts'
+import { subscriberCrasher } from './crash-subscriber.ts'
 import { type OpenBroker, openBroker } from './open-broker.ts'
 
 /** Returns the contract suite's `setUp` function for a broker URL. Pass `server` if tests may kill it. */
@@ -12,7 +12,7 @@ export function setUpOn(url: string, server?: BrokerServer): () => Promise<Broke
         opened.push(one)
         return one.broker
       },
-      hoard: hoarder(url),
+      crashSubscriber: subscriberCrasher(url),
       ...(server && { server }),
       dispose: async () => {
         for (const { close } of opened) await close()

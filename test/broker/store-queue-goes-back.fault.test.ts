@@ -25,22 +25,22 @@ const kinds = {
 
 describe.each(Object.entries(kinds))('store queue on %s after a restore', (_kind, make) => {
   let url: string
-  const ends: (() => Promise<unknown>)[] = []
+  const cleanups: (() => Promise<unknown>)[] = []
 
   beforeEach(async () => {
     const made = await make()
     url = made.url
-    ends.push(made.remove)
+    cleanups.push(made.remove)
     await migrateQueue(url)
   })
   afterEach(async () => {
-    for (const end of ends.splice(0)) await end()
+    for (const end of cleanups.splice(0)) await end()
   })
 
   function open(options: StoreQueueOptions = {}, wrap = (store: Store) => store) {
     const { store, close } = openStore(url)
     const queue = storeQueue(wrap(store), { partitions: 1, log: silentLog, ...options })
-    ends.unshift(() => queue.close().then(close, close))
+    cleanups.unshift(() => queue.close().then(close, close))
     return queue
   }
 
@@ -71,7 +71,7 @@ describe.each(Object.entries(kinds))('store queue on %s after a restore', (_kind
       }
     }
     const running = run()
-    ends.unshift(async () => {
+    cleanups.unshift(async () => {
       isStopped = true
       await queue.close()
       await running

@@ -30,22 +30,22 @@ const kinds = {
 
 describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
   let store: Store
-  const ends: (() => Promise<unknown>)[] = []
+  const cleanups: (() => Promise<unknown>)[] = []
 
   beforeEach(async () => {
     const { url, remove } = await make()
     const opened = openStore(url)
     store = opened.store
-    ends.push(opened.close, remove)
+    cleanups.push(opened.close, remove)
     await migrate(store, [queueTables, fenceTables])
   })
   afterEach(async () => {
-    for (const end of ends.splice(0)) await end()
+    for (const end of cleanups.splice(0)) await end()
   })
 
   function open(options: StoreQueueOptions = {}) {
     const queue = storeQueue(store, { partitions: 2, ...options })
-    ends.unshift(() => queue.close())
+    cleanups.unshift(() => queue.close())
     return queue
   }
 
@@ -109,17 +109,17 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
       )
       const batch = Array.from({ length: 6 }, (_, i) => message(`${start}+${i}`))
       for (const one of batch) await queue.publish([one], { signal })
-      const got: Delivery[] = []
+      const received: Delivery[] = []
       const subscription = await queue.subscribe(
         { topic: 't', group: 'g', partition: 0, prefetch: 10 },
         (d) => {
-          got.push(d)
+          received.push(d)
           d.ack()
         },
       )
-      await until(() => got.length >= 6)
+      await until(() => received.length >= 6)
       await subscription.close()
-      expect(got.map((d) => d.message.id)).toEqual(batch.map((m) => m.id))
+      expect(received.map((d) => d.message.id)).toEqual(batch.map((m) => m.id))
       expect(await cursors()).toEqual([start + 6n])
     }
   })
@@ -131,10 +131,10 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
       keys.map((key, i) => message(`old ${i}`, key)),
       { signal },
     )
-    const got: string[] = []
+    const received: string[] = []
     const read = (partition: number) =>
       queue.subscribe({ topic: 't', group: 'g', partition, prefetch: 5, from: 'latest' }, (d) => {
-        got.push(d.message.id)
+        received.push(d.message.id)
         d.ack()
       })
     await read(0)
@@ -143,8 +143,8 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
       { signal },
     )
     await read(1)
-    await until(() => got.length >= 2)
-    expect(got.sort()).toEqual(['new 0', 'new 1'])
+    await until(() => received.length >= 2)
+    expect(received.sort()).toEqual(['new 0', 'new 1'])
   })
 
   it('never moves a cursor back when a replaced process stores its position late', async () => {
@@ -200,13 +200,13 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
     await age(60_000)
     expect(await queue.sweep()).toEqual({ removed: 6 }) // past retentionMaxMs
     await queue.publish([message('after')], { signal })
-    const got: string[] = []
+    const received: string[] = []
     await queue.subscribe({ topic: 't', group: 'slow', partition: 0, prefetch: 5 }, (d) => {
-      got.push(d.message.id)
+      received.push(d.message.id)
       d.ack()
     })
-    await until(() => got.length === 1)
-    expect(got).toEqual(['after'])
+    await until(() => received.length === 1)
+    expect(received).toEqual(['after'])
   })
 
   it('keeps all messages of a topic without groups', async () => {
@@ -222,15 +222,15 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
       Array.from({ length: 100 }, (_, i) => message(String(i))),
       { signal },
     )
-    const got: Delivery[] = []
+    const received: Delivery[] = []
     await queue.subscribe({ topic: 't', group: 'g', partition: 0, prefetch: 5 }, (d) => {
-      got.push(d)
-      if (got.length > 1) d.ack()
+      received.push(d)
+      if (received.length > 1) d.ack()
     })
-    await until(() => got.length === 20)
-    got[0]?.ack()
-    await until(() => got.length === 100)
-    expect(got.map((d) => d.message.id)).toEqual(Array.from({ length: 100 }, (_, i) => String(i)))
+    await until(() => received.length === 20)
+    received[0]?.ack()
+    await until(() => received.length === 100)
+    expect(received.map((d) => d.message.id)).toEqual(Array.from({ length: 100 }, (_, i) => String(i)))
   })
 
   it('costs one statement per poll for many idle partitions', async () => {
@@ -248,7 +248,7 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
         }, options),
     }
     const queue = storeQueue(counted, { partitions: 16, pollMinMs: 10, pollMaxMs: 10 })
-    ends.unshift(() => queue.close())
+    cleanups.unshift(() => queue.close())
     for (const topic of ['a', 'b'])
       for (let partition = 0; partition < 16; partition++)
         await queue.subscribe({ topic, group: 'g', partition, prefetch: 5 }, () => {})
@@ -259,32 +259,32 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
   })
 
   it('does not poll faster if it reads its own message before publish has returned', async () => {
-    let looks = 0
+    let polls = 0
     const seen: Delivery[] = []
     const late: Store = {
       ...store,
       transaction: async (work, options) => {
         const result = await store.transaction(work, options)
-        if (options?.readOnly) looks++
+        if (options?.readOnly) polls++
         else if (publishing) await until(() => seen.length === 1)
         return result
       },
     }
     let publishing = false
     const queue = storeQueue(late, { partitions: 1, pollMinMs: 1 })
-    ends.unshift(() => queue.close())
+    cleanups.unshift(() => queue.close())
     await queue.subscribe({ topic: 't', group: 'g', partition: 0, prefetch: 5 }, (delivery) => {
       seen.push(delivery)
       delivery.ack()
     })
-    await until(() => looks > 5)
+    await until(() => polls > 5)
     publishing = true
     await queue.publish([{ id: 'i', topic: 't', key: null, payload: '1', headers: {}, publishedAtMs: 0 }], {
       signal,
     })
     publishing = false
-    const [beganMs, before] = [store.clock.monotonic(), looks]
-    await until(() => looks >= before + 6)
+    const [beganMs, before] = [store.clock.monotonic(), polls]
+    await until(() => polls >= before + 6)
     // After a message from another process, six polls would take only 6 ms.
     expect(store.clock.monotonic() - beganMs).toBeGreaterThan(LINGER_MS)
   })
@@ -311,12 +311,12 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
     it('makes the offsets of a partition visible in order while publishers overlap', async () => {
       const queue = open({ partitions: 1 })
       await queue.publish([message('0')], { signal })
-      const got: string[] = []
+      const received: string[] = []
       await queue.subscribe({ topic: 't', group: 'g', partition: 0, prefetch: 50 }, (d) => {
-        got.push(d.message.id)
+        received.push(d.message.id)
         d.ack()
       })
-      await until(() => got.length === 1)
+      await until(() => received.length === 1)
       // A publisher that has taken its offset and not committed yet.
       let commit!: () => void
       const committing = new Promise<void>((resolve) => {
@@ -340,8 +340,8 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
       expect(stored).toBe(false)
       commit()
       await Promise.all([slow, fast])
-      await until(() => got.length === 3)
-      expect(got).toEqual(['0', 'slow', 'fast'])
+      await until(() => received.length === 3)
+      expect(received).toEqual(['0', 'slow', 'fast'])
     })
 
   async function waitingBackends(): Promise<number> {

@@ -2,12 +2,11 @@ import { afterEach, beforeEach, describe } from 'vitest'
 import type { Broker } from '../../src/broker/index.ts'
 import { describeCrashes } from './broker/crashes.ts'
 import { describeDelivery } from './broker/delivery.ts'
+import type { BrokerFixture, BrokerSetup } from './broker/fixture.ts'
 import { describeRefusals } from './broker/refusals.ts'
-import type { BrokerScene, BrokerSetup } from './broker/scene.ts'
 import { describeSettling } from './broker/settling.ts'
-import type { TestKit } from './test-kit.ts'
 
-export type { BrokerServer, BrokerSetup } from './broker/scene.ts'
+export type { BrokerServer, BrokerSetup } from './broker/fixture.ts'
 
 export interface BrokerContractOptions {
   /**
@@ -39,19 +38,19 @@ export function describeBrokerContract(
       await setup?.dispose()
       setup = undefined
     })
-    const scene: BrokerScene = {
+    const fixture: BrokerFixture = {
       get setup() {
         return setup as BrokerSetup
       },
       async open() {
-        const broker = await scene.setup.open()
+        const broker = await fixture.setup.open()
         brokers.push(broker)
         return broker
       },
     }
-    describeDelivery(scene)
-    describeSettling(scene)
-    describeRefusals(scene)
-    describeCrashes(scene, restarts)
+    describeDelivery(fixture)
+    describeSettling(fixture)
+    describeRefusals(fixture)
+    describeCrashes(fixture, restarts)
   })
 }

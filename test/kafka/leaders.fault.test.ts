@@ -7,7 +7,7 @@ import { publishUntilStored } from '../contracts/broker/publish.ts'
 import { readAll } from '../contracts/broker/read.ts'
 import type { OwnServer } from '../support/servers.ts'
 import { until } from '../support/wait.ts'
-import { describeKafka, open, operate, whileFrozen } from './world.ts'
+import { asOperator, describeKafka, open, whileFrozen } from './cluster.ts'
 
 await describeKafka('three nodes', { nodes: 3 }, (...nodes) => {
   it('loses nothing and keeps the order if the leader is frozen, and then killed ten times in a row', {
@@ -55,7 +55,7 @@ await describeKafka('three nodes', { nodes: 3 }, (...nodes) => {
 })
 
 async function leaderIfInSync(nodes: [OwnServer, ...OwnServer[]]): Promise<OwnServer | undefined> {
-  const { topics } = await operate(nodes[0].url, (c) => metadataV12.api.async(c, null))
+  const { topics } = await asOperator(nodes[0].url, (c) => metadataV12.api.async(c, null))
   if (topics.some(({ partitions }) => partitions.some(({ isrNodes }) => isrNodes.length < 3)))
     return undefined
   return nodes[topics.find(({ name }) => name === 'holdfast.t')?.partitions[0]?.leaderId ?? -1]

@@ -13,7 +13,7 @@ import { readAll, readPartition } from '../contracts/broker/read.ts'
 import { startDemo } from '../demo/start-demo.ts'
 import { findBinary } from '../support/servers.ts'
 import { until } from '../support/wait.ts'
-import { createTopic, describeKafka, hostOf, open, operate, setOffset, whileFrozen } from './world.ts'
+import { asOperator, createTopic, describeKafka, hostOf, open, setOffset, whileFrozen } from './cluster.ts'
 
 const { signal } = new AbortController()
 
@@ -55,7 +55,7 @@ async function produceJavaSnappy(url: string, topic: string): Promise<void> {
     return Buffer.concat([head, block])
   })
   const records = [{ topic: `holdfast.${topic}`, value: Buffer.from('1') }]
-  await operate(url, (c) =>
+  await asOperator(url, (c) =>
     driver.produceV9.api.async(c, -1, 30_000, records, { compression: 'snappy' }),
   ).finally(() => framed.mockRestore())
 }
@@ -64,10 +64,10 @@ const change = () => ({ 'log.cleaner.backoff.ms': 200 })
 
 await describeKafka('one node', { change }, (node) => {
   const { url } = node
-  const scene = () => ({ broker: open(url), topic: randomTopic() })
+  const createFixture = () => ({ broker: open(url), topic: randomTopic() })
 
   it('refuses a topic with a different number of partitions, and names the remedy', async () => {
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     await open(url, { partitions: 2 }).declare({ topic })
     await expect(readAll(broker, topic, 'g')).rejects.toThrow('set the option partitions to 2')
     const results = await broker.publish([message(topic, 'a'), message('t', 'a'), message('t', 'b')], {
@@ -77,7 +77,7 @@ await describeKafka('one node', { change }, (node) => {
   })
 
   it('permanently refuses an oversized message, and skips later messages with its key', async () => {
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     const other = randomTopic()
     await createTopic(url, topic, { 'max.message.bytes': '2000' })
     const large = { ...message(topic, 'a'), payload: '1'.repeat(3_000) }
@@ -116,7 +116,7 @@ await describeKafka('one node', { change }, (node) => {
   )
 
   it('limits the bytes of unsettled messages', async () => {
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     const batch = messages(topic, 24, 1).map((m) => ({ ...m, payload: '1'.repeat(900_000) }))
     await publishUntilStored(broker, batch)
     const reader = await readPartition(broker, topic, 'g', 0, { settle: false })
@@ -130,7 +130,7 @@ await describeKafka('one node', { change }, (node) => {
 
   it('exchanges keys, values and headers with kcat', async ({ skip }) => {
     skip(findBinary('kcat') === undefined, 'kcat is not installed')
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     const kcat = (args: string, input: string | Buffer = '') =>
       String(
         execFileSync('kcat', ['-b', hostOf(url), '-t', `holdfast.${topic}`, ...args.split(' ')], { input }),
@@ -155,20 +155,20 @@ await describeKafka('one node', { change }, (node) => {
 
   const codecs = ['gzip', 'lz4', ...('zstdDecompressSync' in zlib ? ['zstd'] : [])]
   it.each(codecs)('reads records that Java has compressed with %s', async (codec) => {
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     await createTopic(url, topic, { 'compression.type': codec })
     const batch = [...(await fill(broker, topic, 1_000)), ...(await fill(broker, topic, 1_000))]
     expect(await drain(broker, topic)).toEqual(batch)
   })
 
   it('names the remedy if the driver cannot decompress a batch', async () => {
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     await createTopic(url, topic, { 'compression.type': 'snappy' })
     await expect(drain(broker, topic)).rejects.toThrow('needs @platformatic/kafka 2.15')
   })
 
   it('delivers up to a batch that it cannot decompress, and lets an operator skip that batch', async () => {
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     const before = [...(await fill(broker, topic, 2)), ...(await fill(broker, topic, 2))]
     await produceJavaSnappy(url, topic)
     const after = await fill(broker, topic, 2)
@@ -186,16 +186,16 @@ await describeKafka('one node', { change }, (node) => {
   })
 
   it('starts at the end even if it cannot decompress the last batch', async () => {
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     await fill(broker, topic, 1)
     await produceJavaSnappy(url, topic)
     expect(await drain(broker, topic, 'latest')).toEqual([])
-    await operate(url, (c) => driver.deleteGroupsV2.api.async(c, ['holdfast.g']))
+    await asOperator(url, (c) => driver.deleteGroupsV2.api.async(c, ['holdfast.g']))
     expect(await drain(open(url), topic, 'latest')).toEqual([])
   })
 
   it('reads across the gaps that compaction leaves', async () => {
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     const eager = { 'segment.ms': '1', 'min.cleanable.dirty.ratio': '0' }
     await createTopic(url, topic, { 'cleanup.policy': 'compact', ...eager })
     await drain(broker, topic)
@@ -213,9 +213,9 @@ await describeKafka('one node', { change }, (node) => {
   })
 
   it('skips aborted transactions and their markers', async () => {
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     await drain(broker, topic)
-    await operate(url, async (c) => {
+    await asOperator(url, async (c) => {
       const name = `holdfast.${topic}`
       await until(() => driver.findCoordinatorV4.api.async(c, 1, [name]))
       for (const [i, commits] of [true, false, true, false].entries()) {
@@ -246,14 +246,14 @@ await describeKafka('one node', { change }, (node) => {
     await drain(broker, topic)
     const batch = await fill(broker, topic, 10)
     const cut = [{ name: `holdfast.${topic}`, partitions: [{ partitionIndex: 0, offset: 5n }] }]
-    await operate(url, (c) => driver.deleteRecordsV2.api.async(c, cut, 30_000))
+    await asOperator(url, (c) => driver.deleteRecordsV2.api.async(c, cut, 30_000))
     expect(await broker.backlog({ topic, group: 'g' })).toBe(6)
     expect(await drain(broker, topic)).toEqual(batch.slice(4))
     expect(log.error).toHaveBeenCalledOnce()
   })
 
   it('follows an offset that an operator has set', async () => {
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     const batch = await fill(broker, topic, 10)
     await drain(broker, topic)
     await setOffset(url, topic, 7n)
@@ -261,7 +261,7 @@ await describeKafka('one node', { change }, (node) => {
   })
 
   it.each([1n, 100n])('skips nothing if an offset was set %s beyond the end', async (beyond) => {
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     await drain(broker, topic)
     await setOffset(url, topic, 1n + beyond)
     const reader = await readAll(broker, topic, 'g')
@@ -273,7 +273,7 @@ await describeKafka('one node', { change }, (node) => {
     await drain(open(url), topic)
     await fill(open(url), topic, 10)
     const cut = [{ name: `holdfast.${topic}`, partitions: [{ partitionIndex: 0, offset: 5n }] }]
-    await operate(url, (c) => driver.deleteRecordsV2.api.async(c, cut, 30_000))
+    await asOperator(url, (c) => driver.deleteRecordsV2.api.async(c, cut, 30_000))
     const commit = vi.fn(driver.offsetCommitV8.api.async).mockImplementationOnce(async (...args) => {
       await driver.offsetCommitV8.api.async(...args)
       throw new Error('the reply was lost')
@@ -288,11 +288,11 @@ await describeKafka('one node', { change }, (node) => {
   })
 
   it('skips nothing if a replaced subscriber commits an offset of a deleted topic', async () => {
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     await fill(broker, topic, 6)
     const zombie = await readPartition(open(url), topic, 'g', 0, { settle: false, prefetch: 3 })
     await zombie.until(3)
-    await operate(url, (c) => driver.deleteTopicsV6.api.async(c, [{ name: `holdfast.${topic}` }], 30_000))
+    await asOperator(url, (c) => driver.deleteTopicsV6.api.async(c, [{ name: `holdfast.${topic}` }], 30_000))
     await until(() => createTopic(url, topic, {}).then(() => true))
     const batch = await fill(broker, topic, 6)
     for (const delivery of zombie.deliveries) delivery.ack()
@@ -336,10 +336,10 @@ await describeKafka('one node', { change }, (node) => {
   })
 
   it.each(['offsets', 'topic'])('does not start at the end again after the loss of its %s', async (lost) => {
-    const { broker, topic } = scene()
+    const { broker, topic } = createFixture()
     await fill(broker, topic, 3)
     expect(await drain(broker, topic, 'latest')).toEqual([])
-    await operate(url, async (c) => {
+    await asOperator(url, async (c) => {
       if (lost === 'offsets') return driver.deleteGroupsV2.api.async(c, ['holdfast.g'])
       await driver.deleteTopicsV6.api.async(c, [{ name: `holdfast.${topic}` }], 30_000)
       return until(() => createTopic(url, topic, {}).then(() => true))

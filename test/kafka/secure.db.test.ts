@@ -16,7 +16,7 @@ import type { KafkaServerOptions } from '../support/kafka.ts'
 import { freePorts } from '../support/ports.ts'
 import { runFolder } from '../support/servers.ts'
 import { until } from '../support/wait.ts'
-import { describeKafka, open, operate } from './world.ts'
+import { asOperator, describeKafka, open } from './cluster.ts'
 
 type Rule = Parameters<typeof createAclsV3.createRequest>[0][number]
 
@@ -59,7 +59,7 @@ await describeKafka('TLS, SASL and ACLs', { change }, ({ url }) => {
         host: '*',
         permissionType: AclPermissionTypes.ALLOW,
       }
-      return operate(url, (c) =>
+      return asOperator(url, (c) =>
         createAclsV3.api.async(
           c,
           operations.map((operation) => ({ ...rule, operation })),

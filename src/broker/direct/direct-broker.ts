@@ -51,11 +51,11 @@ const STORED: PublishResult = Object.freeze({ kind: 'stored' })
 export function directBroker(options: DirectBrokerOptions): Broker {
   const { handle, concurrency, timeoutMs, clock } = resolveOptions('directBroker', Options, options)
   /** Calls that have timed out but are still running. Each entry is a message's key, or else its id. */
-  const late = new Set<string>()
+  const timedOut = new Set<string>()
 
   /** Calls `handle`. If `handle` is synchronous, returns the result directly instead of a promise. */
   function call(message: Message, publishing: AbortSignal): PublishResult | Promise<PublishResult> {
-    if (late.size > 0 && late.has(nameOf(message)))
+    if (timedOut.size > 0 && timedOut.has(nameOf(message)))
       return toRefusal(new HoldfastError('HANDLER_TIMEOUT', { timeoutMs }))
     const context = new CallContext(publishing)
     try {
@@ -64,8 +64,8 @@ export function directBroker(options: DirectBrokerOptions): Broker {
       const ended = Promise.resolve(returned)
       return within(clock, timeoutMs, ended, () => {
         const error = new HoldfastError('HANDLER_TIMEOUT', { timeoutMs })
-        late.add(nameOf(message))
-        const forget = (): boolean => late.delete(nameOf(message))
+        timedOut.add(nameOf(message))
+        const forget = (): boolean => timedOut.delete(nameOf(message))
         ended.then(forget, forget)
         context.abort(error)
         return error
@@ -107,7 +107,7 @@ function toRefusal(error: unknown): PublishResult {
 /** The second argument of `handle`. Creates the combined signal only if `handle` reads it. */
 class CallContext {
   readonly #publishing: AbortSignal
-  readonly #late = new AbortController()
+  readonly #timedOut = new AbortController()
   #signal: AbortSignal | undefined
 
   constructor(publishing: AbortSignal) {
@@ -115,12 +115,12 @@ class CallContext {
   }
 
   get signal(): AbortSignal {
-    this.#signal ??= AbortSignal.any([this.#publishing, this.#late.signal])
+    this.#signal ??= AbortSignal.any([this.#publishing, this.#timedOut.signal])
     return this.#signal
   }
 
   abort(error: unknown): void {
-    this.#late.abort(error)
+    this.#timedOut.abort(error)
   }
 }
 

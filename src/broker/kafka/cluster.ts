@@ -1,17 +1,17 @@
 import { orAbort } from '../../core/abort.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
-import { OncePerKey } from '../once.ts'
+import { OncePerKey } from '../once-per-key.ts'
 import { brokerUnavailable } from '../unavailable.ts'
 import { explain, hasCode, replyIn } from './errors.ts'
 import type { KafkaAddress, Replies } from './kafka-client.ts'
-import { formatAddress, Wire, type WireOptions } from './wire.ts'
+import { formatAddress, NodeConnection, type NodeConnectionOptions } from './node-connection.ts'
 
 /** Shorter than the timeout for opening a subscription, so that the caller sees Kafka's error instead. */
 const RETRY_MS = 8_000
 const PAUSE_MIN_MS = 20
 const PAUSE_MAX_MS = 500
 /** These errors last until an operator acts. Retries would only delay the other topics of a batch. */
-const LASTING = [
+const NOT_RETRYABLE = [
   'GROUP_AUTHORIZATION_FAILED',
   'TOPIC_AUTHORIZATION_FAILED',
   'INVALID_REPLICATION_FACTOR',
@@ -19,16 +19,16 @@ const LASTING = [
 
 /** The nodes of a cluster, and the connections that publishers and subscriptions share. */
 export class Cluster {
-  readonly options: WireOptions
+  readonly options: NodeConnectionOptions
   readonly label: string
   readonly #bootstrap: readonly KafkaAddress[]
-  readonly #wires = new Map<string, Wire>()
+  readonly #connections = new Map<string, NodeConnection>()
   readonly #coordinators = new OncePerKey<KafkaAddress>()
   #nodes: readonly KafkaAddress[] = []
   #preferred: KafkaAddress | undefined
   #isClosed = false
 
-  constructor(bootstrap: readonly KafkaAddress[], options: WireOptions) {
+  constructor(bootstrap: readonly KafkaAddress[], options: NodeConnectionOptions) {
     this.options = options
     this.label = `kafka at ${bootstrap.map(formatAddress).join(',')}`
     this.#bootstrap = bootstrap
@@ -38,34 +38,34 @@ export class Cluster {
    * Returns a shared connection to a node. Each purpose has its own connection, because a write that waits
    * for replicas delays all later requests on its connection.
    */
-  wire(purpose: 'metadata' | 'produce' | 'offsets', address: KafkaAddress): Wire {
+  connectionTo(purpose: 'metadata' | 'produce' | 'offsets', address: KafkaAddress): NodeConnection {
     if (this.#isClosed) throw new HoldfastError('BROKER_CLOSED', { broker: 'kafka' })
     const key = `${purpose} ${formatAddress(address)}`
-    const known = this.#wires.get(key)
+    const known = this.#connections.get(key)
     if (known?.isClosed === false) return known
-    const wire = new Wire(address, this.options)
-    this.#wires.set(key, wire)
-    return wire
+    const connection = new NodeConnection(address, this.options)
+    this.#connections.set(key, connection)
+    return connection
   }
 
-  learn(nodes: readonly KafkaAddress[]): void {
+  updateNodes(nodes: readonly KafkaAddress[]): void {
     if (nodes.length > 0) this.#nodes = nodes
   }
 
   /** Switches to a random node, because a node that is cut off from the cluster reports outdated leaders. */
-  rotate(): void {
+  switchNode(): void {
     this.#preferred = this.#nodes[Math.floor(this.options.clock.random() * this.#nodes.length)]
   }
 
   /** Tries the nodes in turn until one replies. Throws BROKER_UNAVAILABLE if all are unreachable. */
-  async onAnyNode<T>(ask: (wire: Wire) => Promise<T>): Promise<T> {
+  async onAnyNode<T>(ask: (connection: NodeConnection) => Promise<T>): Promise<T> {
     const candidates = [this.#preferred ?? [], this.#nodes, this.#bootstrap].flat()
     const reasons: string[] = []
     for (const address of new Map(candidates.map((node) => [formatAddress(node), node])).values()) {
-      const wire = this.wire('metadata', address)
+      const connection = this.connectionTo('metadata', address)
       this.#preferred = address
       try {
-        return await ask(wire)
+        return await ask(connection)
       } catch (error) {
         if (replyIn(error) !== undefined) throw error
         reasons.push(explain(error))
@@ -81,10 +81,12 @@ export class Cluster {
   ): Promise<Replies[Name]> {
     try {
       const address = await this.#coordinators.run(group, async () => {
-        const reply = await this.onAnyNode((wire) => wire.request('findCoordinatorV4', 0, [group]))
+        const reply = await this.onAnyNode((connection) =>
+          connection.request('findCoordinatorV4', 0, [group]),
+        )
         return reply.coordinators[0]
       })
-      return await this.wire('offsets', address).request(name, ...args)
+      return await this.connectionTo('offsets', address).request(name, ...args)
     } catch (error) {
       this.#coordinators.forget(group)
       throw error
@@ -104,7 +106,7 @@ export class Cluster {
       } catch (error) {
         signal?.throwIfAborted()
         if (isHoldfastError(error)) throw error
-        if (clock.monotonic() > endMs || hasCode(error, ...LASTING)) throw this.unavailable(error)
+        if (clock.monotonic() > endMs || hasCode(error, ...NOT_RETRYABLE)) throw this.unavailable(error)
       }
       await this.backOff(failures, signal)
     }
@@ -113,7 +115,7 @@ export class Cluster {
   async backOff(failures: number, signal: AbortSignal | undefined): Promise<void> {
     const { clock } = this.options
     const pauseMs = Math.min(PAUSE_MAX_MS, PAUSE_MIN_MS * 2 ** failures)
-    if (pauseMs === PAUSE_MAX_MS) this.rotate()
+    if (pauseMs === PAUSE_MAX_MS) this.switchNode()
     await clock.sleep(pauseMs * (0.5 + clock.random() / 2), signal)
   }
 
@@ -124,6 +126,6 @@ export class Cluster {
 
   close(): void {
     this.#isClosed = true
-    for (const wire of this.#wires.values()) wire.close()
+    for (const connection of this.#connections.values()) connection.close()
   }
 }

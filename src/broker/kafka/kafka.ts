@@ -13,26 +13,26 @@ import {
   valueThat,
 } from '../../core/option-schemas.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
-import { checkMessage, declaredGroup, declaredTopic, prefixOf } from '../check.ts'
+import { checkMessage, prefixSchema, resolveGroupOptions, resolveTopicOptions } from '../check.ts'
 import { BrokerConnection } from '../connection.ts'
 import { BrokerLifecycle } from '../lifecycle.ts'
 import { partitionOfMessage } from '../partition.ts'
-import { type Prepared, prepareTopics } from '../prepare-topics.ts'
-import { neverAccepted } from '../refused.ts'
+import { type PreparedTopic, prepareTopics } from '../prepare-topics.ts'
+import { refusedPermanently } from '../refused.ts'
 import { type PublishSignals, serverBroker } from '../server-broker.ts'
-import type { LinkSubscription } from '../subscription.ts'
+import type { ServerSubscription } from '../subscription.ts'
 import { Cluster } from './cluster.ts'
+import { KafkaConsumer } from './consumer.ts'
 import { bytesOf, toKafka } from './envelope.ts'
 import type { KafkaAddress, KafkaDriverLike } from './kafka-client.ts'
-import { KafkaLink } from './link.ts'
-import { startsName, topicName } from './names.ts'
+import { startPositionsTopic, topicName } from './names.ts'
+import { parseKafkaAddress } from './node-connection.ts'
 import { type GroupPartition, readProgress } from './offsets.ts'
 import { Producer } from './producer.ts'
 import { KafkaReader } from './reader.ts'
 import type { RoundEntry } from './rounds.ts'
-import { Starts } from './starts.ts'
+import { StartPositions } from './start-positions.ts'
 import { KafkaTopics, type TopicSettings } from './topics.ts'
-import { parseKafkaAddress } from './wire.ts'
 
 export interface KafkaOptions {
   /** `host:port` of one or more nodes. */
@@ -76,7 +76,7 @@ const Options = v.object({
   ),
   clientId: v.optional(storedName(), 'holdfast'),
   partitions: v.optional(count(1, 1_000), 8),
-  prefix: v.optional(prefixOf(/^[A-Za-z0-9-]{1,40}$/, 'letters, digits and -'), 'holdfast'),
+  prefix: v.optional(prefixSchema(/^[A-Za-z0-9-]{1,40}$/, 'letters, digits and -'), 'holdfast'),
   replicas: v.optional(count(1, 9)),
   retentionMs: v.optional(count(1, Number.MAX_SAFE_INTEGER)),
   publishTimeoutMs: v.optional(durationMs(), 10_000),
@@ -115,8 +115,8 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
   })
   const topics = new KafkaTopics(cluster, settingsOf)
   const producer = new Producer(cluster, topics)
-  const starts = new Starts({ cluster, topics, producer, topic: startsName(prefix) })
-  const life = new BrokerLifecycle<LinkSubscription>('kafka')
+  const startPositions = new StartPositions({ cluster, topics, producer, topic: startPositionsTopic(prefix) })
+  const lifecycle = new BrokerLifecycle<ServerSubscription>('kafka')
   // Used only to name the cluster in errors. Each KafkaConsumer detects the loss of its own connection.
   const connection = new BrokerConnection({
     broker: 'kafka',
@@ -131,32 +131,38 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
       partitions,
       publishTimeoutMs,
       clock,
-      life,
+      lifecycle,
       connection,
       publish,
-      createLink,
+      createConsumer,
       close: async () => cluster.close(),
     }),
 
     async declare(options) {
-      life.assertOpen()
-      const { topic } = declaredTopic('kafka.declare', options)
+      lifecycle.assertOpen()
+      const { topic } = resolveTopicOptions('kafka.declare', options)
       topics.forget(topicName(prefix, topic))
-      await prepare(topic, life.signal)
+      await prepare(topic, lifecycle.signal)
     },
 
     async backlog(options) {
-      life.assertOpen()
-      const names = declaredGroup('kafka.backlog', options)
+      lifecycle.assertOpen()
+      const names = resolveGroupOptions('kafka.backlog', options)
       let sum = 0
       for (let partition = 0; partition < partitions; partition++)
-        sum += await cluster.retry(() => lagOf(placeOf({ ...names, partition })), life.signal)
+        sum += await cluster.retry(() => lagOf(groupPartitionOf({ ...names, partition })), lifecycle.signal)
       return sum
     },
   }
 
-  function createLink(options: SubscribeOptions): KafkaLink {
-    return new KafkaLink(options, { cluster, topics, starts, log, place: placeOf(options) })
+  function createConsumer(options: SubscribeOptions): KafkaConsumer {
+    return new KafkaConsumer(options, {
+      cluster,
+      topics,
+      startPositions,
+      log,
+      groupPartition: groupPartitionOf(options),
+    })
   }
 
   async function publish(batch: readonly Message[], { signal }: PublishSignals): Promise<PublishResult[]> {
@@ -169,15 +175,15 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
 
   function contentOf(
     message: Message,
-    prepared: ReadonlyMap<string, Prepared<string>>,
+    prepared: ReadonlyMap<string, PreparedTopic<string>>,
   ): RoundEntry['content'] {
     const check = checkMessage(message)
-    if (check !== true) return neverAccepted('kafka', check)
-    const topic = prepared.get(message.topic) as Prepared<string>
+    if (check !== true) return refusedPermanently('kafka', check)
+    const topic = prepared.get(message.topic) as PreparedTopic<string>
     if ('failure' in topic) return topic.failure
     const record = toKafka(message, topic.value, partitionOfMessage(message, partitions))
     if (bytesOf(record) <= settings.messageBytesMax) return record
-    return neverAccepted('kafka', 'it is larger than the option messageBytesMax')
+    return refusedPermanently('kafka', 'it is larger than the option messageBytesMax')
   }
 
   /** Creates the topic if it does not exist, and returns its name on the server. */
@@ -187,17 +193,17 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
     return name
   }
 
-  async function lagOf(place: GroupPartition): Promise<number> {
-    const progress = await readProgress(cluster, place)
+  async function lagOf(groupPartition: GroupPartition): Promise<number> {
+    const progress = await readProgress(cluster, groupPartition)
     if (progress === undefined) return 0
-    topics.forget(place.topic)
-    const leader = await topics.leader(place.topic, place.partition)
-    const reader = new KafkaReader(leader, cluster.wire('metadata', leader.address))
+    topics.forget(groupPartition.topic)
+    const leader = await topics.leader(groupPartition.topic, groupPartition.partition)
+    const reader = new KafkaReader(leader, cluster.connectionTo('metadata', leader.address))
     const next = (await reader.verify(progress)) ?? (await reader.start())
     return Math.max(0, Number((await reader.offset('end')) - next.offset))
   }
 
-  function placeOf({
+  function groupPartitionOf({
     topic,
     group,
     partition,
@@ -207,7 +213,7 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
 
   function settingsOf(name: string): TopicSettings {
     const { replicas, retentionMs } = settings
-    if (name === startsName(prefix))
+    if (name === startPositionsTopic(prefix))
       return { partitions: 1, replicas, configs: { 'cleanup.policy': 'compact' } }
     const retention = retentionMs === undefined ? {} : { 'retention.ms': String(retentionMs) }
     return { partitions, replicas, configs: { 'cleanup.policy': 'delete', ...retention } }

@@ -14,6 +14,6 @@ export function topicName(prefix: string, topic: string): string {
 }
 
 /** Returns the name of the topic that stores the groups' start positions. It never equals a `topicName`. */
-export function startsName(prefix: string): string {
+export function startPositionsTopic(prefix: string): string {
   return `${prefix}.group--starts`
 }

@@ -15,13 +15,13 @@ import { randomInt } from 'node:crypto'
 import { orAbort } from '../../core/abort.ts'
 import { HoldfastError, isPermanent } from '../../core/errors.ts'
 import type { PublishResult } from '../broker.ts'
-import { neverAccepted, refused } from '../refused.ts'
+import { refused, refusedPermanently } from '../refused.ts'
 import type { Cluster } from './cluster.ts'
 import { type CodeName, nameOfCode, replyIn } from './errors.ts'
 import type { Replies } from './kafka-client.ts'
+import type { NodeConnection } from './node-connection.ts'
 import { type ProduceBatch, type RoundEntry, Rounds } from './rounds.ts'
 import type { KafkaTopics } from './topics.ts'
-import type { Wire } from './wire.ts'
 
 const ACKS_ALL = -1
 /** Kafka's protocol limits epochs to 15 bits and sequence numbers to 31 bits. */
@@ -30,7 +30,7 @@ const SEQUENCE_MAX = 2 ** 30
 
 interface Identity {
   readonly producerId: bigint
-  readonly issuedOver: Wire
+  readonly issuedOver: NodeConnection
   readonly producerEpoch: number
   readonly sequences: Map<string, number>
 }
@@ -87,9 +87,9 @@ export class Producer {
   }
 
   #newIdentity(): Promise<Identity> {
-    return this.#cluster.onAnyNode(async (wire) => {
-      const { producerId } = await wire.request('initProducerIdV4', null, 60_000, -1n, -1)
-      return { producerId, issuedOver: wire, producerEpoch: randomInt(EPOCH_MAX), sequences: new Map() }
+    return this.#cluster.onAnyNode(async (connection) => {
+      const { producerId } = await connection.request('initProducerIdV4', null, 60_000, -1n, -1)
+      return { producerId, issuedOver: connection, producerEpoch: randomInt(EPOCH_MAX), sequences: new Map() }
     })
   }
 
@@ -100,31 +100,37 @@ export class Producer {
     signal: AbortSignal,
   ): Promise<Outcome[]> {
     const unsent: Outcome[] = []
-    const requests = new Map<Wire, ProduceBatch[]>()
+    const requests = new Map<NodeConnection, ProduceBatch[]>()
     await Promise.all(
       batches.map(async (batch) => {
         try {
           const { address } = await this.#topics.leader(batch.topic, batch.partition)
-          const wire = this.#cluster.wire('produce', address)
-          requests.set(wire, [...(requests.get(wire) ?? []), batch])
+          const connection = this.#cluster.connectionTo('produce', address)
+          requests.set(connection, [...(requests.get(connection) ?? []), batch])
         } catch (error) {
           unsent.push({ batch, error })
         }
       }),
     )
     signal.throwIfAborted()
-    const sent = await Promise.all([...requests].map(([wire, own]) => this.#produce(wire, own, identity)))
+    const sent = await Promise.all(
+      [...requests].map(([connection, own]) => this.#produce(connection, own, identity)),
+    )
     return [...unsent, ...sent.flat()]
   }
 
-  async #produce(wire: Wire, batches: readonly ProduceBatch[], identity: Identity): Promise<Outcome[]> {
+  async #produce(
+    connection: NodeConnection,
+    batches: readonly ProduceBatch[],
+    identity: Identity,
+  ): Promise<Outcome[]> {
     const { producerId, producerEpoch } = identity
     const records = batches.flatMap(({ entries }) => entries.map(({ content }) => content))
     const sequences = { getWithDefault: (slot: string) => identity.sequences.get(slot) ?? 0 }
     // Half of the request timeout, so that the server can report slow replicas before the request times out.
     const waitMs = Math.floor(this.#cluster.options.requestTimeoutMs / 2)
     let error: unknown
-    const reply = await wire
+    const reply = await connection
       .request('produceV9', ACKS_ALL, waitMs, records, { producerId, producerEpoch, sequences })
       .catch((thrown: unknown) => {
         error = thrown
@@ -172,7 +178,7 @@ function settle(rounds: Rounds, outcome: Outcome): boolean {
     case 'too-large':
       rounds.isolate(
         batch,
-        neverAccepted('kafka', 'it is larger than max.message.bytes of the topic', { cause }),
+        refusedPermanently('kafka', 'it is larger than max.message.bytes of the topic', { cause }),
       )
       return true
     case 'invalid':

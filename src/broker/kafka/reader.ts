@@ -13,8 +13,8 @@
  */
 import { hasCode, isUnreadable } from './errors.ts'
 import type { Fetched, RecordBatch, StoredRecord } from './kafka-client.ts'
+import type { NodeConnection } from './node-connection.ts'
 import type { PartitionLeader } from './topics.ts'
-import type { Wire } from './wire.ts'
 
 /** The server returns at least one record batch, whatever its size. */
 const FETCH_BYTES_MAX = 1024 * 1024
@@ -47,12 +47,12 @@ export interface FetchedItem {
 
 export class KafkaReader {
   readonly leader: PartitionLeader
-  readonly #wire: Wire
+  readonly #connection: NodeConnection
   #bytesMax = FETCH_BYTES_MAX
 
-  constructor(leader: PartitionLeader, wire: Wire) {
+  constructor(leader: PartitionLeader, connection: NodeConnection) {
     this.leader = leader
-    this.#wire = wire
+    this.#connection = connection
   }
 
   async offset(of: 'start' | 'end', isolation = READ_COMMITTED): Promise<bigint> {
@@ -60,7 +60,9 @@ export class KafkaReader {
     const partitions = [
       { partitionIndex: partition, currentLeaderEpoch: epoch, timestamp: of === 'start' ? -2n : -1n },
     ]
-    const reply = await this.#wire.request('listOffsetsV7', -1, isolation, [{ name: topic, partitions }])
+    const reply = await this.#connection.request('listOffsetsV7', -1, isolation, [
+      { name: topic, partitions },
+    ])
     return reply.topics[0].partitions[0].offset
   }
 
@@ -98,7 +100,7 @@ export class KafkaReader {
 
   async read(offset: bigint, waitMs: number): Promise<Iterable<FetchedItem>> {
     try {
-      return stepsOf(await this.#fetch(offset, waitMs, this.#bytesMax), offset)
+      return itemsOf(await this.#fetch(offset, waitMs, this.#bytesMax), offset)
     } catch (error) {
       if (!isUnreadable(error) || this.#bytesMax === ONE_BATCH) throw error
       // One unreadable batch fails the whole reply. Fetch single batches to read the records before it.
@@ -120,7 +122,7 @@ export class KafkaReader {
     ]
     const limits = [waitMs, 1, bytesMax]
     const withoutSession = [0, -1]
-    const reply = await this.#wire.request(
+    const reply = await this.#connection.request(
       'fetchV13',
       ...limits,
       READ_COMMITTED,
@@ -134,7 +136,7 @@ export class KafkaReader {
 }
 
 /** Skips transaction markers, aborted transactions, and the part of the first batch that precedes `from`. */
-function* stepsOf({ records, abortedTransactions }: Fetched, from: bigint): Generator<FetchedItem> {
+function* itemsOf({ records, abortedTransactions }: Fetched, from: bigint): Generator<FetchedItem> {
   const upcoming = [...(abortedTransactions ?? [])].sort((a, b) => Number(a.firstOffset - b.firstOffset))
   const aborting = new Set<bigint>()
   for (const batch of records ?? []) {

@@ -1,5 +1,5 @@
 import { HoldfastError } from '../../core/errors.ts'
-import { OncePerKey } from '../once.ts'
+import { OncePerKey } from '../once-per-key.ts'
 import type { Cluster } from './cluster.ts'
 import { CODES, explain, hasCode, replyIn } from './errors.ts'
 import type { KafkaAddress, Replies } from './kafka-client.ts'
@@ -69,14 +69,14 @@ export class KafkaTopics {
 
   async #describe(topic: string): Promise<Replies['metadataV12']> {
     const reply = await this.#cluster
-      .onAnyNode((wire) => wire.request('metadataV12', [topic], false, false))
+      .onAnyNode((connection) => connection.request('metadataV12', [topic], false, false))
       .catch((error: unknown) => {
         // Ignore errors of single partitions, such as a missing leader. The other partitions are usable.
         const partial = replyIn<Replies['metadataV12']>(error)
         if (partial?.topics[0].errorCode !== CODES.NONE) throw error
         return partial
       })
-    this.#cluster.learn(reply.brokers)
+    this.#cluster.updateNodes(reply.brokers)
     const actual = reply.topics[0].partitions.length
     const { partitions } = this.#settingsOf(topic)
     if (actual === partitions) return reply
@@ -98,8 +98,8 @@ export class KafkaTopics {
     }
     const { requestTimeoutMs } = this.#cluster.options
     try {
-      await this.#cluster.onAnyNode((wire) =>
-        wire.request('createTopicsV7', [topic], requestTimeoutMs, false),
+      await this.#cluster.onAnyNode((connection) =>
+        connection.request('createTopicsV7', [topic], requestTimeoutMs, false),
       )
     } catch (error) {
       if (!hasCode(error, 'TOPIC_ALREADY_EXISTS')) throw error

@@ -14,18 +14,18 @@ import {
   resolveOptions,
 } from '../../core/option-schemas.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
-import { checkMessage, declaredTopic, otherPartitions, prefixOf } from '../check.ts'
+import { checkMessage, partitionCountMismatch, prefixSchema, resolveTopicOptions } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
 import { BrokerLifecycle } from '../lifecycle.ts'
-import { OncePerKey } from '../once.ts'
+import { OncePerKey } from '../once-per-key.ts'
 import { partitionOfMessage } from '../partition.ts'
-import { type Prepared, prepareTopics } from '../prepare-topics.ts'
-import { neverAccepted } from '../refused.ts'
+import { type PreparedTopic, prepareTopics } from '../prepare-topics.ts'
+import { refusedPermanently } from '../refused.ts'
 import { type PublishSignals, serverBroker } from '../server-broker.ts'
-import type { LinkSubscription } from '../subscription.ts'
+import type { ServerSubscription } from '../subscription.ts'
 import { observeConnection } from './connection.ts'
+import { ignoreMissing, isMissing, NatsConsumer } from './consumer.ts'
 import { deduplicationId, writeHeaders } from './envelope.ts'
-import { isMissing, NatsLink, unlessMissing } from './link.ts'
 import { natsNames } from './names.ts'
 import type { JetStreamLike, JetStreamManagerLike, NatsHeadersLike, NatsStreamInfo } from './nats-client.ts'
 import { rewindConsumers } from './rewind.ts'
@@ -67,7 +67,7 @@ export interface NatsOptions {
 const Options = v.pipe(
   v.object({
     partitions: v.optional(count(1, 1_000), 8),
-    prefix: v.optional(prefixOf(/^[A-Za-z0-9_-]{1,40}$/, 'letters, digits, - and _'), 'holdfast'),
+    prefix: v.optional(prefixSchema(/^[A-Za-z0-9_-]{1,40}$/, 'letters, digits, - and _'), 'holdfast'),
     publishTimeoutMs: v.optional(durationMs(), 10_000),
     inFlightMax: v.optional(count(1, 10_000), 256),
     retentionMs: v.optional(durationMs(), 7 * 24 * 3_600_000),
@@ -113,7 +113,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
   } = resolveOptions('nats', Options, options)
   const { jetstream, headers } = client
   const names = natsNames(prefix)
-  const life = new BrokerLifecycle<LinkSubscription>('nats')
+  const lifecycle = new BrokerLifecycle<ServerSubscription>('nats')
   const { connection, close } = observeConnection(jetstream, { clock, log })
   const managers = new OncePerKey<JetStreamManagerLike>()
   /** Caches each topic's number of partitions, which is read from its stream. */
@@ -128,28 +128,28 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
       partitions,
       publishTimeoutMs,
       clock,
-      life,
+      lifecycle,
       connection,
       publish,
-      createLink,
+      createConsumer,
       close: async () => close(),
     }),
 
     async declare(options) {
-      life.assertOpen()
-      await partitionsOf(declaredTopic('nats.declare', options).topic)
+      lifecycle.assertOpen()
+      await partitionsOf(resolveTopicOptions('nats.declare', options).topic)
     },
   }
 
-  function createLink(options: SubscribeOptions): NatsLink {
+  function createConsumer(options: SubscribeOptions): NatsConsumer {
     const { topic } = options
     const prepare = async (): Promise<JetStreamManagerLike> => {
       topics.forget(topic) // the stream may have been deleted or restored since the last subscription
       const actual = await partitionsOf(topic)
-      if (actual !== partitions) throw otherPartitions('nats', topic, partitions, { actual })
+      if (actual !== partitions) throw partitionCountMismatch('nats', topic, partitions, { actual })
       return manager()
     }
-    return new NatsLink(options, { jetstream, prepare, names, partitions, ackWaitMs })
+    return new NatsConsumer(options, { jetstream, prepare, names, partitions, ackWaitMs })
   }
 
   async function publish(batch: readonly Message[], { signal }: PublishSignals): Promise<PublishResult[]> {
@@ -158,8 +158,8 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
     const prepared = await prepareTopics('nats', batch, prepareToPublish, signal)
     const send = async (message: Message): Promise<PublishResult> => {
       const check = checkMessage(message)
-      if (check !== true) return neverAccepted('nats', check)
-      const topic = prepared.get(message.topic) as Prepared<number>
+      if (check !== true) return refusedPermanently('nats', check)
+      const topic = prepared.get(message.topic) as PreparedTopic<number>
       if ('failure' in topic) return topic.failure
       // The driver would buffer the message and send it after reconnecting, before `rewindConsumers` runs.
       if (lost.aborted) return { kind: 'unknown', error: lost.reason }
@@ -172,11 +172,11 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
     const count = await partitionsOf(topic)
     if (checked.lost !== connection.lost) checked = { lost: connection.lost, topics: new OncePerKey() }
     const nowMs = clock.monotonic()
-    if (nowMs - (lastUsedMs.get(topic) ?? nowMs) >= UNOBSERVED_MS) checked.topics.forget(topic)
+    if (nowMs - (lastUsedMs.get(topic) ?? nowMs) >= RECHECK_AFTER_IDLE_MS) checked.topics.forget(topic)
     lastUsedMs.set(topic, nowMs)
     // A missing stream has no consumers to rewind. `sendTo` reports the missing stream later.
     await checked.topics.run(topic, async () =>
-      rewindConsumers(await manager(), names, topic).catch(unlessMissing),
+      rewindConsumers(await manager(), names, topic).catch(ignoreMissing),
     )
     return count
   }
@@ -201,7 +201,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
     } catch (error) {
       if (isTooLarge(error)) {
         const reason = 'it is larger than the server or the stream allows'
-        return neverAccepted('nats', reason, { cause: error })
+        return refusedPermanently('nats', reason, { cause: error })
       }
       // No stream accepts the subject: the stream was deleted, or created again with another number of
       // partitions.
@@ -263,7 +263,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
  * If a topic was idle for this long, `rewindConsumers` runs again. In a cluster, the stream's server may have
  * restarted in that time although this connection stayed open.
  */
-const UNOBSERVED_MS = 1_000
+const RECHECK_AFTER_IDLE_MS = 1_000
 
 /** JetStream's error code for a stream that already exists with different settings. */
 const STREAM_EXISTS = 10058

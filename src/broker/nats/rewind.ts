@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { unlessMissing } from './link.ts'
+import { ignoreMissing } from './consumer.ts'
 import type { NatsNames } from './names.ts'
 import type { JetStreamManagerLike, NatsConsumerInfo } from './nats-client.ts'
 
@@ -32,6 +32,6 @@ export async function rewindConsumers(
       deliver_policy: 'all',
       filter_subject: config?.filter_subject,
     })
-    await consumers.delete(stream, name).catch(unlessMissing)
+    await consumers.delete(stream, name).catch(ignoreMissing)
   }
 }

@@ -1,4 +1,4 @@
-import { otherPartitions } from '../check.ts'
+import { partitionCountMismatch } from '../check.ts'
 import type { RabbitNames } from './names.ts'
 import type { RabbitChannelLike } from './rabbitmq-client.ts'
 
@@ -42,7 +42,7 @@ export async function declareTopic(
   } catch (error) {
     const { code, message } = error as { code?: string; message?: string }
     if (code !== 'PRECONDITION_FAILED' || !message?.includes('alternate-exchange')) throw error
-    throw otherPartitions('rabbitmq', topic, partitions, { cause: error })
+    throw partitionCountMismatch('rabbitmq', topic, partitions, { cause: error })
   }
 }
 

@@ -13,18 +13,18 @@ import {
 } from '../../core/option-schemas.ts'
 import { within } from '../../core/timer.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
-import { checkMessage, declaredGroup, prefixOf } from '../check.ts'
+import { checkMessage, prefixSchema, resolveGroupOptions } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
 import { BrokerLifecycle } from '../lifecycle.ts'
-import { OncePerKey } from '../once.ts'
+import { OncePerKey } from '../once-per-key.ts'
 import { partitionOfMessage } from '../partition.ts'
 import { prepareTopics } from '../prepare-topics.ts'
-import { neverAccepted } from '../refused.ts'
+import { refusedPermanently } from '../refused.ts'
 import { type PublishSignals, serverBroker } from '../server-broker.ts'
-import type { LinkSubscription } from '../subscription.ts'
+import type { ServerSubscription } from '../subscription.ts'
 import { brokerUnavailable } from '../unavailable.ts'
 import { RabbitChannels } from './channels.ts'
-import { RabbitLink } from './link.ts'
+import { RabbitConsumer } from './consumer.ts'
 import { rabbitNames } from './names.ts'
 import { PublisherChannel } from './publisher-channel.ts'
 import { declareGroup, declareTopic } from './queues.ts'
@@ -60,7 +60,7 @@ export interface RabbitMqOptions {
 
 const Options = v.object({
   partitions: v.optional(count(1, 1_000), 8),
-  prefix: v.optional(prefixOf(/^[A-Za-z0-9._-]{1,40}$/, 'letters, digits, dots, - and _'), 'holdfast'),
+  prefix: v.optional(prefixSchema(/^[A-Za-z0-9._-]{1,40}$/, 'letters, digits, dots, - and _'), 'holdfast'),
   publishTimeoutMs: v.optional(durationMs(), 10_000),
   inFlightMax: v.optional(count(1, 10_000), 256),
   payloadBytesMax: v.optional(count(1, 512 * 1024 * 1024), 16 * 1024 * 1024),
@@ -99,7 +99,7 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
     options,
   )
   const names = rabbitNames(prefix)
-  const life = new BrokerLifecycle<LinkSubscription>('rabbitmq')
+  const lifecycle = new BrokerLifecycle<ServerSubscription>('rabbitmq')
   const channels = new RabbitChannels(driver, { clock, log })
   const { connection } = channels
   const topics = new OncePerKey<void>()
@@ -117,22 +117,22 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
       partitions,
       publishTimeoutMs,
       clock,
-      life,
+      lifecycle,
       connection,
       publish,
-      createLink,
+      createConsumer,
       close,
     }),
 
     async declare(options) {
-      life.assertOpen()
-      const { topic, group } = declaredGroup('rabbitmq.declare', options)
+      lifecycle.assertOpen()
+      const { topic, group } = resolveGroupOptions('rabbitmq.declare', options)
       groups.forget(groupKey(topic, group))
       await declare(topic, group)
     },
 
     async removeGroup(options) {
-      const { topic, group } = declaredGroup('rabbitmq.removeGroup', options)
+      const { topic, group } = resolveGroupOptions('rabbitmq.removeGroup', options)
       await withChannel(async (channel) => {
         groups.forget(groupKey(topic, group))
         declared.get(topic)?.delete(group)
@@ -142,9 +142,9 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
     },
   }
 
-  function createLink(options: SubscribeOptions): RabbitLink {
+  function createConsumer(options: SubscribeOptions): RabbitConsumer {
     const { topic, group, partition } = options
-    return new RabbitLink(options, {
+    return new RabbitConsumer(options, {
       channels,
       queue: names.queue(topic, group, partition),
       declare: () => declare(topic, group),
@@ -165,14 +165,14 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
     const prepared = await prepareTopics('rabbitmq', batch, declareExchange, signal)
     const send = async (message: Message): Promise<PublishResult> => {
       const refusal = refusalOf(message)
-      if (refusal !== undefined) return neverAccepted('rabbitmq', refusal)
+      if (refusal !== undefined) return refusedPermanently('rabbitmq', refusal)
       const topic = prepared.get(message.topic)
       if (topic !== undefined && 'failure' in topic) return topic.failure
       try {
         return await orAbort(channel.send(message, partitionOfMessage(message, partitions)), signal)
       } catch (error) {
         // After a timeout, discard the unresponsive channel so that the next call opens a new channel.
-        if (!callerSignal.aborted && !life.signal.aborted) dropPublisher(channel)
+        if (!callerSignal.aborted && !lifecycle.signal.aborted) dropPublisher(channel)
         return { kind: 'unknown', error }
       }
     }
@@ -196,10 +196,10 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
     if (publisher?.usable) return Promise.resolve(publisher)
     topics.clear() // the server may have lost its exchanges
     opening ??= channels
-      .open(life.signal)
+      .open(lifecycle.signal)
       .then((channel) => PublisherChannel.open(channel, names))
       .then(async (channel) => {
-        if (life.signal.aborted) await channel.close()
+        if (lifecycle.signal.aborted) await channel.close()
         publisher = channel
         return channel
       })
@@ -236,17 +236,17 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
         } catch (error) {
           const isRace = (error as { code?: string }).code === 'INTERNAL_ERROR'
           if (!isRace || attempt === DECLARE.attemptsMax) throw brokerUnavailable(connection.label, error)
-          await clock.sleep(clock.random() * DECLARE.pauseMaxMs, life.signal)
+          await clock.sleep(clock.random() * DECLARE.pauseMaxMs, lifecycle.signal)
         }
       }
     })
   }
 
   async function withChannel(work: (channel: RabbitChannelLike) => Promise<void>): Promise<void> {
-    life.assertOpen()
-    const channel = await channels.open(life.signal)
+    lifecycle.assertOpen()
+    const channel = await channels.open(lifecycle.signal)
     try {
-      await within(clock, SETUP_MS, orAbort(work(channel), life.signal))
+      await within(clock, SETUP_MS, orAbort(work(channel), lifecycle.signal))
     } finally {
       // Not awaited: the driver waits for the replies to earlier calls, and a queue without a leader never
       // replies.

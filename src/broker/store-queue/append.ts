@@ -4,10 +4,10 @@ import type { InsertColumn } from '../../store/dialect.ts'
 import { sql } from '../../store/sql.ts'
 import type { OwnTransaction, Transaction } from '../../store/transaction.ts'
 import type { Message } from '../broker.ts'
-import { serverChanged } from './origins.ts'
+import { serverChanged } from './origin-verifier.ts'
 
 /** A message with the number and the row id of its partition. */
-export interface Placed {
+export interface PartitionedMessage {
   readonly partition: number
   readonly partitionId: bigint
   readonly message: Message
@@ -23,17 +23,17 @@ export interface Placed {
  */
 export async function append(
   tx: OwnTransaction,
-  placed: readonly Placed[],
+  partitioned: readonly PartitionedMessage[],
   serverRun?: number,
 ): Promise<ReadonlyMap<bigint, bigint>> {
-  const ids = [...new Set(placed.map((p) => p.partitionId))]
+  const ids = [...new Set(partitioned.map((p) => p.partitionId))]
   const { partitions, nowMs } = await lockPartitions(tx, ids)
   const ends = new Map<bigint, bigint>()
   await tx.execute(
     tx.store.dialect.insertRows(
       tx.store.table('queue_message'),
       COLUMNS,
-      placed.map(({ partition, partitionId, message }) => {
+      partitioned.map(({ partition, partitionId, message }) => {
         const row = partitions.get(partitionId)
         if (row?.topic !== message.topic || Number(row.partition_no) !== partition)
           throw new HoldfastError('STORE_UNAVAILABLE', { reason })

@@ -1,14 +1,14 @@
 import type { Store } from '../../store/store.ts'
 import { type CursorPosition, type CursorProgress, writeCursors } from './cursors.ts'
-import { wentBack } from './went-back.ts'
+import { queueDataLost } from './data-lost.ts'
 
 /** The part of a subscription that `CursorWriter` uses. */
-export interface Progressing {
+export interface CursorOwner {
   readonly progress: CursorProgress
   /** Called after the position has been committed. */
-  stored(place: CursorPosition): void
+  stored(position: CursorPosition): void
   /** Ends the subscription with an error. */
-  lose(error: unknown): void
+  fail(error: unknown): void
 }
 
 const WRITE_TIMEOUT_MS = 10_000
@@ -23,7 +23,7 @@ const WRITE_TIMEOUT_MS = 10_000
 export class CursorWriter {
   readonly #store: Store
   readonly #everyMs: number
-  readonly #changed = new Set<Progressing>()
+  readonly #changed = new Set<CursorOwner>()
   readonly #closing = new AbortController()
   #scheduled: Promise<void> | undefined
   #writing: Promise<void> = Promise.resolve()
@@ -33,12 +33,12 @@ export class CursorWriter {
     this.#everyMs = everyMs
   }
 
-  mark(subscription: Progressing): void {
+  mark(subscription: CursorOwner): void {
     this.#changed.add(subscription)
     if (!this.#closing.signal.aborted) this.#scheduled ??= this.#flushLater()
   }
 
-  forget(subscription: Progressing): void {
+  forget(subscription: CursorOwner): void {
     this.#changed.delete(subscription)
   }
 
@@ -71,19 +71,19 @@ export class CursorWriter {
     const changed = [...this.#changed]
     if (changed.length === 0) return
     this.#changed.clear()
-    const places = changed.map(({ progress }) => progress)
+    const positions = changed.map(({ progress }) => progress)
     try {
-      const written = await this.#store.transaction((tx) => writeCursors(tx, places), {
+      const written = await this.#store.transaction((tx) => writeCursors(tx, positions), {
         isolation: 'read-committed',
         timeoutMs: WRITE_TIMEOUT_MS,
       })
       changed.forEach((subscription, i) => {
-        const place = places[i] as CursorProgress
-        if (written.has(place.id)) subscription.stored(place)
-        else subscription.lose(wentBack())
+        const position = positions[i] as CursorProgress
+        if (written.has(position.id)) subscription.stored(position)
+        else subscription.fail(queueDataLost())
       })
     } catch (error) {
-      for (const subscription of changed) subscription.lose(error)
+      for (const subscription of changed) subscription.fail(error)
       throw error
     }
   }

@@ -102,7 +102,7 @@ export async function removeGroup(store: Store, { topic, group }: GroupName): Pr
 }
 
 /** The maximum number of cursors per statement. It limits the number of distinct statements to prepare. */
-const ARMS_MAX = 8
+const CURSORS_PER_STATEMENT = 8
 
 /**
  * Stores the progress of several subscriptions. Returns the ids of the updated cursors.
@@ -121,8 +121,8 @@ export async function writeCursors(
   const written = new Set<bigint>()
   // All processes lock the rows in the same order, so that they cannot deadlock.
   const sorted = [...all].sort((a, b) => (a.id < b.id ? -1 : 1))
-  for (let i = 0; i < sorted.length; i += ARMS_MAX) {
-    const part = sorted.slice(i, i + ARMS_MAX)
+  for (let i = 0; i < sorted.length; i += CURSORS_PER_STATEMENT) {
+    const part = sorted.slice(i, i + CURSORS_PER_STATEMENT)
     const ids = part.map(({ id }) => id)
     const rows = await tx.query<{ id: string }>(
       sql`update ${tx.store.table('queue_cursor')}

@@ -18,8 +18,8 @@ import { Wakeup } from '../../core/wakeup.ts'
 import type { Store } from '../../store/store.ts'
 import type { Life } from '../../worker/background.ts'
 import type { Cursor, CursorPosition } from './cursors.ts'
-import { type LogEntry, type LogPosition, readPlaces, readRanges, type StoredPlace } from './read.ts'
-import { wentBack } from './went-back.ts'
+import { queueDataLost } from './data-lost.ts'
+import { type CursorState, type LogEntry, type LogPosition, readCursorStates, readRanges } from './read.ts'
 
 /** The part of a subscription that the poller uses. */
 export interface PolledSubscription {
@@ -30,13 +30,13 @@ export interface PolledSubscription {
   readonly next: bigint
   readonly lastRead: LogPosition | undefined
   /** The number of messages that may be delivered now. */
-  readonly room: number
+  readonly capacity: number
   /** Delivers the entries to the subscriber, unless the subscription has ended. */
   accept(entries: readonly LogEntry[]): void
   /** Advances the read position to `offset`, past messages that retention has deleted. */
   skipTo(offset: bigint): void
   /** Ends the subscription with an error. */
-  lose(error: unknown): void
+  fail(error: unknown): void
 }
 
 export interface PollerOptions {
@@ -51,7 +51,7 @@ const READ_TIMEOUT_MS = 30_000
 export class Poller {
   readonly #store: Store
   readonly #options: PollerOptions
-  readonly #feeds = new Set<PolledSubscription>()
+  readonly #subscriptions = new Set<PolledSubscription>()
   /** The last known committed end offset, by partition id. */
   readonly #ends = new Map<bigint, bigint>()
   /**
@@ -59,7 +59,7 @@ export class Poller {
    * from other processes, and shorten the poll interval. After a failed commit the value is too high for a
    * while, which only makes polling slower.
    */
-  readonly #tried = new Map<bigint, bigint>()
+  readonly #attemptedEnds = new Map<bigint, bigint>()
   readonly #wakeup = new Wakeup()
 
   constructor(store: Store, options: PollerOptions) {
@@ -68,21 +68,21 @@ export class Poller {
   }
 
   get isIdle(): boolean {
-    return this.#feeds.size === 0
+    return this.#subscriptions.size === 0
   }
 
-  add(feed: PolledSubscription): void {
-    this.#feeds.add(feed)
+  add(subscription: PolledSubscription): void {
+    this.#subscriptions.add(subscription)
     this.#wakeup.notify()
   }
 
-  remove(feed: PolledSubscription): void {
-    this.#feeds.delete(feed)
+  remove(subscription: PolledSubscription): void {
+    this.#subscriptions.delete(subscription)
   }
 
   /** Called when a subscription can accept more messages. Wakes the poller if a read is worthwhile. */
-  hasRoom(feed: PolledSubscription): void {
-    if (this.#isWorthReading(feed)) this.#wakeup.notify()
+  onCapacity(subscription: PolledSubscription): void {
+    if (this.#isWorthReading(subscription)) this.#wakeup.notify()
   }
 
   /**
@@ -90,7 +90,7 @@ export class Poller {
    * `announce` is called.
    */
   expect(ends: ReadonlyMap<bigint, bigint>): void {
-    raise(this.#tried, ends)
+    raise(this.#attemptedEnds, ends)
   }
 
   /** Records the end offsets that this process has committed, and wakes the poller. */
@@ -106,14 +106,17 @@ export class Poller {
     while (!life.stopping.aborted) {
       const hasFound = await this.#read(life.aborting)
       pollInterval.recordPoll(hasFound, life.clock.monotonic(), { minMs: pollMinMs, maxMs: pollMaxMs })
-      const isMore = [...this.#feeds].some((feed) => this.#isWorthReading(feed))
+      const isMore = [...this.#subscriptions].some((subscription) => this.#isWorthReading(subscription))
       if (!isMore) await this.#wakeup.wait(pollInterval.pauseMs, life.stopping)
     }
   }
 
   /** Returns true if unread messages exist and at least half of the subscription's prefetch is free. */
-  #isWorthReading(feed: PolledSubscription): boolean {
-    return feed.room * 2 >= feed.prefetch && feed.next < (this.#ends.get(feed.cursor.partitionId) ?? 0n)
+  #isWorthReading(subscription: PolledSubscription): boolean {
+    return (
+      subscription.capacity * 2 >= subscription.prefetch &&
+      subscription.next < (this.#ends.get(subscription.cursor.partitionId) ?? 0n)
+    )
   }
 
   /**
@@ -121,63 +124,69 @@ export class Poller {
    * messages. Never rejects.
    */
   async #read(signal: AbortSignal): Promise<boolean> {
-    const wanted = [...this.#feeds]
-      .filter((feed) => feed.room > 0)
+    const wanted = [...this.#subscriptions]
+      .filter((subscription) => subscription.capacity > 0)
       // Capture the cursor now, because the cursor writer may advance it during the transaction.
-      .map((feed) => ({ feed, stored: feed.cursor, limit: Math.min(feed.room, LIMIT_MAX) }))
+      .map((subscription) => ({
+        subscription,
+        stored: subscription.cursor,
+        limit: Math.min(subscription.capacity, LIMIT_MAX),
+      }))
     if (wanted.length === 0) return false
     const known = new Map(this.#ends)
     try {
-      const { places, ready, entries } = await this.#store.transaction(
+      const { states, ready, entries } = await this.#store.transaction(
         async (tx) => {
-          const places = await readPlaces(
+          const states = await readCursorStates(
             tx,
             wanted.map(({ stored }) => stored.id),
           )
-          const ready = wanted.filter(({ feed, stored }) => feed.next < (places.get(stored.id)?.end ?? 0n))
-          const ranges = ready.map(({ feed, stored: { partitionId }, limit }) => ({
+          const ready = wanted.filter(
+            ({ subscription, stored }) => subscription.next < (states.get(stored.id)?.end ?? 0n),
+          )
+          const ranges = ready.map(({ subscription, stored: { partitionId }, limit }) => ({
             partitionId,
-            from: feed.next,
-            lastRead: feed.lastRead,
+            from: subscription.next,
+            lastRead: subscription.lastRead,
             limit,
           }))
-          return { places, ready, entries: await readRanges(tx, ranges) }
+          return { states, ready, entries: await readRanges(tx, ranges) }
         },
         { readOnly: true, isolation: 'repeatable-read', signal, timeoutMs: READ_TIMEOUT_MS },
       )
       let hasFound = false
-      for (const { feed, stored } of wanted) {
-        const place = places.get(stored.id)
-        if (place === undefined || isBefore(place, stored, feed.next)) {
-          feed.lose(wentBack())
+      for (const { subscription, stored } of wanted) {
+        const state = states.get(stored.id)
+        if (state === undefined || hasLostCommits(state, stored, subscription.next)) {
+          subscription.fail(queueDataLost())
           continue
         }
         const { partitionId } = stored
         const end = known.get(partitionId) ?? 0n
-        hasFound ||= place.end > max(end, this.#tried.get(partitionId) ?? 0n)
+        hasFound ||= state.end > max(end, this.#attemptedEnds.get(partitionId) ?? 0n)
         // Keep the known end offset if `announce` has raised it during the transaction.
-        if ((this.#ends.get(partitionId) ?? 0n) === end) this.#ends.set(partitionId, place.end)
+        if ((this.#ends.get(partitionId) ?? 0n) === end) this.#ends.set(partitionId, state.end)
       }
-      ready.forEach(({ feed, stored }, i) => {
+      ready.forEach(({ subscription, stored }, i) => {
         const own = entries[i]
-        if (own === undefined) feed.lose(wentBack())
-        else if (own.length > 0) feed.accept(own)
-        else feed.skipTo((places.get(stored.id) as StoredPlace).end) // retention has deleted the messages
+        if (own === undefined) subscription.fail(queueDataLost())
+        else if (own.length > 0) subscription.accept(own)
+        else subscription.skipTo((states.get(stored.id) as CursorState).end) // retention has deleted the messages
       })
       return hasFound
     } catch (error) {
-      if (!signal.aborted) for (const feed of [...this.#feeds]) feed.lose(error)
+      if (!signal.aborted) for (const subscription of [...this.#subscriptions]) subscription.fail(error)
       return false
     }
   }
 }
 
-function isBefore(place: StoredPlace, stored: CursorPosition, next: bigint): boolean {
+function hasLostCommits(state: CursorState, stored: CursorPosition, next: bigint): boolean {
   return (
-    place.end < next ||
-    place.next < stored.next ||
-    place.delivered < stored.delivered ||
-    place.version < stored.version
+    state.end < next ||
+    state.next < stored.next ||
+    state.delivered < stored.delivered ||
+    state.version < stored.version
   )
 }
 

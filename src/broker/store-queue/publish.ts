@@ -6,9 +6,9 @@ import type { OwnTransaction } from '../../store/transaction.ts'
 import type { Message, Publisher, PublishResult } from '../broker.ts'
 import { checkMessage } from '../check.ts'
 import { partitionOfMessage } from '../partition.ts'
-import { neverAccepted, refused } from '../refused.ts'
-import { append, isPartitionGone, type Placed } from './append.ts'
-import type { Origins } from './origins.ts'
+import { refused, refusedPermanently } from '../refused.ts'
+import { append, isPartitionGone, type PartitionedMessage } from './append.ts'
+import type { OriginVerifier } from './origin-verifier.ts'
 import type { QueueTopics } from './topics.ts'
 
 /** A batch is split into chunks of at most this size. Each chunk is stored in one transaction. */
@@ -18,7 +18,7 @@ const CHUNK_CHARACTERS = 8 * 1024 * 1024
 interface Target {
   readonly store: Store
   readonly topics: QueueTopics
-  readonly origins: Origins
+  readonly origins: OriginVerifier
   readonly partitions: number
   readonly source: string | undefined
   readonly timeoutMs: number
@@ -41,48 +41,48 @@ export async function publishBatch(
 ): Promise<readonly PublishResult[]> {
   call.signal.throwIfAborted()
   const results: (PublishResult | undefined)[] = batch.map(() => undefined)
-  const stopped = new StoppedKeys()
+  const blockedKeys = new BlockedKeys()
   const deadline = target.store.clock.monotonic() + target.timeoutMs
   const leftMs = (): number => Math.max(1, deadline - target.store.clock.monotonic())
-  let ended: unknown
+  let batchError: unknown
 
   const accepted: number[] = []
   batch.forEach((message, i) => {
     const check = checkMessage(message)
     if (check !== true) {
-      results[i] = neverAccepted('store-queue', check)
-      stopped.add(message, i)
+      results[i] = refusedPermanently('store-queue', check)
+      blockedKeys.add(message, i)
     } else {
       accepted.push(i)
     }
   })
   for (const chunk of chunks(batch, accepted)) {
-    if (ended !== undefined) break
+    if (batchError !== undefined) break
     await storeChunk(chunk)
   }
-  if (ended !== undefined && !results.some((r) => r?.kind === 'stored' || r?.kind === 'unknown')) {
-    throw asRejection(ended, call.signal)
+  if (batchError !== undefined && !results.some((r) => r?.kind === 'stored' || r?.kind === 'unknown')) {
+    throw asRejection(batchError, call.signal)
   }
-  const untried: PublishResult = {
+  const notSent: PublishResult = {
     kind: 'unknown',
-    error: ended ?? new HoldfastError('MESSAGE_NOT_SENT', undefined),
+    error: batchError ?? new HoldfastError('MESSAGE_NOT_SENT', undefined),
   }
-  return results.map((result) => result ?? untried)
+  return results.map((result) => result ?? notSent)
 
   /**
    * Stores a chunk in order. If the database rejects a value, bisects the chunk to find the invalid message.
    */
   async function storeChunk(indexes: readonly number[]): Promise<void> {
-    const wanted = indexes.filter((i) => !stopped.isBefore(batch[i] as Message, i))
-    if (wanted.length === 0 || ended !== undefined) return
+    const wanted = indexes.filter((i) => !blockedKeys.isBlocked(batch[i] as Message, i))
+    if (wanted.length === 0 || batchError !== undefined) return
     try {
       call.onStored(await store(wanted.map((i) => batch[i] as Message)))
       for (const i of wanted) results[i] = STORED
     } catch (error) {
       // CONFIG_INVALID means that a topic has a different number of partitions. Other topics must continue.
       const isTopicRefused = isHoldfastError(error, 'CONFIG_INVALID')
-      if (!isTopicRefused && !isAboutAValue(error)) {
-        ended = error
+      if (!isTopicRefused && !isInvalidValue(error)) {
+        batchError = error
         if (isHoldfastError(error) && error.outcome !== 'not-applied')
           for (const i of wanted) results[i] = { kind: 'unknown', error }
         return
@@ -91,15 +91,15 @@ export async function publishBatch(
         const result = refused('store-queue', error.message, { cause: error })
         for (const i of wanted) {
           results[i] = result
-          stopped.add(batch[i] as Message, i)
+          blockedKeys.add(batch[i] as Message, i)
         }
         return
       }
       const [only] = wanted
       if (wanted.length === 1 && only !== undefined) {
         const reason = 'it contains a value that the database cannot store'
-        results[only] = neverAccepted('store-queue', reason, { cause: error })
-        stopped.add(batch[only] as Message, only)
+        results[only] = refusedPermanently('store-queue', reason, { cause: error })
+        blockedKeys.add(batch[only] as Message, only)
         return
       }
       const half = Math.ceil(wanted.length / 2)
@@ -109,19 +109,19 @@ export async function publishBatch(
   }
 
   async function store(messages: readonly Message[]): Promise<ReadonlyMap<bigint, bigint>> {
-    const placed: Placed[] = []
+    const partitioned: PartitionedMessage[] = []
     for (const message of messages) {
       const ids = await orAbort(target.topics.ids(message.topic), call.signal)
       const partition = partitionOfMessage(message, target.partitions)
-      placed.push({ partition, partitionId: ids[partition] as bigint, message })
+      partitioned.push({ partition, partitionId: ids[partition] as bigint, message })
     }
     const origin = call.publisher?.origin
     const serverRun = origin && (await orAbort(target.origins.confirm(origin, leftMs()), call.signal))
     try {
       const appendFenced = async (tx: OwnTransaction) => {
         if (target.source !== undefined && call.publisher)
-          await presentEpoch(tx, target.source, call.publisher)
-        const ends = await append(tx, placed, serverRun)
+          await checkRelayEpoch(tx, target.source, call.publisher)
+        const ends = await append(tx, partitioned, serverRun)
         call.onStoring(ends)
         return ends
       }
@@ -140,7 +140,7 @@ export async function publishBatch(
 }
 
 /** Throws STALE_FENCE if another relay has taken over. The lease's epoch serves as the fencing token. */
-function presentEpoch(
+function checkRelayEpoch(
   tx: OwnTransaction,
   source: string,
   { scope, partition, epoch, owner }: Publisher,
@@ -166,7 +166,7 @@ function asRejection(error: unknown, signal: AbortSignal): unknown {
  * Returns true if the database rejected a value: SQLSTATE class 22 (data exception), class 54 (limit
  * exceeded), or SQLITE_TOOBIG.
  */
-function isAboutAValue(error: unknown): boolean {
+function isInvalidValue(error: unknown): boolean {
   return (
     isHoldfastError(error, 'STATEMENT_FAILED') &&
     /^(22|54|SQLITE_TOOBIG|SQLITE_18$)/.test(error.details.sqlState ?? '')
@@ -177,14 +177,14 @@ function isAboutAValue(error: unknown): boolean {
  * Records the first refused message of each key. Later messages with that key must not be stored in any
  * topic.
  */
-class StoppedKeys {
+class BlockedKeys {
   readonly #first = new Map<string, number>()
 
   add({ key }: Message, index: number): void {
     if (key !== null) this.#first.set(key, Math.min(index, this.#first.get(key) ?? index))
   }
 
-  isBefore({ key }: Message, index: number): boolean {
+  isBlocked({ key }: Message, index: number): boolean {
     return key !== null && (this.#first.get(key) ?? index) < index
   }
 }

@@ -4,15 +4,15 @@ import type { Message } from '../broker.ts'
 import type { CursorPosition } from './cursors.ts'
 
 /** A stored cursor with its partition's end offset, which the next appended message will get. */
-export interface StoredPlace extends CursorPosition {
+export interface CursorState extends CursorPosition {
   readonly end: bigint
 }
 
 /** Returns the state of each cursor, by id. Runs one statement, with two index lookups per cursor. */
-export async function readPlaces(
+export async function readCursorStates(
   tx: Transaction,
   cursorIds: readonly bigint[],
-): Promise<ReadonlyMap<bigint, StoredPlace>> {
+): Promise<ReadonlyMap<bigint, CursorState>> {
   const { store } = tx
   const rows = await tx.query<{
     id: string

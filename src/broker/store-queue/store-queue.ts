@@ -18,18 +18,18 @@ import { type Background, background } from '../../worker/background.ts'
 import { every } from '../../worker/every.ts'
 import { runTogether } from '../../worker/run-together.ts'
 import type { Broker, Delivery, PublishResult, SubscribeOptions } from '../broker.ts'
-import { checkSubscription, declaredGroup } from '../check.ts'
+import { checkSubscription, resolveGroupOptions } from '../check.ts'
 import { BrokerLifecycle } from '../lifecycle.ts'
 import { CursorWriter } from './cursor-writer.ts'
 import { readCursor, registerGroup, removeGroup } from './cursors.ts'
+import { queueDataLost } from './data-lost.ts'
 import { type GroupFigures, readGroupFigures } from './figures.ts'
-import { Origins } from './origins.ts'
+import { OriginVerifier } from './origin-verifier.ts'
 import { Poller } from './poller.ts'
 import { publishBatch } from './publish.ts'
 import { sweep } from './retention.ts'
 import { QueueSubscription } from './subscription.ts'
 import { QueueTopics } from './topics.ts'
-import { wentBack } from './went-back.ts'
 
 export interface StoreQueueOptions {
   /** The number of partitions per topic. It cannot change after a topic is created. Default 8. */
@@ -111,7 +111,7 @@ export interface StoreQueue extends Broker {
 /** The background task that polls and deletes old messages. It runs only while subscriptions are open. */
 interface Service {
   readonly poller: Poller
-  readonly part: Background
+  readonly task: Background
 }
 
 /** How long a read or a deletion may take after the last subscription has closed. */
@@ -135,13 +135,13 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
   const target = {
     store,
     topics,
-    origins: new Origins(store),
+    origins: new OriginVerifier(store),
     partitions,
     source,
     timeoutMs: publishTimeoutMs,
   }
   const cursors = new CursorWriter(store, ackEveryMs)
-  const life = new BrokerLifecycle<QueueSubscription>('store-queue')
+  const lifecycle = new BrokerLifecycle<QueueSubscription>('store-queue')
   /** Undefined while there are no subscriptions, so that polling does not keep the process alive. */
   let service: Service | undefined
   let stopped: Promise<unknown> = Promise.resolve()
@@ -152,45 +152,46 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
     timeoutMs: publishTimeoutMs,
 
     async publish(batch, { signal, publisher }): Promise<readonly PublishResult[]> {
-      life.assertOpen()
+      lifecycle.assertOpen()
       const call = publishBatch(target, batch, {
         signal,
         ...(publisher && { publisher }),
         onStoring: (ends) => service?.poller.expect(ends),
         onStored: (ends) => service?.poller.announce(ends),
       })
-      return life.publishing(call)
+      return lifecycle.trackPublish(call)
     },
 
     async subscribe(subscription, deliver) {
-      life.assertOpen()
+      lifecycle.assertOpen()
       checkSubscription(subscription, partitions)
       checkArguments('subscribe', isFunction('deliver', deliver))
       const opened = await open(subscription, deliver)
-      return life.subscribing(opened, async () => {
+      return lifecycle.startSubscription(opened, async () => {
         service ??= startService()
         service.poller.add(opened)
       })
     },
 
     async declare(options) {
-      life.assertOpen()
+      lifecycle.assertOpen()
       const { from, ...name } = resolveOptions('storeQueue.declare', DeclareOptions, options)
       topics.forget(name.topic)
       await topics.ids(name.topic)
       await registerGroup(store, name, from)
     },
 
-    removeGroup: async (options) => removeGroup(store, declaredGroup('storeQueue.removeGroup', options)),
+    removeGroup: async (options) =>
+      removeGroup(store, resolveGroupOptions('storeQueue.removeGroup', options)),
 
     sweep: async () => {
-      const { removed } = await sweep(store, resolved, life.signal)
+      const { removed } = await sweep(store, resolved, lifecycle.signal)
       return { removed }
     },
 
     figures: async () => ({ groups: await readGroupFigures(store) }),
 
-    close: () => life.close(() => Promise.all([stopService(), cursors.close()])),
+    close: () => lifecycle.close(() => Promise.all([stopService(), cursors.close()])),
     [Symbol.asyncDispose]: () => queue.close(),
   }
   return queue
@@ -203,12 +204,12 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
     await topics.ids(topic)
     await registerGroup(store, { topic, group }, from)
     const cursor = await readCursor(store, { topic, group }, partition)
-    if (cursor === undefined) throw wentBack()
+    if (cursor === undefined) throw queueDataLost()
     return new QueueSubscription({ topic, prefetch, aheadMax, cursor }, deliver, {
       onProgress: (subscription) => cursors.mark(subscription),
-      onRoom: (subscription) => service?.poller.hasRoom(subscription),
+      onCapacity: (subscription) => service?.poller.onCapacity(subscription),
       onClose: async (subscription, isLost) => {
-        life.forget(subscription)
+        lifecycle.forget(subscription)
         service?.poller.remove(subscription)
         if (service?.poller.isIdle) void stopService()
         try {
@@ -223,10 +224,10 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
   function startService(): Service {
     const poller = new Poller(store, resolved)
     const { clock } = store
-    const part = background({ name: 'store queue', clock, log, drainMs: STOP_MS }, async (partLife) => {
-      partLife.started()
+    const task = background({ name: 'store queue', clock, log, drainMs: STOP_MS }, async (taskLife) => {
+      taskLife.started()
       await runTogether(
-        partLife,
+        taskLife,
         (inner) => poller.run(inner),
         (inner) =>
           every(
@@ -236,12 +237,12 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
           ),
       )
     })
-    return { poller, part }
+    return { poller, task }
   }
 
   /** Stops the background task. Resolves when this task and all earlier tasks have ended. */
   function stopService(): Promise<unknown> {
-    stopped = Promise.all([stopped, service?.part.stop()])
+    stopped = Promise.all([stopped, service?.task.stop()])
     service = undefined
     return stopped
   }

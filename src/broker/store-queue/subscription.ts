@@ -1,6 +1,6 @@
 import { deferred } from '../../core/deferred.ts'
 import type { Delivery, SubscribeOptions, Subscription } from '../broker.ts'
-import type { Progressing } from './cursor-writer.ts'
+import type { CursorOwner } from './cursor-writer.ts'
 import type { Cursor, CursorPosition, CursorProgress } from './cursors.ts'
 import type { PolledSubscription } from './poller.ts'
 import { type LogEntry, type LogPosition, RANGE_BYTES_MAX } from './read.ts'
@@ -10,7 +10,7 @@ export interface SubscriptionHooks {
   /** Called when messages were delivered or settled, so that the cursor must be stored. */
   onProgress(subscription: QueueSubscription): void
   /** Called when a message was settled, so that the subscription may accept more messages. */
-  onRoom(subscription: QueueSubscription): void
+  onCapacity(subscription: QueueSubscription): void
   /**
    * Called when the subscription ends. If `isLost` is true, its position may be invalid and must not be
    * stored.
@@ -24,7 +24,7 @@ export interface QueueSubscriptionOptions extends Pick<SubscribeOptions, 'topic'
 }
 
 /** A group's subscription to one partition of the store queue. */
-export class QueueSubscription implements Subscription, PolledSubscription, Progressing {
+export class QueueSubscription implements Subscription, PolledSubscription, CursorOwner {
   readonly #options: QueueSubscriptionOptions
   readonly #window: Window
   readonly #deliver: (delivery: Delivery) => void
@@ -71,7 +71,7 @@ export class QueueSubscription implements Subscription, PolledSubscription, Prog
    * stay in the window while an older message is unsettled. Reading pauses at `RANGE_BYTES_MAX` of unsettled
    * messages. One read can add as much again, so memory use is limited to twice that size.
    */
-  get room(): number {
+  get capacity(): number {
     if (this.#closed !== undefined || this.#window.openBytes >= RANGE_BYTES_MAX) return 0
     const { prefetch, aheadMax } = this.#options
     return Math.max(0, Math.min(prefetch - this.#window.open, aheadMax - this.#window.size))
@@ -114,7 +114,7 @@ export class QueueSubscription implements Subscription, PolledSubscription, Prog
     this.#cursor = { ...this.#cursor, next, delivered, version }
   }
 
-  lose(error: unknown): void {
+  fail(error: unknown): void {
     if (this.#closed !== undefined) return
     this.#done.reject(error)
     this.#closed = this.#hooks.onClose(this, true)
@@ -129,6 +129,6 @@ export class QueueSubscription implements Subscription, PolledSubscription, Prog
     if (this.#closed !== undefined || entry.state !== 'open') return
     this.#window.settle(entry, state)
     this.#hooks.onProgress(this)
-    this.#hooks.onRoom(this)
+    this.#hooks.onCapacity(this)
   }
 }

@@ -2,8 +2,8 @@ import { requireRevision } from '../../store/migrations.ts'
 import { sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { Transaction } from '../../store/transaction.ts'
-import { otherPartitions } from '../check.ts'
-import { OncePerKey } from '../once.ts'
+import { partitionCountMismatch } from '../check.ts'
+import { OncePerKey } from '../once-per-key.ts'
 import { queueTables } from './tables.ts'
 
 /** Creates topics on first use, and caches the ids of their partitions. */
@@ -44,7 +44,7 @@ export class QueueTopics {
     )
     const ids = found.length > 0 ? found : await this.#create(topic)
     if (ids.length !== this.#partitions)
-      throw otherPartitions('storeQueue', topic, this.#partitions, { actual: ids.length })
+      throw partitionCountMismatch('storeQueue', topic, this.#partitions, { actual: ids.length })
     return ids
   }
 

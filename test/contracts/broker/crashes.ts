@@ -1,21 +1,21 @@
 import { expect, it } from 'vitest'
 import { type Message, type PublishResult, partitionOfMessage } from '../../../src/broker/index.ts'
+import type { BrokerFixture, BrokerServer } from './fixture.ts'
 import { byKey, firstsByKey, messages, randomTopic } from './messages.ts'
 import { publishAll, publishUntilStored } from './publish.ts'
 import { readAll, readPartition } from './read.ts'
-import type { BrokerScene, BrokerServer } from './scene.ts'
 
 /** Tests that messages survive a crash of the subscriber or the server. */
-export function describeCrashes(scene: BrokerScene, restarts: number): void {
+export function describeCrashes(fixture: BrokerFixture, restarts: number): void {
   it('redelivers the unsettled messages of a killed process within seconds and in order', async () => {
-    const { hoard } = scene.setup
-    const broker = await scene.open()
+    const { crashSubscriber } = fixture.setup
+    const broker = await fixture.open()
     const topic = randomTopic()
     const batch = messages(topic, 30, 1)
     const partition = partitionOfMessage(batch[0] as Message, broker.partitions)
     await (await readPartition(broker, topic, 'g', partition)).close()
     await publishAll(broker, batch)
-    const { held } = await hoard({ topic, group: 'g', partition, count: 10 })
+    const { held } = await crashSubscriber({ topic, group: 'g', partition, count: 10 })
     expect(held.slice(0, 10)).toEqual(batch.slice(0, 10).map((m) => m.id))
     const startMs = performance.now()
     const reader = await readPartition(broker, topic, 'g', partition)
@@ -27,8 +27,8 @@ export function describeCrashes(scene: BrokerScene, restarts: number): void {
   if (restarts === 0) return
 
   it('settles publish within its timeout while the server is down, and recovers afterwards', async () => {
-    const server = scene.setup.server as BrokerServer
-    const broker = await scene.open()
+    const server = fixture.setup.server as BrokerServer
+    const broker = await fixture.open()
     const topic = randomTopic()
     const reader = await readAll(broker, topic, 'g')
     const batch = messages(topic, 20, 4)
@@ -52,8 +52,8 @@ export function describeCrashes(scene: BrokerScene, restarts: number): void {
   })
 
   it('loses nothing and keeps first deliveries in order when the server is killed repeatedly', async () => {
-    const server = scene.setup.server as BrokerServer
-    const broker = await scene.open()
+    const server = fixture.setup.server as BrokerServer
+    const broker = await fixture.open()
     const topic = randomTopic()
     const reader = await readAll(broker, topic, 'g')
     const batch = messages(topic, 400, 8)

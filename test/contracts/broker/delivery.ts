@@ -1,15 +1,15 @@
 import { randomUUID } from 'node:crypto'
 import { expect, it } from 'vitest'
 import type { Broker, Message } from '../../../src/broker/index.ts'
+import type { BrokerFixture } from './fixture.ts'
 import { byKey, message, messages, randomTopic } from './messages.ts'
 import { publishAll } from './publish.ts'
 import { readAll } from './read.ts'
-import type { BrokerScene } from './scene.ts'
 
 /** Tests that every group receives each message once, in order per key. */
-export function describeDelivery(scene: BrokerScene): void {
+export function describeDelivery(fixture: BrokerFixture): void {
   it('delivers the messages of each key once and in the order of publishing', async () => {
-    const broker = await scene.open()
+    const broker = await fixture.open()
     const topic = randomTopic()
     const reader = await readAll(broker, topic, 'g')
     const batch = messages(topic, 300, 10)
@@ -21,7 +21,7 @@ export function describeDelivery(scene: BrokerScene): void {
   })
 
   it('delivers every field as it was published', async () => {
-    const broker = await scene.open()
+    const broker = await fixture.open()
     const topic = `order "placed" 😀 it's.a/topic > * ${randomUUID()}`
     const reader = await readAll(broker, topic, `gruppe "ü" 🐘 .*>`)
     const sent: Message[] = [
@@ -44,7 +44,7 @@ export function describeDelivery(scene: BrokerScene): void {
   })
 
   it('distinguishes topics whose names differ only in a special character', async () => {
-    const broker = await scene.open()
+    const broker = await fixture.open()
     const base = randomTopic()
     const topics = [`${base}.a`, `${base}_a`, `${base} a`, `${base}=2Ea`, `${base}:a`, `${base}/a`]
     const readers = await Promise.all(topics.map((topic) => readAll(broker, topic, 'g')))
@@ -59,9 +59,9 @@ export function describeDelivery(scene: BrokerScene): void {
   })
 
   it('delivers all messages to every group', async () => {
-    const broker = await scene.open()
+    const broker = await fixture.open()
     const topic = randomTopic()
-    const readers = [await readAll(broker, topic, 'one'), await readAll(await scene.open(), topic, 'two')]
+    const readers = [await readAll(broker, topic, 'one'), await readAll(await fixture.open(), topic, 'two')]
     const batch = messages(topic, 60, 5)
     await publishAll(broker, batch)
     for (const reader of readers) {
@@ -71,18 +71,18 @@ export function describeDelivery(scene: BrokerScene): void {
   })
 
   it('delivers messages that were published while the group was not subscribed', async () => {
-    const broker = await scene.open()
+    const broker = await fixture.open()
     const topic = randomTopic()
     await (await readAll(broker, topic, 'g')).close()
     const batch = messages(topic, 20, 3)
     await publishAll(broker, batch)
-    const reader = await readAll(await scene.open(), topic, 'g')
+    const reader = await readAll(await fixture.open(), topic, 'g')
     await reader.until(20)
     expect(byKey(reader.messages)).toEqual(byKey(batch))
   })
 
   it('delivers a payload of 500 KB', async () => {
-    const broker = await scene.open()
+    const broker = await fixture.open()
     const topic = randomTopic()
     const reader = await readAll(broker, topic, 'g')
     const large = { ...message(topic, 'k'), payload: JSON.stringify('ü'.repeat(250_000)) }
@@ -94,7 +94,7 @@ export function describeDelivery(scene: BrokerScene): void {
   })
 
   it('keeps the order of each publisher if several publish the same keys concurrently', async () => {
-    const publishers = [await scene.open(), await scene.open(), await scene.open()]
+    const publishers = [await fixture.open(), await fixture.open(), await fixture.open()]
     const topic = randomTopic()
     const reader = await readAll(publishers[0] as Broker, topic, 'g')
     const batches = publishers.map(() => messages(topic, 100, 5))

@@ -1,14 +1,14 @@
 import { expect, it } from 'vitest'
 import type { Message } from '../../../src/broker/index.ts'
+import type { BrokerFixture } from './fixture.ts'
 import { byKey, message, messages, randomTopic } from './messages.ts'
 import { publishAll } from './publish.ts'
 import { readAll } from './read.ts'
-import type { BrokerScene } from './scene.ts'
 
 /** Tests `publish` calls that fail completely or in part. */
-export function describeRefusals(scene: BrokerScene): void {
+export function describeRefusals(fixture: BrokerFixture): void {
   it('rejects with the abort reason and stores nothing if the signal is already aborted', async () => {
-    const broker = await scene.open()
+    const broker = await fixture.open()
     const topic = randomTopic()
     const reader = await readAll(broker, topic, 'g')
     const reason = new Error('stop')
@@ -23,7 +23,7 @@ export function describeRefusals(scene: BrokerScene): void {
   })
 
   it('refuses an invalid message, skips later messages with its key, and stores the rest', async () => {
-    const broker = await scene.open()
+    const broker = await fixture.open()
     const topic = randomTopic()
     const reader = await readAll(broker, topic, 'g')
     const batch = [

@@ -1,20 +1,20 @@
 import { expect, it } from 'vitest'
 import { type Message, partitionOfMessage } from '../../../src/broker/index.ts'
+import type { BrokerFixture } from './fixture.ts'
 import { byKey, messages, randomTopic } from './messages.ts'
 import { publishAll } from './publish.ts'
 import { readAll, readPartition } from './read.ts'
-import type { BrokerScene } from './scene.ts'
 
 /** Tests acknowledging, releasing, the prefetch limit and closing. */
-export function describeSettling(scene: BrokerScene): void {
+export function describeSettling(fixture: BrokerFixture): void {
   it('does not redeliver messages that were acknowledged before close', async () => {
-    const broker = await scene.open()
+    const broker = await fixture.open()
     const topic = randomTopic()
     const first = await readAll(broker, topic, 'g')
     await publishAll(broker, messages(topic, 20, 3))
     await first.until(20)
     await first.close()
-    const second = await readAll(await scene.open(), topic, 'g')
+    const second = await readAll(await fixture.open(), topic, 'g')
     const marker = messages(topic, 3, 3)
     await publishAll(broker, marker)
     await second.until(3)
@@ -22,7 +22,7 @@ export function describeSettling(scene: BrokerScene): void {
   })
 
   it('redelivers released and unsettled messages to the next subscriber, in order', async () => {
-    const broker = await scene.open()
+    const broker = await fixture.open()
     const topic = randomTopic()
     const batch = messages(topic, 10, 1)
     const partition = partitionOfMessage(batch[0] as Message, broker.partitions)
@@ -37,14 +37,14 @@ export function describeSettling(scene: BrokerScene): void {
     })
     await first.close()
     for (const late of first.deliveries) late.ack() // ignored after close
-    const second = await readPartition(await scene.open(), topic, 'g', partition)
+    const second = await readPartition(await fixture.open(), topic, 'g', partition)
     await second.until(7)
     expect(second.messages.map((m) => m.id)).toEqual(batch.slice(3).map((m) => m.id))
     expect(second.deliveries.map((d) => d.redelivered)).toEqual(Array(7).fill(true))
   })
 
   it('delivers at most `prefetch` unsettled messages', async () => {
-    const broker = await scene.open()
+    const broker = await fixture.open()
     const topic = randomTopic()
     const batch = messages(topic, 25, 1)
     const partition = partitionOfMessage(batch[0] as Message, broker.partitions)
@@ -62,7 +62,7 @@ export function describeSettling(scene: BrokerScene): void {
   })
 
   it('ends its subscriptions when it is closed, and can be closed twice', async () => {
-    const broker = await scene.open()
+    const broker = await fixture.open()
     const reader = await readAll(broker, randomTopic(), 'g')
     await broker.close()
     await broker.close()

@@ -19,7 +19,7 @@
 import { randomBytes } from 'node:crypto'
 import { failpoint } from '../../core/failpoint.ts'
 import type { SubscribeOptions } from '../broker.ts'
-import type { LinkEvents, ServerConsumer } from '../subscription.ts'
+import type { ServerConsumer, ServerConsumerEvents } from '../subscription.ts'
 import { fromNats } from './envelope.ts'
 import type { NatsNames } from './names.ts'
 import type {
@@ -34,7 +34,7 @@ const ACK_TIMEOUT_MS = 4_000
 /** How long one pull request lasts. A lost request can go unnoticed for this long. */
 const PULL_MS = 4_000
 
-export interface NatsLinkParts {
+export interface NatsConsumerContext {
   readonly jetstream: JetStreamLike
   /** Creates the stream if it does not exist. */
   readonly prepare: () => Promise<JetStreamManagerLike>
@@ -43,9 +43,9 @@ export interface NatsLinkParts {
   readonly ackWaitMs: number
 }
 
-export class NatsLink implements ServerConsumer {
+export class NatsConsumer implements ServerConsumer {
   readonly #options: SubscribeOptions
-  readonly #parts: NatsLinkParts
+  readonly #context: NatsConsumerContext
   readonly #stream: string
   /**
    * The latest delivery of each unacknowledged message, by stream sequence. The server ignores
@@ -62,14 +62,14 @@ export class NatsLink implements ServerConsumer {
   /** Messages up to this stream sequence were already delivered to an earlier subscriber. */
   #deliveredBefore = 0
 
-  constructor(options: SubscribeOptions, parts: NatsLinkParts) {
+  constructor(options: SubscribeOptions, context: NatsConsumerContext) {
     this.#options = options
-    this.#parts = parts
-    this.#stream = parts.names.stream(options.topic)
+    this.#context = context
+    this.#stream = context.names.stream(options.topic)
   }
 
-  async open(events: LinkEvents): Promise<void> {
-    const { jetstream, prepare } = this.#parts
+  async open(events: ServerConsumerEvents): Promise<void> {
+    const { jetstream, prepare } = this.#context
     const { prefetch } = this.#options
     const manager = await prepare()
     const name = await this.#replaceConsumer(manager)
@@ -82,7 +82,7 @@ export class NatsLink implements ServerConsumer {
     })
     this.#messages = messages
     const end = (reason: unknown): void =>
-      events.lose(reason ?? new Error('the consumer was deleted, or another subscriber has replaced it'))
+      events.fail(reason ?? new Error('the consumer was deleted, or another subscriber has replaced it'))
     messages.closed().then(end, end)
     if (events.signal.aborted) await messages.close()
   }
@@ -97,7 +97,7 @@ export class NatsLink implements ServerConsumer {
     const { group, partition } = this.#options
     const found: NatsConsumerInfo[] = []
     for await (const info of manager.consumers.list(this.#stream))
-      if (this.#parts.names.isConsumerOf(info.name, group, partition)) found.push(info)
+      if (this.#context.names.isConsumerOf(info.name, group, partition)) found.push(info)
     return found.sort((a, b) => compareInstants(a.created, b.created))
   }
 
@@ -107,12 +107,12 @@ export class NatsLink implements ServerConsumer {
   }
 
   async #replaceConsumer(manager: JetStreamManagerLike): Promise<string> {
-    const { names, partitions, ackWaitMs } = this.#parts
+    const { names, partitions, ackWaitMs } = this.#context
     const { topic, group, partition, prefetch, from } = this.#options
     const isAhead = await this.#isAhead(manager)
     // List the consumers again. During the check, a publisher may have rewound them and added messages.
-    const olds = await this.#listConsumers(manager)
-    const newest = olds.at(-1)
+    const oldConsumers = await this.#listConsumers(manager)
+    const newest = oldConsumers.at(-1)
     const end = newest?.delivered.stream_seq ?? 0
     this.#deliveredBefore = isAhead ? 0 : end
     this.#delivered = isAhead ? 0 : (newest?.ack_floor.stream_seq ?? 0)
@@ -129,21 +129,22 @@ export class NatsLink implements ServerConsumer {
         : { deliver_policy: 'by_start_sequence', opt_start_seq: this.#delivered + 1 }),
     })
     await failpoint('nats.subscribe.created')
-    for (const old of olds) await manager.consumers.delete(this.#stream, old.name).catch(unlessMissing)
+    for (const old of oldConsumers)
+      await manager.consumers.delete(this.#stream, old.name).catch(ignoreMissing)
     return name
   }
 
-  #accept(message: NatsMessageLike, { signal, isPaused, deliver, lose }: LinkEvents): void {
+  #accept(message: NatsMessageLike, { signal, isPaused, deliver, fail }: ServerConsumerEvents): void {
     if (signal.aborted) return
     const { streamSequence, deliverySequence, timestampNanos } = message.info
     if (deliverySequence !== this.#nextDelivery) {
-      lose(new Error(`expected delivery ${this.#nextDelivery} but received delivery ${deliverySequence}`))
+      fail(new Error(`expected delivery ${this.#nextDelivery} but received delivery ${deliverySequence}`))
       return
     }
     this.#nextDelivery++
     if (streamSequence <= this.#delivered) {
       if (timestampNanos > this.#storedAtNanos) {
-        lose(new Error(`the stream has lost messages and reused sequence number ${streamSequence}`))
+        fail(new Error(`the stream has lost messages and reused sequence number ${streamSequence}`))
         return
       }
       // This is a redelivery. Either the subscriber is still handling the message, or the acknowledgment was
@@ -182,7 +183,7 @@ export function isMissing(error: unknown): boolean {
   return [10014, 10059].includes((error as { code?: number }).code ?? 0)
 }
 
-export function unlessMissing(error: unknown): void {
+export function ignoreMissing(error: unknown): void {
   if (!isMissing(error)) throw error
 }
 

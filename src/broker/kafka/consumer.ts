@@ -16,76 +16,76 @@ import { orAbort } from '../../core/abort.ts'
 import type { Log } from '../../core/log.ts'
 import { type Alarm, after } from '../../core/timer.ts'
 import type { SubscribeOptions } from '../broker.ts'
-import type { LinkEvents, ServerConsumer } from '../subscription.ts'
+import type { ServerConsumer, ServerConsumerEvents } from '../subscription.ts'
 import type { Cluster } from './cluster.ts'
 import { fromKafka } from './envelope.ts'
 import { hasCode, isUnreadable } from './errors.ts'
+import { NodeConnection } from './node-connection.ts'
 import { commitProgress, type GroupPartition, type OffsetProgress, readProgress } from './offsets.ts'
 import { type FetchedItem, type KafkaPosition, KafkaReader, LOG_START } from './reader.ts'
-import type { Starts } from './starts.ts'
+import type { StartPositions } from './start-positions.ts'
 import type { KafkaTopics, PartitionLeader } from './topics.ts'
-import { Wire } from './wire.ts'
 
 const FETCH_WAIT_MS = 1_000
 const COMMIT_AFTER_MS = 100
 const REFRESH_MS = 30_000
 
-export interface KafkaLinkParts {
+export interface KafkaConsumerContext {
   readonly cluster: Cluster
   readonly topics: KafkaTopics
-  readonly starts: Starts
-  readonly place: GroupPartition
+  readonly startPositions: StartPositions
+  readonly groupPartition: GroupPartition
   readonly log: Log
 }
 
-export class KafkaLink implements ServerConsumer {
+export class KafkaConsumer implements ServerConsumer {
   readonly #options: SubscribeOptions
-  readonly #parts: KafkaLinkParts
+  readonly #context: KafkaConsumerContext
   /** The position before each unacknowledged message, oldest first. */
   readonly #unacknowledged = new Set<KafkaPosition>()
   #next: KafkaPosition = { offset: 0n, anchor: LOG_START }
   /** Records below this offset were already delivered to an earlier consumer of the group. */
   #deliveredBefore = 0n
-  #wire: Wire | undefined
+  #connection: NodeConnection | undefined
   #onAcknowledged: (() => void) | undefined
   #hasChanged = false
   /** Set while a commit is scheduled or in flight. */
   #commitAlarm: Alarm | undefined
   #committing: Promise<void> | undefined
 
-  constructor(options: SubscribeOptions, parts: KafkaLinkParts) {
+  constructor(options: SubscribeOptions, context: KafkaConsumerContext) {
     this.#options = options
-    this.#parts = parts
+    this.#context = context
   }
 
-  async open(events: LinkEvents): Promise<void> {
-    const { cluster } = this.#parts
+  async open(events: ServerConsumerEvents): Promise<void> {
+    const { cluster } = this.#context
     const reader = await cluster.retry(() => this.#connect(events.signal), events.signal)
-    const lose = (error: unknown): void => events.lose(cluster.unavailable(error))
-    this.#deliver(reader, events).catch(lose)
-    this.#refresh(reader.leader, events).catch(lose)
+    const fail = (error: unknown): void => events.fail(cluster.unavailable(error))
+    this.#deliver(reader, events).catch(fail)
+    this.#refresh(reader.leader, events).catch(fail)
   }
 
   async close(): Promise<void> {
-    this.#wire?.close()
+    this.#connection?.close()
     this.#commitAlarm?.cancel()
     await this.#committing
     if (this.#hasChanged) await this.#commit()
   }
 
   async #connect(signal: AbortSignal): Promise<KafkaReader> {
-    const { cluster, starts, place } = this.#parts
+    const { cluster, startPositions, groupPartition } = this.#context
     const leader = await this.#findLeader()
-    const committed = await readProgress(cluster, place)
+    const committed = await readProgress(cluster, groupPartition)
     signal.throwIfAborted()
-    this.#wire?.close()
-    this.#wire = new Wire(leader.address, cluster.options)
-    const reader = new KafkaReader(leader, this.#wire)
+    this.#connection?.close()
+    this.#connection = new NodeConnection(leader.address, cluster.options)
+    const reader = new KafkaReader(leader, this.#connection)
     let stored: KafkaPosition | undefined = committed
     if (this.#options.from === 'latest') {
       const choose = async () =>
         committed === undefined ? reader.end() : ((await reader.verify(committed)) ?? reader.start())
-      const start = await starts.findOrRecord(place, choose, signal)
+      const start = await startPositions.findOrRecord(groupPartition, choose, signal)
       stored ??= start
     }
     const verified = stored && (await reader.verify(stored))
@@ -94,23 +94,28 @@ export class KafkaLink implements ServerConsumer {
     this.#deliveredBefore = isIntact ? (committed?.delivered ?? 0n) : 0n
     signal.throwIfAborted()
     // Log before committing. If the commit's reply is lost, a retry no longer sees the old position.
-    if (stored !== undefined && !isIntact) this.#reportMove(stored)
-    await commitProgress(cluster, place, this.#progress())
+    if (stored !== undefined && !isIntact) this.#logLostPosition(stored)
+    await commitProgress(cluster, groupPartition, this.#progress())
     return reader
   }
 
   #findLeader(): Promise<PartitionLeader> {
-    const { topics, place } = this.#parts
-    topics.forget(place.topic)
-    return topics.leader(place.topic, place.partition).catch((error: Error) => {
+    const { topics, groupPartition } = this.#context
+    topics.forget(groupPartition.topic)
+    return topics.leader(groupPartition.topic, groupPartition.partition).catch((error: Error) => {
       // Unwrap CONFIG_INVALID, which would stop the inbox consumer permanently. The ACL may be granted later.
       throw hasCode(error.cause, 'TOPIC_AUTHORIZATION_FAILED') ? error.cause : error
     })
   }
 
-  #reportMove({ offset }: KafkaPosition): void {
-    const { log, place } = this.#parts
-    const fields = { broker: 'kafka', ...place, offset: String(offset), oldest: String(this.#next.offset) }
+  #logLostPosition({ offset }: KafkaPosition): void {
+    const { log, groupPartition } = this.#context
+    const fields = {
+      broker: 'kafka',
+      ...groupPartition,
+      offset: String(offset),
+      oldest: String(this.#next.offset),
+    }
     if (offset < this.#next.offset)
       log.error(
         'the broker has deleted messages that the group had not acknowledged; raise retention.ms',
@@ -123,21 +128,21 @@ export class KafkaLink implements ServerConsumer {
       )
   }
 
-  async #deliver(reader: KafkaReader, events: LinkEvents): Promise<void> {
+  async #deliver(reader: KafkaReader, events: ServerConsumerEvents): Promise<void> {
     const { topic, prefetch } = this.#options
     const { signal } = events
     while (!signal.aborted) {
-      for (const step of await this.#read(reader, signal)) {
+      for (const item of await this.#read(reader, signal)) {
         while (this.#unacknowledged.size >= prefetch) await orAbort(this.#acknowledgment(), signal)
         if (signal.aborted || events.isPaused()) return
         const before = this.#next
-        this.#next = step.after
+        this.#next = item.after
         this.#commitSoon(events)
-        if (step.record === undefined) continue
+        if (item.record === undefined) continue
         this.#unacknowledged.add(before)
         events.deliver(
-          fromKafka(step.record, step.batch, topic),
-          step.after.offset <= this.#deliveredBefore,
+          fromKafka(item.record, item.batch, topic),
+          item.after.offset <= this.#deliveredBefore,
           () => {
             this.#unacknowledged.delete(before)
             this.#commitSoon(events)
@@ -157,7 +162,7 @@ export class KafkaLink implements ServerConsumer {
       // Every new consumer fails at this batch too. Wait for the earlier messages to be acknowledged, or they
       // would be redelivered forever.
       while (this.#unacknowledged.size > 0) await orAbort(this.#acknowledgment(), signal)
-      const { topic, partition } = this.#parts.place
+      const { topic, partition } = this.#context.groupPartition
       throw new Error(`offset ${offset} of ${topic}:${partition} is unreadable`, { cause })
     }
   }
@@ -172,34 +177,34 @@ export class KafkaLink implements ServerConsumer {
    * Commits periodically, so that the group's offset does not expire. Also reloads the topic's metadata to
    * detect added partitions, or a leader that was replaced without noticing.
    */
-  async #refresh({ topicId, epoch }: PartitionLeader, events: LinkEvents): Promise<void> {
-    const { cluster } = this.#parts
+  async #refresh({ topicId, epoch }: PartitionLeader, events: ServerConsumerEvents): Promise<void> {
+    const { cluster } = this.#context
     for (;;) {
       await cluster.options.clock.sleep(REFRESH_MS, events.signal)
       this.#commitSoon(events)
-      cluster.rotate()
+      cluster.switchNode()
       const current = await this.#findLeader()
       if (current.topicId !== topicId || current.epoch > epoch)
         throw new Error('the partition has a new leader')
     }
   }
 
-  #commitSoon(events: LinkEvents): void {
+  #commitSoon(events: ServerConsumerEvents): void {
     this.#hasChanged = true
     if (events.signal.aborted) return
-    this.#commitAlarm ??= after(this.#parts.cluster.options.clock, COMMIT_AFTER_MS, () => {
+    this.#commitAlarm ??= after(this.#context.cluster.options.clock, COMMIT_AFTER_MS, () => {
       this.#committing = this.#commit().then(() => {
         this.#commitAlarm = undefined
         if (this.#hasChanged) this.#commitSoon(events)
-      }, events.lose)
+      }, events.fail)
     })
   }
 
   #commit(): Promise<void> {
-    const { cluster, place } = this.#parts
+    const { cluster, groupPartition } = this.#context
     return cluster.retry(() => {
       this.#hasChanged = false
-      return commitProgress(cluster, place, this.#progress())
+      return commitProgress(cluster, groupPartition, this.#progress())
     })
   }
 

@@ -1,10 +1,10 @@
 import type { SubscribeOptions } from '../broker.ts'
-import type { LinkEvents, ServerConsumer } from '../subscription.ts'
+import type { ServerConsumer, ServerConsumerEvents } from '../subscription.ts'
 import type { RabbitChannels } from './channels.ts'
 import { fromDelivery } from './envelope.ts'
 import type { RabbitChannelLike } from './rabbitmq-client.ts'
 
-export interface RabbitLinkParts {
+export interface RabbitConsumerContext {
   readonly channels: RabbitChannels
   readonly queue: string
   /** Creates the queues of the group, unless this process has already done so. */
@@ -17,23 +17,23 @@ export interface RabbitLinkParts {
  * Consumes one queue over a separate channel. When the channel closes, RabbitMQ returns all unacknowledged
  * messages to the front of the queue, in order.
  */
-export class RabbitLink implements ServerConsumer {
+export class RabbitConsumer implements ServerConsumer {
   readonly #options: SubscribeOptions
-  readonly #parts: RabbitLinkParts
+  readonly #context: RabbitConsumerContext
   #channel: RabbitChannelLike | undefined
   #isConsuming = false
 
-  constructor(options: SubscribeOptions, parts: RabbitLinkParts) {
+  constructor(options: SubscribeOptions, context: RabbitConsumerContext) {
     this.#options = options
-    this.#parts = parts
+    this.#context = context
   }
 
-  async open({ signal, deliver, lose }: LinkEvents): Promise<void> {
-    const { channels, declare, queue } = this.#parts
+  async open({ signal, deliver, fail }: ServerConsumerEvents): Promise<void> {
+    const { channels, declare, queue } = this.#context
     const { topic, prefetch } = this.#options
     const end = (reason: unknown): void => {
       this.#isConsuming = false
-      lose(reason)
+      fail(reason)
     }
     const channel = await channels.open(signal)
     this.#channel = channel
@@ -53,7 +53,7 @@ export class RabbitLink implements ServerConsumer {
   }
 
   async close(): Promise<void> {
-    if (!this.#isConsuming) this.#parts.forget()
+    if (!this.#isConsuming) this.#context.forget()
     await this.#channel?.close()
   }
 }

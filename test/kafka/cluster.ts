@@ -34,7 +34,7 @@ export function open(url: string, options: Partial<KafkaOptions> = {}): KafkaBro
 }
 
 /** Sends requests as an operator's tool would. */
-export async function operate<T>(
+export async function asOperator<T>(
   url: string,
   act: (connection: driver.Connection) => Promise<T>,
 ): Promise<T> {
@@ -58,14 +58,14 @@ export async function createTopic(
   const topics = [
     { name: `holdfast.${topic}`, numPartitions: 1, replicationFactor: 1, assignments: [], configs },
   ]
-  await operate(url, (c) => driver.createTopicsV7.api.async(c, topics, 30_000, false))
+  await asOperator(url, (c) => driver.createTopicsV7.api.async(c, topics, 30_000, false))
 }
 
 /** Sets the offset of group `g`, as `kafka-consumer-groups.sh --reset-offsets` does. */
 export async function setOffset(url: string, topic: string, committedOffset: bigint): Promise<void> {
   const partitions = [{ partitionIndex: 0, committedOffset, committedLeaderEpoch: -1, committedMetadata: '' }]
   const topics = [{ name: `holdfast.${topic}`, partitions }]
-  await operate(url, (c) => driver.offsetCommitV8.api.async(c, 'holdfast.g', -1, '', null, topics))
+  await asOperator(url, (c) => driver.offsetCommitV8.api.async(c, 'holdfast.g', -1, '', null, topics))
 }
 
 /** Runs `act` while the node is frozen by SIGSTOP. A frozen node accepts connections but never replies. */

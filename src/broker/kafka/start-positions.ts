@@ -4,7 +4,7 @@ import type { Producer } from './producer.ts'
 import { type KafkaPosition, KafkaReader } from './reader.ts'
 import type { KafkaTopics } from './topics.ts'
 
-export interface StartsParts {
+export interface StartPositionsContext {
   readonly cluster: Cluster
   readonly topics: KafkaTopics
   readonly producer: Producer
@@ -18,22 +18,22 @@ export interface StartsParts {
  * Kafka deletes a group's offsets after a week without a commit, or when the topic is deleted. Without a
  * stored start position, the group would then look new, start at the end again, and skip messages.
  */
-export class Starts {
-  readonly #parts: StartsParts
+export class StartPositions {
+  readonly #context: StartPositionsContext
   /** A copy in memory, in case the cluster is restored from a backup that is older than the group. */
   readonly #recorded = new Map<string, KafkaPosition>()
 
-  constructor(parts: StartsParts) {
-    this.#parts = parts
+  constructor(context: StartPositionsContext) {
+    this.#context = context
   }
 
   /** Returns the recorded start. If none exists, records the position that `choose` returns. */
   async findOrRecord(
-    place: GroupPartition,
+    groupPartition: GroupPartition,
     choose: () => Promise<KafkaPosition>,
     signal: AbortSignal,
   ): Promise<KafkaPosition> {
-    const key = JSON.stringify([place.group, place.topic, place.partition])
+    const key = JSON.stringify([groupPartition.group, groupPartition.topic, groupPartition.partition])
     let start = await this.#find(key, signal)
     if (start === undefined) {
       start = this.#recorded.get(key) ?? (await choose())
@@ -44,10 +44,10 @@ export class Starts {
   }
 
   async #find(key: string, signal: AbortSignal): Promise<KafkaPosition | undefined> {
-    const { cluster, topics, topic } = this.#parts
+    const { cluster, topics, topic } = this.#context
     topics.forget(topic)
     const leader = await topics.leader(topic, 0)
-    const reader = new KafkaReader(leader, cluster.wire('metadata', leader.address))
+    const reader = new KafkaReader(leader, cluster.connectionTo('metadata', leader.address))
     const end = await reader.offset('end')
     for (let next = await reader.offset('start'); next < end; ) {
       signal.throwIfAborted()
@@ -62,7 +62,7 @@ export class Starts {
   }
 
   async #record(key: string, { offset, anchor }: KafkaPosition, signal: AbortSignal): Promise<void> {
-    const { producer, topic } = this.#parts
+    const { producer, topic } = this.#context
     const value = Buffer.from(`${offset} ${anchor}`)
     const content = { topic, partition: 0, key: Buffer.from(key), value, headers: new Map() }
     const [result] = await producer.send([{ key, content }], signal)

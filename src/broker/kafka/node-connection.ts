@@ -3,7 +3,7 @@ import { within } from '../../core/timer.ts'
 import { isUnreadable, replyIn } from './errors.ts'
 import type { KafkaAddress, KafkaConnectionLike, KafkaDriverLike, Replies } from './kafka-client.ts'
 
-export interface WireOptions {
+export interface NodeConnectionOptions {
   readonly driver: KafkaDriverLike
   readonly clientId: string
   readonly connection: object
@@ -12,14 +12,14 @@ export interface WireOptions {
 }
 
 /** A connection to one Kafka node. It never reconnects, so the node cannot restart between two replies. */
-export class Wire {
-  readonly #options: WireOptions
+export class NodeConnection {
+  readonly #options: NodeConnectionOptions
   readonly #address: KafkaAddress
   readonly #connection: KafkaConnectionLike
   #connected: unknown
   #isClosed = false
 
-  constructor(address: KafkaAddress, options: WireOptions) {
+  constructor(address: KafkaAddress, options: NodeConnectionOptions) {
     const { driver, clientId, connection, requestTimeoutMs } = options
     this.#options = options
     this.#address = address
@@ -40,10 +40,10 @@ export class Wire {
    */
   async request<Name extends keyof Replies>(name: Name, ...args: unknown[]): Promise<Replies[Name]> {
     const { clock, requestTimeoutMs } = this.#options
-    const late = () =>
+    const timeoutError = () =>
       new Error(`no reply from ${formatAddress(this.#address)} within ${requestTimeoutMs} ms`)
     try {
-      return (await within(clock, requestTimeoutMs, this.#send(name, args), late)) as Replies[Name]
+      return (await within(clock, requestTimeoutMs, this.#send(name, args), timeoutError)) as Replies[Name]
     } catch (error) {
       if (replyIn(error) === undefined && !isUnreadable(error)) this.close()
       throw error

@@ -6,7 +6,7 @@ import { brokerUnavailable } from './unavailable.ts'
  * Calls `publish` with a signal that is aborted after `timeoutMs`, or when one of `signals` is aborted.
  * Rethrows abort reasons and permanent errors unchanged, and wraps other errors in BROKER_UNAVAILABLE.
  */
-export async function publishInTime<T>(
+export async function publishWithTimeout<T>(
   { label, clock, timeoutMs }: { readonly label: string; readonly clock: Clock; readonly timeoutMs: number },
   signals: readonly AbortSignal[],
   publish: (signal: AbortSignal) => Promise<T>,

@@ -1,6 +1,6 @@
 /** Tests lost and repeated deliveries and takeovers against a fake NATS server. */
 import { describe, expect, it } from 'vitest'
-import { NatsLink } from '../../src/broker/nats/link.ts'
+import { NatsConsumer } from '../../src/broker/nats/consumer.ts'
 import { natsNames } from '../../src/broker/nats/names.ts'
 import type { NatsConsumerInfo, NatsMessageLike } from '../../src/broker/nats/nats-client.ts'
 
@@ -8,81 +8,81 @@ const STREAM = { config: {}, state: { last_seq: 100 } }
 
 describe('a NATS consumer', () => {
   it('fails if a delivery is missing, and its successor starts after the acknowledged messages', async () => {
-    const server = play()
+    const server = fakeServer()
     const first = await open(server)
     server.send({ seq: 11, dseq: 1 })
     server.send({ seq: 15, dseq: 2 })
-    first.got[0]?.acknowledge()
+    first.received[0]?.acknowledge()
     server.send({ seq: 19, dseq: 4 }) // delivery 3, with stream sequence 17, was lost
     expect(first.lost).toEqual([expect.objectContaining({ message: expect.stringContaining('delivery 3') })])
-    expect(first.got.map(({ id }) => id)).toEqual(['11', '15'])
-    await first.link.close()
+    expect(first.received.map(({ id }) => id)).toEqual(['11', '15'])
+    await first.consumer.close()
     server.consumers[0] = { ...(server.consumers[0] as NatsConsumerInfo), ...at(11, 19) }
     const second = await open(server)
-    expect(server.made[1]).toMatchObject({ deliver_policy: 'by_start_sequence', opt_start_seq: 12 })
+    expect(server.created[1]).toMatchObject({ deliver_policy: 'by_start_sequence', opt_start_seq: 12 })
     expect(server.consumers.length).toBe(1)
     for (const [i, seq] of [15, 17, 19].entries()) server.send({ seq, dseq: i + 1 })
-    expect(second.got.map(({ id }) => id)).toEqual(['15', '17', '19'])
+    expect(second.received.map(({ id }) => id)).toEqual(['15', '17', '19'])
   })
 
   it('does not deliver a repeated message twice, and acknowledges its newest copy', async () => {
-    const server = play()
-    const { got } = await open(server)
+    const server = fakeServer()
+    const { received } = await open(server)
     server.send({ seq: 1, dseq: 1 })
     server.send({ seq: 2, dseq: 2 })
-    got[0]?.acknowledge()
+    received[0]?.acknowledge()
     server.send({ seq: 1, dseq: 3 }) // the first acknowledgment was lost
     server.send({ seq: 2, dseq: 4 })
-    got[1]?.acknowledge()
-    expect(got.length).toBe(2)
+    received[1]?.acknowledge()
+    expect(received.length).toBe(2)
     expect(server.acked).toEqual(['1/1', '1/3', '2/4'])
   })
 
   it('takes over after the last acknowledged message of its predecessor, and deletes all older consumers', async () => {
-    const server = play()
+    const server = fakeServer()
     server.consumers.push(
       { name: 'g_0_aa', created: '2026-01-01T00:00:00.1Z', ...at(3, 9) },
       { name: 'g_0_bb', created: '2026-01-01T00:00:00.12Z', ...at(7, 9) },
       { name: 'g_1_cc', created: '2026-01-02T00:00:00Z', ...at(100, 100) },
     )
-    const { got } = await open(server)
-    expect(server.made[0]).toMatchObject({ opt_start_seq: 8 })
+    const { received } = await open(server)
+    expect(server.created[0]).toMatchObject({ opt_start_seq: 8 })
     expect(server.consumers.map((c) => c.name)).toEqual(['g_1_cc', expect.stringMatching(/^g_0_/)])
     server.send({ seq: 9, dseq: 1 })
     server.send({ seq: 10, dseq: 2 })
-    expect(got.map((d) => d.redelivered)).toEqual([true, false])
+    expect(received.map((d) => d.redelivered)).toEqual([true, false])
   })
 
   it('does not acknowledge a new message that reuses a sequence number', async () => {
-    const server = play()
-    const { got, lost } = await open(server)
+    const server = fakeServer()
+    const { received, lost } = await open(server)
     server.send({ seq: 1, dseq: 1 })
-    got[0]?.acknowledge()
+    received[0]?.acknowledge()
     server.send({ seq: 1, dseq: 2, storedAt: 50 })
     expect(server.acked).toEqual(['1/1'])
     expect(lost.length).toBe(1)
   })
 
   it('reads the whole stream if its predecessor is ahead of the stream', async () => {
-    const server = play()
+    const server = fakeServer()
     server.consumers.push({ name: 'g_0_aa', created: '2026-01-01T00:00:00Z', ...at(120, 130) })
     await open(server)
-    expect(server.made[0]).toMatchObject({ opt_start_seq: 1 })
+    expect(server.created[0]).toMatchObject({ opt_start_seq: 1 })
   })
 
   it('reads the whole stream if a publisher rewinds its predecessor and refills the stream during the check', async () => {
-    const server = play()
+    const server = fakeServer()
     server.consumers = [{ name: 'g_0_aa', created: '2026-01-01T00:00:00.1Z', ...at(40, 40) }]
     server.manager.streams.info = async () => {
       server.consumers = [{ name: 'g_0_bb', created: '2026-01-01T00:00:00.2Z', ...at(0, 0) }]
       return STREAM
     }
     await open(server)
-    expect(server.made[0]).toMatchObject({ opt_start_seq: 1 })
+    expect(server.created[0]).toMatchObject({ opt_start_seq: 1 })
   })
 
   it('fails if it is deleted on the server', async () => {
-    const server = play()
+    const server = fakeServer()
     const { lost } = await open(server)
     server.end()
     await new Promise((resolve) => setImmediate(resolve))
@@ -95,12 +95,12 @@ function at(acknowledged: number, delivered: number) {
 }
 
 /** Returns a fake server that stores consumers and sends the test's messages to the newest consumer. */
-function play() {
+function fakeServer() {
   let callback: (message: NatsMessageLike) => void = () => {}
   let end = (): void => {}
   const server = {
     consumers: [] as NatsConsumerInfo[],
-    made: [] as Record<string, unknown>[],
+    created: [] as Record<string, unknown>[],
     /** `stream sequence/delivery` of each acknowledged copy. */
     acked: [] as string[],
     end: () => end(),
@@ -120,10 +120,10 @@ function play() {
       streams: { info: async () => STREAM, add: async () => STREAM },
       consumers: {
         add: async (_stream: string, config: { durable_name: string }) => {
-          server.made.push(config)
+          server.created.push(config)
           server.consumers.push({
             name: config.durable_name,
-            created: `2026-01-01T00:00:0${server.made.length}Z`,
+            created: `2026-01-01T00:00:0${server.created.length}Z`,
             ...at(0, 0),
           })
         },
@@ -155,11 +155,11 @@ function play() {
   return server
 }
 
-async function open(server: ReturnType<typeof play>) {
-  const got: { id: string; redelivered: boolean; acknowledge: () => void }[] = []
+async function open(server: ReturnType<typeof fakeServer>) {
+  const received: { id: string; redelivered: boolean; acknowledge: () => void }[] = []
   const lost: unknown[] = []
   const ended = new AbortController()
-  const link = new NatsLink(
+  const consumer = new NatsConsumer(
     { topic: 't', group: 'g', partition: 0, prefetch: 10 },
     {
       jetstream: server.jetstream,
@@ -169,14 +169,14 @@ async function open(server: ReturnType<typeof play>) {
       ackWaitMs: 1_000,
     },
   )
-  await link.open({
+  await consumer.open({
     signal: ended.signal,
     isPaused: () => false,
-    deliver: ({ id }, redelivered, acknowledge) => got.push({ id, redelivered, acknowledge }),
-    lose: (reason) => {
+    deliver: ({ id }, redelivered, acknowledge) => received.push({ id, redelivered, acknowledge }),
+    fail: (reason) => {
       lost.push(reason)
       ended.abort()
     },
   })
-  return { link, got, lost }
+  return { consumer, received, lost }
 }

@@ -11,7 +11,12 @@ export interface BrokerSetup {
   /** Opens an independent broker instance, as another process would. The suite closes it. */
   open(): Promise<Broker>
   /** Starts a subscriber process that never acknowledges, and kills it after `count` deliveries. */
-  readonly hoard: (options: { topic: string; group: string; partition: number; count: number }) => Promise<{
+  readonly crashSubscriber: (options: {
+    topic: string
+    group: string
+    partition: number
+    count: number
+  }) => Promise<{
     /** The ids of the messages that the process had received when it was killed. */
     readonly held: readonly string[]
   }>
@@ -21,7 +26,7 @@ export interface BrokerSetup {
 }
 
 /** Provides each test of the suite with its own set-up. */
-export interface BrokerScene {
+export interface BrokerFixture {
   readonly setup: BrokerSetup
   /** Opens a broker instance that is closed after the test. */
   open(): Promise<Broker>

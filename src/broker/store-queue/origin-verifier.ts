@@ -20,7 +20,7 @@ import type { BatchOrigin } from '../broker.ts'
 /** The size limit of the cache. A process relays from far fewer outbox servers than this. */
 const ORIGINS_MAX = 100
 
-export class Origins {
+export class OriginVerifier {
   readonly #store: Store
   /** Maps an outbox's `serverRun` to the queue's `serverRun` at the time of the check. */
   readonly #confirmed = new Map<number, number>()
