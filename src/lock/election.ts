@@ -74,8 +74,10 @@ export interface Candidate extends Background {
 export interface Election {
   /**
    * Campaigns until `stop`. While this candidate leads, `work` runs. When `work` ends, by itself or after
-   * `term.signal` fired, the leadership is released and the candidate that has waited longest leads. If
-   * `work` throws, the error is logged, and this candidate campaigns again after `pauseMs`.
+   * `term.signal` fired, the leadership is released and another candidate can lead. If `work` throws, the
+   * error is logged, and this candidate campaigns again after `pauseMs`.
+   *
+   * The order of leaders is not guaranteed, because a follower rejoins the queue at the end every 10 minutes.
    */
   run(work: (term: Term) => Promise<void>, options?: CampaignOptions): Candidate
   leader(): Promise<Leader | undefined>
