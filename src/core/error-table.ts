@@ -550,10 +550,10 @@ const replicas = {
   REPLICA_SIBLINGS: {
     outcome: 'not-applied',
     message: (d: { readonly collection: string; readonly siblings: number }) =>
-      `a record of "${d.collection}" has ${d.siblings} concurrent versions; read it, then write with the returned context`,
+      `a record of "${d.collection}" has ${d.siblings} concurrent versions; read them, then put the merged value with the returned context`,
     cause:
-      'The record already has `siblingsMax` concurrent versions, and the write would add another. The HTTP status is 409.',
-    remedy: 'Read the record, then write with the returned context.',
+      '`update` found several values in a `multi-value` record, or a write would exceed `siblingsMax` concurrent versions. The HTTP status is 409.',
+    remedy: 'Read the record with `get`, merge its `values`, and `put` the result with the returned context.',
   },
   REPLICA_MERGE_FAILED: {
     outcome: 'not-applied',

@@ -52,8 +52,9 @@ export interface Replica<C extends Collections = any> {
 
   /**
    * Locks the record, calls `change` with its value and writes the result. If the record does not exist, the
-   * value is undefined, or the empty state of a `Mergeable`. It is also undefined if a `multi-value` record
-   * has siblings.
+   * value is undefined, or the empty state of a `Mergeable`.
+   * @throws REPLICA_SIBLINGS if a `multi-value` record has several values. Read them with `get`, and `put`
+   * the merged value with the returned context.
    */
   update<Name extends keyof C & string>(
     tx: Transaction,
@@ -172,7 +173,10 @@ class StoreReplica implements Replica {
     const { merge } = collectionOf(this.#options, name)
     checkArguments('replica.update', isFunction('the change', change))
     const decide: ComputeValue = async (local) => {
-      const { value = isMergeable(merge) ? merge.empty : undefined } = readRecord(local, merge)
+      const { value = isMergeable(merge) ? merge.empty : undefined, values } = readRecord(local, merge)
+      // The write would replace values that `change` has not seen.
+      if (values.length > 1)
+        throw new HoldfastError('REPLICA_SIBLINGS', { collection: name, siblings: values.length })
       const next = await change(value as never)
       if (next === undefined)
         throw new HoldfastError('CONFIG_INVALID', {

@@ -91,6 +91,25 @@ describe.each(KINDS)('a replica on %s', (kind) => {
     expect((await berlin.replica.get(berlin.store, 'cart', 'k')).value).toEqual(['pear', 'plum'])
   })
 
+  it('refuses to update a record with several values, and keeps all of them', async () => {
+    await using berlin = await open('berlin')
+    await using paris = await open('paris')
+    const add = ({ store, replica }: Site, item: string) =>
+      store.transaction((tx) => replica.update(tx, 'cart', 'k', (items = []) => [...items, item]))
+    await add(berlin, 'pear')
+    await add(paris, 'plum')
+    await exchange(berlin, paris)
+    await expect(add(paris, 'fig')).rejects.toMatchObject({
+      code: 'REPLICA_SIBLINGS',
+      details: { collection: 'cart', siblings: 2 },
+    })
+    const { values, context } = await paris.replica.get(paris.store, 'cart', 'k')
+    expect(values).toEqual([['pear'], ['plum']])
+    await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', values.flat(), { context }))
+    await add(paris, 'fig')
+    expect((await paris.replica.get(paris.store, 'cart', 'k')).value).toEqual(['pear', 'plum', 'fig'])
+  })
+
   it('adds up concurrent counter updates without logging a conflict', async () => {
     await using berlin = await open('berlin')
     await using paris = await open('paris')
