@@ -39,7 +39,9 @@ it('reports a task that throws a value that cannot be inspected', async () => {
       error: expect.stringContaining('cannot be inspected'),
     })),
   })
-  expect(renderReport(report)).toMatch(/note: +alice fails in every serial order \(Error: what was thrown/)
+  expect(renderReport(report)).toMatch(
+    /note: +alice fails in every serial order \(Error: the thrown value cannot be inspected/,
+  )
 })
 
 it('shows unreadable rejections and return values as [unreadable]', async () => {
