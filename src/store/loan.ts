@@ -1,7 +1,7 @@
 import { HoldfastError } from '../core/errors.ts'
+import { refuseTransactionControl } from './forbidden-statements.ts'
 import { type Control, controlOf } from './libraries/control.ts'
 import type { OwnScope } from './own-scope.ts'
-import { refuseTransactionControl } from './transaction-control.ts'
 
 /** Maps each `tx.client` to its loan. */
 export const loans = new WeakMap<object, Loan>()
