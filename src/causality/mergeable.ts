@@ -1,6 +1,7 @@
 import * as v from 'valibot'
+import { type Check, checkArguments, hasMethods, show } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { type Check, canonicalJson, checkArguments, hasMethods, show } from '../core/index.ts'
+import { canonicalJson } from '../core/json.ts'
 import { type EntriesOf, functionOf, resolveOptions, valueThat } from '../core/option-schemas.ts'
 import type { CausalOrder } from './order.ts'
 

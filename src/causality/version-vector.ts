@@ -1,5 +1,5 @@
+import { type Check, checkArguments, isCount, isName, isObject, show } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { type Check, checkArguments, isCount, isName, isObject, show } from '../core/index.ts'
 import { malformedState, readPairs } from './decode.ts'
 import { type CausalOrder, orderOf } from './order.ts'
 

@@ -1,6 +1,6 @@
 import { existsSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
-import type { SpecClient } from '../race/spec/index.ts'
+import type { SpecClient } from '../race/spec/spec-connection.ts'
 import { type PgPoolLike, postgres } from '../store/postgres/index.ts'
 import { sqlite } from '../store/sqlite/index.ts'
 import type { Store } from '../store/store.ts'

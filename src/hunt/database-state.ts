@@ -2,7 +2,7 @@
  * Reads and writes all rows and sequences of a database. Values use PostgreSQL's text format, which is exact
  * for every type.
  */
-import { HoldfastError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import type { RawClient } from '../race/intercept-pg.ts'
 
 export interface TableState {

@@ -11,7 +11,7 @@
  * advisory lock.
  */
 import type { EventEmitter } from 'node:events'
-import { HoldfastError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { messageOf } from '../core/thrown.ts'
 import type { RawClient } from '../race/intercept-pg.ts'
 import { OWN_RELATIONS } from './database-state.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { exploreWithin } from './explore.ts'
 import { checkRace, type Race, type RaceOptions, resolveRaceOptions } from './race.ts'
 import type { RaceReport } from './report.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import type { RaceAnomaly } from './anomaly.ts'
 import type { CreatedIds } from './id-places.ts'
 import type { SnapshotRow, Tables } from './outcome.ts'

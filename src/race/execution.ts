@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { messageOf, toInspectable } from '../core/thrown.ts'
 import type { RaceBackend } from './backend.ts'
 import { type Footprint, footprintsOf } from './footprint.ts'

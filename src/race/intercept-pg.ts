@@ -1,6 +1,6 @@
 /** Patches `pg` so that a task's queries and pool checkouts become steps. Other callers are not scheduled. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { PIPELINED_CONTROL, type PipelinedControl } from '../core/index.ts'
+import { PIPELINED_CONTROL, type PipelinedControl } from '../core/pipelined-control.ts'
 import { hasSqlState } from './refusal.ts'
 import {
   bypassesOuterTransaction,

@@ -1,5 +1,5 @@
 import { fileURLToPath } from 'node:url'
-import { HoldfastError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { registerTsx } from '../core/register-tsx.ts'
 import { messageOf, toInspectable } from '../core/thrown.ts'
 import { exportedRaces } from './exported-races.ts'

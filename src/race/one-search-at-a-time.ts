@@ -3,7 +3,7 @@
  * its process, and its `setup` changes rows that another search would read.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { HoldfastError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import type { RawClient } from './intercept-pg.ts'
 import { currentTask } from './task.ts'
 import { realNow } from './virtual-globals.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import type { RaceBackend } from './backend.ts'
 import { interceptHttp } from './intercept-http.ts'
 import { interceptPg, type RawClient } from './intercept-pg.ts'

@@ -17,7 +17,7 @@
  * @see Godefroid 1996, Partial-Order Methods for the Verification of Concurrent Systems, chapter 5
  */
 
-import { HoldfastError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { type Footprint, independent } from './footprint.ts'
 import { preemptions } from './schedule-encoding.ts'
 import type { Choose, Run } from './scheduler.ts'

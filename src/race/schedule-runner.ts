@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { HoldfastError, isHoldfastError } from '../core/index.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { diagnose } from './anomaly.ts'
 import type { RaceBackend } from './backend.ts'
 import { learnDurations } from './detect-durations.ts'

@@ -39,8 +39,7 @@
  * If they do not continue either, it records a deadlock and fails the statement that was blocked last.
  */
 
-import { isHoldfastError } from '../core/errors.ts'
-import { HoldfastError } from '../core/index.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { messageOf, toInspectable } from '../core/thrown.ts'
 import { deadlockError, type LockWaitDetector } from './backend.ts'
 import { callSiteText } from './call-site.ts'

@@ -1,5 +1,5 @@
 /** Learns which values are noise by comparing repeated runs of the serial orders. */
-import { HoldfastError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import {
   describeDifference,
   findLeftoverState,

@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
-import type { PipelinedControl } from '../core/index.ts'
+import type { PipelinedControl } from '../core/pipelined-control.ts'
 import { toInspectable } from '../core/thrown.ts'
 import type { NodeAsyncWork } from './node-async-work.ts'
 

@@ -1,7 +1,7 @@
 import * as v from 'valibot'
 import { isSchema } from '../core/arguments.ts'
-import type { StandardSchemaV1 } from '../core/index.ts'
 import { count, type EntriesOf, flag, oneOf, valueThat } from '../core/option-schemas.ts'
+import type { StandardSchemaV1 } from '../core/standard-schema.ts'
 import { isMergeable, type MergePolicy } from './policy.ts'
 
 /** The options of one collection. Use the same options at every member, or their reads can differ. */

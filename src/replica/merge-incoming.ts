@@ -1,6 +1,6 @@
 import { checkDrift } from '../causality/hybrid-clock.ts'
 import { decodeStamp, type Stamp } from '../causality/index.ts'
-import { checkSchema } from '../core/index.ts'
+import { checkSchema } from '../core/standard-schema.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { Collection } from './collection.ts'
 import { readFloors } from './members.ts'

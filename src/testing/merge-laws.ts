@@ -1,7 +1,7 @@
 import * as v from 'valibot'
 import { type Mergeable, sameState } from '../causality/index.ts'
 import { checkArguments, hasMethods, isList } from '../core/arguments.ts'
-import { canonicalJson } from '../core/index.ts'
+import { canonicalJson } from '../core/json.ts'
 import { count, functionOf, objectWith, resolveOptions, valueThat } from '../core/option-schemas.ts'
 
 const MERGEABLE_METHODS = ['merge', 'encode', 'decode']

@@ -10,7 +10,7 @@ import {
   type Subscription,
 } from '../../src/broker/index.ts'
 import { deferred } from '../../src/core/deferred.ts'
-import type { Log } from '../../src/core/index.ts'
+import type { Log } from '../../src/core/log.ts'
 import { createInbox } from '../../src/inbox/index.ts'
 import { applied, apply, stores } from '../inbox/stores.ts'
 import { describeWith, natsServer, rabbitmqServer } from '../support/servers.ts'

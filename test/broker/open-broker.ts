@@ -1,7 +1,7 @@
 /** Opens the broker named by a URL, for the tests and for the processes that they start. */
 import type { Broker } from '../../src/broker/index.ts'
 import { storeQueue } from '../../src/broker/store-queue/index.ts'
-import type { Log } from '../../src/core/index.ts'
+import type { Log } from '../../src/core/log.ts'
 import { openStore } from './store-queue-stores.ts'
 
 export interface OpenBroker {

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Delivery, Message } from '../../src/broker/index.ts'
 import { type StoreQueueOptions, storeQueue } from '../../src/broker/store-queue/index.ts'
-import { silentLog } from '../../src/core/index.ts'
+import { silentLog } from '../../src/core/log.ts'
 import type { Store } from '../../src/store/index.ts'
 import { tempFolder } from '../support/files.ts'
 import { keepState } from '../support/go-back.ts'

@@ -9,7 +9,7 @@ import {
   type ServerConsumerEvents,
   type ServerSubscription,
 } from '../../src/broker/subscription.ts'
-import { silentLog } from '../../src/core/index.ts'
+import { silentLog } from '../../src/core/log.ts'
 import { manualClock } from '../../src/testing/index.ts'
 import { until } from '../support/wait.ts'
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { queueTables, storeQueue } from '../../src/broker/store-queue/index.ts'
-import { silentLog } from '../../src/core/index.ts'
+import { silentLog } from '../../src/core/log.ts'
 import { fenceTables } from '../../src/fence/index.ts'
 import { leaseTables } from '../../src/lease/index.ts'
 import { createOutbox, deadLetterTables, outboxTables } from '../../src/outbox/index.ts'

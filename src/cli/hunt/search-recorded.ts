@@ -1,5 +1,5 @@
 import { dirname, resolve } from 'node:path'
-import { HoldfastError } from '../../core/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import { withHost } from '../../hunt/host.ts'
 import type { RecordedRace } from '../../hunt/race-file.ts'
 import type { RaceOptions, RaceReport } from '../../race/index.ts'

@@ -4,8 +4,10 @@
 
 import { existsSync, readFileSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
-import { isHoldfastError } from '../../core/index.ts'
-import { parseSpec, runSpec, type SpecClient, type SpecRun } from '../../race/spec/index.ts'
+import { isHoldfastError } from '../../core/errors.ts'
+import { parseSpec } from '../../race/spec/parse.ts'
+import { runSpec, type SpecRun } from '../../race/spec/run-spec.ts'
+import type { SpecClient } from '../../race/spec/spec-connection.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { EXIT, type Given, hasFlag, type OptionSpec, type Report, textValue } from '../command.ts'
 import type { Io } from '../io.ts'

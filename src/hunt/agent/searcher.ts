@@ -7,7 +7,7 @@
  * rehearsal fails, the searcher tries the next entry of `SETTINGS`.
  */
 import type { Server } from 'node:net'
-import { isHoldfastError } from '../../core/index.ts'
+import { isHoldfastError } from '../../core/errors.ts'
 import { messageOf } from '../../core/thrown.ts'
 import { Execution } from '../../race/execution.ts'
 import { exploreOnce, remediesOf } from '../../race/explore.ts'

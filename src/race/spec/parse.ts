@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../core/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import { resolveNames } from './resolve.ts'
 import type { Spec } from './spec.ts'
 import { type Keyword, type Token, tokenize } from './tokens.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../core/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import type { ParsedBlocker, ParsedEntry, ParsedSpec } from './parse.ts'
 import type { Blocker, PermutationStep, Spec, SpecSession, SpecStep } from './spec.ts'
 

@@ -12,7 +12,9 @@
  *
  * @see PostgreSQL, src/test/isolation/isolationtester.c
  */
-import { HoldfastError, systemClock } from '../../core/index.ts'
+
+import { systemClock } from '../../core/clock.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import type { IsBlocked } from './blocked.ts'
 import { printTable } from './print-table.ts'
 import { primaryOf } from './server-message.ts'

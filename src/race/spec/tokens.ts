@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../core/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
 
 const KEYWORDS = ['notices', 'permutation', 'session', 'setup', 'step', 'teardown'] as const
 export type Keyword = (typeof KEYWORDS)[number]

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../core/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import { type LockWaitDetector, noReplyError, settledWithin } from '../backend.ts'
 import type { Op, Step, Task } from '../task.ts'
 import { realNow } from '../virtual-globals.ts'

@@ -1,7 +1,7 @@
 /**
  * The entry point of a worker process. Loads the race on a database clone and runs schedules one at a time.
  */
-import { HoldfastError } from '../../core/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import type { RaceBackend } from '../backend.ts'
 import { remediesOf } from '../explore.ts'
 import { loadRace } from '../load-race.ts'

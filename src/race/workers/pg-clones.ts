@@ -1,7 +1,7 @@
 /** Clones of the race's PostgreSQL database, one for each worker. */
 
 import { randomBytes } from 'node:crypto'
-import { HoldfastError } from '../../core/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import type { PoolLike, RawClient } from '../intercept-pg.ts'
 import { openControl } from '../pg-control-connection.ts'
 import { realNow } from '../virtual-globals.ts'

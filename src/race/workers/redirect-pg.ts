@@ -4,7 +4,7 @@
 
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
-import { HoldfastError } from '../../core/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import { redirectToDatabase } from '../pg-control-connection.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the arguments of driver methods are passed on unchanged

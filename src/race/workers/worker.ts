@@ -1,6 +1,6 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
-import { HoldfastError } from '../../core/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import { deserializeRaceError } from '../serialize-error.ts'
 import { SPIN_SIGNAL } from '../watchdog-protocol.ts'
 import type { FromWorker, ToWorker, WorkerStart } from './protocol.ts'

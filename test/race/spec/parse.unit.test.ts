@@ -1,6 +1,6 @@
 /** Tests the parser for PostgreSQL's isolation test language. */
 import { describe, expect, it } from 'vitest'
-import { parseSpec } from '../../../src/race/spec/index.ts'
+import { parseSpec } from '../../../src/race/spec/parse.ts'
 import { permutationsOf } from '../../../src/race/spec/permutations.ts'
 
 const TWO = `
