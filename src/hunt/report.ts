@@ -1,4 +1,6 @@
 /** Formats the results of a hunt as text and as JUnit XML. Pure. */
+
+import { plural } from '../core/plural.ts'
 import { oneLine } from '../core/printable.ts'
 import { escapeText } from '../history/report/svg-text.ts'
 import type { CachedPairResult } from './cache.ts'
@@ -55,7 +57,7 @@ export function summaryLines(report: HuntReport): string[] {
   const remembered = results.filter(({ isRemembered }) => isRemembered).length
   const without = results.length === 0 ? 'nothing to search' : 'no race found in the searched pairs'
   const verdict =
-    races > 0 ? `${counted(races, 'race')} confirmed` : isComplete(report) ? without : 'no verdict'
+    races > 0 ? `${plural(races, 'race')} confirmed` : isComplete(report) ? without : 'no verdict'
   return [
     ...results.flatMap((one) =>
       one.kind === 'unknown' || one.kind === 'apart'
@@ -65,9 +67,9 @@ export function summaryLines(report: HuntReport): string[] {
         : [],
     ),
     ...problems.map((problem) => `PROBLEM ${problem}`),
-    `${verdict}: ${[`${counted(requests, 'request')} recorded`, `${counted(results.length, 'pair')} suspected`, ...counts].join(', ')}`,
+    `${verdict}: ${[`${plural(requests, 'request')} recorded`, `${plural(results.length, 'pair')} suspected`, ...counts].join(', ')}`,
     ...(remembered > 0
-      ? [`${counted(remembered, 'result')} remembered from an earlier run; --fresh searches again.`]
+      ? [`${plural(remembered, 'result')} remembered from an earlier run; --fresh searches again.`]
       : []),
     ...(results.some(({ kind }) => kind === 'untried')
       ? ['To continue, run the command again or raise --seconds.']
@@ -102,8 +104,4 @@ ${cases.map(({ name, body }) => `    <testcase classname="hunt" name="${escapeTe
   </testsuite>
 </testsuites>
 `
-}
-
-export function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? '' : 's'}`
 }

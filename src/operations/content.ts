@@ -1,3 +1,4 @@
+import { parseJsonOr } from '../core/json.ts'
 import { type Sql, sql } from '../store/index.ts'
 import type { Content, ContentOrigin } from './model.ts'
 import type { BoundedReader } from './reader.ts'
@@ -21,7 +22,7 @@ export function toContent({ redact }: BoundedReader, text: string, origin: Conte
   if (text === TOO_LARGE || text.length > CONTENT_BYTES_MAX) return { text: null, withheld: 'too-large' }
   if (redact === undefined) return { text, withheld: null }
   try {
-    const value = redact(parse(text), origin)
+    const value = redact(parseJsonOr(text, text), origin)
     if (value instanceof Promise) value.catch(() => {})
     else if (value !== undefined) return { text: JSON.stringify(value) ?? 'null', withheld: null }
   } catch {
@@ -40,13 +41,5 @@ export function messageContent(reader: BoundedReader, { topic: name, payload, he
   return {
     payload: toContent(reader, payload, { kind: 'payload', name }),
     headers: toContent(reader, headers ?? '{}', { kind: 'headers', name }),
-  }
-}
-
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return text
   }
 }

@@ -1,4 +1,5 @@
 import { isHoldfastError } from '../core/errors.ts'
+import { plural } from '../core/plural.ts'
 import { printAge } from '../core/print-age.ts'
 import { sourceOf } from '../outbox/tables.ts'
 import { type Sql, type Store, sql } from '../store/index.ts'
@@ -182,7 +183,7 @@ export async function findUnattendedRetries(reader: BoundedReader): Promise<Unat
     kind: 'retry',
     level: 'warning',
     subject: `"${source}"`,
-    found: `the retry of ${count(messages, 'dead letter')} of "${source}" in the topic "${topic}" was requested, and no consumer of this group runs`,
+    found: `the retry of ${plural(Number(messages), 'dead letter')} of "${source}" in the topic "${topic}" was requested, and no consumer of this group runs`,
     advice: 'start a process with this consumer',
     oldestAgeMs: undefined,
   }))
@@ -203,7 +204,7 @@ export function findOldTwoPhase(logs: readonly TwoPhaseStatus[], prepared: Prepa
       kind: 'two-phase',
       level: 'warning',
       subject: 'two-phase commit',
-      found: `two-phase commits are unfinished, the oldest for ${printAge(oldestAgeMs)}: ${count(open, 'decision')} not carried out, ${count(prepared.count, 'prepared transaction')} with locks`,
+      found: `two-phase commits are unfinished, the oldest for ${printAge(oldestAgeMs)}: ${plural(Number(open), 'decision')} not carried out, ${plural(Number(prepared.count), 'prepared transaction')} with locks`,
       advice:
         'run twoPhase.recovery() in a process and check that every participant is available; see "holdfast two-phase list"',
       oldestAgeMs,
@@ -248,15 +249,11 @@ function appendedAt(store: Store, offset: Sql): Sql {
 }
 
 function waiting(row: Waiting): string {
-  return `${count(row.messages, 'message')} ${Number(row.messages) === 1 ? 'has' : 'have'} waited for up to ${printAge(ageOf(row))}`
+  return `${plural(Number(row.messages), 'message')} ${Number(row.messages) === 1 ? 'has' : 'have'} waited for up to ${printAge(ageOf(row))}`
 }
 
 function ageOf({ oldest }: Waiting): number {
   return Math.max(0, Number(oldest ?? 0))
-}
-
-function count(n: unknown, noun: string): string {
-  return `${n} ${noun}${Number(n) === 1 ? '' : 's'}`
 }
 
 /** Returns no rows if the tables are missing, because an application may install only some parts. */

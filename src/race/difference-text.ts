@@ -1,4 +1,6 @@
 /** Describes a finding in plain sentences that include the actual values. */
+
+import { plural } from '../core/plural.ts'
 import { oneLine } from '../core/printable.ts'
 import { cut } from '../history/report/svg-text.ts'
 import type { OutcomeChange } from './difference.ts'
@@ -25,8 +27,7 @@ export function headline(finding: RaceFinding, tasks: readonly string[]): string
     )
   const [first, ...others] = [...(difference?.changes ?? [])].sort((a, b) => weight(a) - weight(b))
   if (first === undefined) return oneLine(explanation)
-  const more =
-    others.length === 0 ? '' : `, and ${others.length} more difference${others.length === 1 ? '' : 's'}`
+  const more = others.length === 0 ? '' : `, and ${plural(others.length, 'more difference')}`
   return `${changeText(first)}${more}`
 }
 
@@ -71,7 +72,7 @@ export function changeText(change: OutcomeChange): string {
     }
     case 'surplus row':
     case 'missing row': {
-      const what = `${change.times} row${change.times === 1 ? '' : 's'}`
+      const what = plural(change.times, 'row')
       const word = change.kind === 'surplus row' ? 'too many' : 'missing'
       return oneLine(`${change.table}: ${what} ${word} (${rowText(change.values)})`)
     }

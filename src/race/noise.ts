@@ -15,6 +15,7 @@
  * not reset.
  */
 
+import { plural } from '../core/plural.ts'
 import { isMarked, mark, nameMarks } from './generated-value-names.ts'
 import type { CreatedIds } from './id-places.ts'
 import type { RunOutcome, SnapshotRow } from './outcome.ts'
@@ -289,7 +290,7 @@ function compare(
     ]
     if (ours.length !== theirs.length) {
       const [before, after] = [one, other].map(({ rows }) => rows.filter(({ t }) => t === table).length)
-      return `${placeText(table, names)} has ${rowsText(before)}, then ${rowsText(after)}`
+      return `${placeText(table, names)} has ${plural(before ?? 0, 'row')}, then ${plural(after ?? 0, 'row')}`
     }
     for (const row of ours) {
       const [counterpart] = theirs.sort((x, y) => likeness(y, row) - likeness(x, row))
@@ -321,8 +322,6 @@ function compare(
   }
   return differences
 }
-
-const rowsText = (count = 0): string => `${count} row${count === 1 ? '' : 's'}`
 
 /** Returns the rows that remain after removing one matching row for each line in `others`. */
 function without(

@@ -1,6 +1,7 @@
 import * as v from 'valibot'
 import { checkArguments } from '../core/arguments.ts'
 import { count, type EntriesOf, flag, resolveOptions, text } from '../core/option-schemas.ts'
+import { plural } from '../core/plural.ts'
 import { oneLine } from '../core/printable.ts'
 import { cut } from '../history/report/svg-text.ts'
 import { changeText, headline, missingSerialError } from './difference-text.ts'
@@ -155,7 +156,7 @@ function schedule(report: RaceReport, finding: RaceFinding, width: number, full:
     const run = finding.steps.slice(at)
     const end = run.findIndex((next) => next.task !== step.task || shown.has(next))
     const count = end < 0 ? run.length : end
-    const text = `… ${count} more step${count === 1 ? '' : 's'}`
+    const text = `… ${plural(count, 'more step')}`
     return [
       line(
         report.tasks.map((task) => (task === step.task ? text : '')),

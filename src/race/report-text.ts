@@ -1,4 +1,6 @@
 /** The wording that the terminal report and the HTML report share. */
+
+import { plural } from '../core/plural.ts'
 import { oneLine } from '../core/printable.ts'
 import { remedyText } from './remedy/remedy.ts'
 import type { RaceFinding, RaceReport } from './report.ts'
@@ -121,7 +123,7 @@ export function noteTexts({ failing, untested, refused, coverage, finding }: Rac
     ),
     ...(coverage.unrepeated === 0
       ? []
-      : [`${counted(coverage.unrepeated, 'schedule')} had a wrong outcome that could not be reproduced`]),
+      : [`${plural(coverage.unrepeated, 'schedule')} had a wrong outcome that could not be reproduced`]),
   ].map(oneLine)
 }
 
@@ -129,21 +131,17 @@ export function noteTexts({ failing, untested, refused, coverage, finding }: Rac
 export function activityTexts({ activity }: RaceReport): string[] {
   return activity.map(({ task, returned = 'nothing', error, rowsWritten }) => {
     const end = error === undefined ? `returned ${returned.slice(0, 80)}` : `failed (${error})`
-    return oneLine(`${task} wrote ${counted(rowsWritten, 'row')} and ${end}`)
+    return oneLine(`${task} wrote ${plural(rowsWritten, 'row')} and ${end}`)
   })
 }
 
 export function preemptionsText(count: number): string {
-  return counted(count, 'preemption')
-}
-
-function counted(count: number, what: string): string {
-  return `${count} ${what}${count === 1 ? '' : 's'}`
+  return plural(count, 'preemption')
 }
 
 export function coverageText({ coverage }: RaceReport): string {
   const { schedules, outcomes, estimatedSpace, seconds } = coverage
-  return `${schedules} runs (including each serial order twice), ${counted(outcomes, 'outcome')}, an estimated ${counted(estimatedSpace, 'schedule')} in all, ${seconds.toFixed(2)} s; ${extentText(coverage)}`
+  return `${schedules} runs (including each serial order twice), ${plural(outcomes, 'outcome')}, an estimated ${plural(estimatedSpace, 'schedule')} in all, ${seconds.toFixed(2)} s; ${extentText(coverage)}`
 }
 
 function extentText(coverage: RaceReport['coverage']): string {

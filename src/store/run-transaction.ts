@@ -30,7 +30,7 @@ import type { TransactionOptions } from './store.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
 import { writeWitness } from './witness.ts'
 
-const RETRY_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }
+export const TRANSACTION_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }
 
 /**
  * Runs `work` in a transaction, with retries. Set `alone` if `work` is one statement that needs no BEGIN.
@@ -87,7 +87,7 @@ async function runAttempts<T>(
         }
         if (attempt > retries || !mayRetry(error) || deadline.fired) throw error
         const { clock } = context.store
-        await clock.sleep(backoffMs(attempt, RETRY_BACKOFF, clock), deadline.signal)
+        await clock.sleep(backoffMs(attempt, TRANSACTION_BACKOFF, clock), deadline.signal)
       }
     }
   } finally {

@@ -1,10 +1,11 @@
 import { throwIfAborted } from '../core/abort.ts'
 import { checkArguments, isFunction, isList, isObject } from '../core/arguments.ts'
-import { type Backoff, backoffMs } from '../core/backoff.ts'
+import { backoffMs } from '../core/backoff.ts'
 import { channels } from '../core/channels.ts'
 import { resolveOptions } from '../core/option-schemas.ts'
 import { isStore } from '../store/arguments.ts'
 import type { OwnTransaction, Store } from '../store/index.ts'
+import { TRANSACTION_BACKOFF } from '../store/run-transaction.ts'
 import { type Recovery, startRecovery } from './background-recovery.ts'
 import { canRetryTwoPhase, isLateDecision, type NamedStore, runTwoPhase } from './coordinator.ts'
 import { DecisionDeleter } from './decision-deleter.ts'
@@ -100,8 +101,6 @@ export interface TwoPhase extends AsyncDisposable {
 /** The minimum interval between two prunings of old decisions. */
 const PRUNE_EVERY_MS = 600_000
 
-const RETRY_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }
-
 /**
  * Creates a two-phase commit coordinator that stores its decisions in `log`. If `log` takes part in a
  * transaction, it commits together with the decision and does not prepare. So `log` can be an SQLite store.
@@ -185,7 +184,7 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
         // A clock may have jumped, so measure the clock difference again.
         if (isLateDecision(error)) opening = undefined
         if (attempt > retries || !canRetryTwoPhase(error) || clock.monotonic() >= untilMs) throw error
-        await clock.sleep(backoffMs(attempt, RETRY_BACKOFF, clock), signal)
+        await clock.sleep(backoffMs(attempt, TRANSACTION_BACKOFF, clock), signal)
       }
     }
   }

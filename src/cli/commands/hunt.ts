@@ -1,10 +1,10 @@
+import { plural } from '../../core/plural.ts'
 import type { CachedPairResult } from '../../hunt/cache.ts'
 import { Confirmation, type ConfirmPairOptions } from '../../hunt/confirm.ts'
 import { predict } from '../../hunt/predict.ts'
 import { type HuntRecording, recordRun } from '../../hunt/record.ts'
 import {
   confirmedRaces,
-  counted,
   type HuntReport,
   isComplete,
   junitOf,
@@ -110,7 +110,7 @@ async function hunt(
   await project.databases.save()
   if (open.length > 0)
     progress(
-      `searching ${counted(open.length, 'pair')} for up to ${seconds} s in the database ${project.databases.names.join(', ')}`,
+      `searching ${plural(open.length, 'pair')} for up to ${seconds} s in the database ${project.databases.names.join(', ')}`,
     )
   const confirmation = new Confirmation(project, recording, open, { ...options, signal, known })
   await confirmation.run()

@@ -8,6 +8,7 @@ import { type Given, textValue } from '../command.ts'
 import { asSearchFailure } from '../race/exit-guard.ts'
 import { databaseNotEmptyError } from '../race/guard-database.ts'
 import { prepareDatabase } from '../race/race-database.ts'
+import { EXIT_SIGNALS } from '../race/until-signal.ts'
 
 export interface HuntSession {
   readonly project: Project
@@ -18,7 +19,6 @@ export interface HuntSession {
   untilCtrlC<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T>
 }
 
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 /** npm forwards Ctrl-C to its child, so one key press may arrive twice within this time. */
 const DUPLICATE_SIGINT_MS = 1_000
 
@@ -37,7 +37,7 @@ export async function withProject<T>(
   const session = new AbortController()
   let recording: AbortController | undefined
   let pressedMs = Number.NEGATIVE_INFINITY
-  const onSignal = (name: (typeof SIGNALS)[number]): void => {
+  const onSignal = (name: (typeof EXIT_SIGNALS)[number]): void => {
     recording?.abort()
     if (name === 'SIGINT' && recording !== undefined) pressedMs = performance.now()
     if (name === 'SIGINT' && performance.now() - pressedMs < DUPLICATE_SIGINT_MS) return
@@ -55,7 +55,7 @@ export async function withProject<T>(
   }
   const { root } = base
   const server = await prepareDatabase(join(root, 'package.json'), given, { survivesSignals: true })
-  for (const name of SIGNALS) process.on(name, onSignal)
+  for (const name of EXIT_SIGNALS) process.on(name, onSignal)
   try {
     await server.start?.()
     const cache = new HuntCache(root)
@@ -82,6 +82,6 @@ export async function withProject<T>(
     throw asSearchFailure(error)
   } finally {
     await server.stop()
-    for (const name of SIGNALS) process.off(name, onSignal)
+    for (const name of EXIT_SIGNALS) process.off(name, onSignal)
   }
 }

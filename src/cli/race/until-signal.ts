@@ -1,7 +1,7 @@
 import { constants } from 'node:os'
 import { CliError } from '../cli-error.ts'
 
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
+export const EXIT_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 
 /**
  * Runs `work`. If `handlesSignals` is true, SIGINT, SIGTERM and SIGHUP abort `work` so that it can clean up.
@@ -14,7 +14,7 @@ export async function untilSignal(
 ): Promise<void> {
   if (!handlesSignals) return work({})
   const controller = new AbortController()
-  const listeners = SIGNALS.map((name) => {
+  const listeners = EXIT_SIGNALS.map((name) => {
     const listener = (): void => {
       const exitCode = 128 + constants.signals[name]
       controller.abort(

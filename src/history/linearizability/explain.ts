@@ -1,4 +1,5 @@
 import { canonical } from '../../core/canonical.ts'
+import { plural } from '../../core/plural.ts'
 import { formatHistoryValue } from '../format-value.ts'
 import type { Anomaly, InvolvedOperation, LongestPrefix } from '../verdict.ts'
 import { endOfLongestPrefix } from './longest-prefix.ts'
@@ -22,7 +23,7 @@ export function explainFault(
   const prefixText =
     prefix === undefined
       ? ''
-      : ` The longest linearizable prefix ends just before the response to ${describe(operations[end as number] as Operation, unit)}, after ${counted(prefix.operations)}.`
+      : ` The longest linearizable prefix ends just before the response to ${describe(operations[end as number] as Operation, unit)}, after ${plural(prefix.operations, 'operation')}.`
   return {
     type: 'nonlinearizable',
     explanation: `${describe(operations[involved[0] as number] as Operation, unit)}: ${explanation}${prefixText}`,
@@ -37,10 +38,6 @@ function prefixBefore(operations: readonly Operation[], index: number, unit: str
     before: toInvolvedOperation(end, unit),
     operations: operations.filter((o) => o.completedAt < end.completedAt).length,
   }
-}
-
-function counted(count: number): string {
-  return `${count} operation${count === 1 ? '' : 's'}`
 }
 
 /** Builds the anomaly for an operation that cannot be linearized, with earlier and concurrent operations. */
@@ -73,7 +70,7 @@ export function explainStuck(
   const prefixText =
     ended.length === 0
       ? 'no operation had completed by then, and no operation in flight explains the result'
-      : `the history up to that point (${counted(ended.length)}) has a valid order`
+      : `the history up to that point (${plural(ended.length, 'operation')}) has a valid order`
   return {
     type: 'nonlinearizable',
     explanation: `${describe(stuck, unit)} cannot be linearized.${endsPrefix ? ` The longest linearizable prefix ends just before its response: ${prefixText}.` : ''}${statesText}`,

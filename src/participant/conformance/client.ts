@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { checkArguments, isDuration, isUrl } from '../../core/arguments.ts'
+import { parseJsonOr } from '../../core/json.ts'
 import { STEP_HEADERS } from '../http/wire.ts'
 import type { StepPhase } from '../step.ts'
 
@@ -68,7 +69,7 @@ export class ConformanceClient {
     })
     return {
       status: response.status,
-      body: parse(await response.text()),
+      body: parseJsonOr(await response.text(), undefined),
       repeated: response.headers.get(STEP_HEADERS.repeated) === 'true',
       contentType: response.headers.get('content-type') ?? '',
     }
@@ -81,13 +82,5 @@ export class ConformanceClient {
     if (response.status !== 200)
       throw new Error(`GET /accounts/…: expected status 200, got ${response.status}`)
     return (await response.json()) as Account
-  }
-}
-
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
   }
 }

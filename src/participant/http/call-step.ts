@@ -3,7 +3,7 @@ import { anySignal, throwIfAborted } from '../../core/abort.ts'
 import { checkArguments, isObject, isUrl } from '../../core/arguments.ts'
 import { systemClock } from '../../core/clock.ts'
 import { HoldfastError } from '../../core/errors.ts'
-import { encodeJson } from '../../core/json.ts'
+import { encodeJson, parseJsonOr } from '../../core/json.ts'
 import { type EntriesOf, functionOf, resolveOptions, valueThat } from '../../core/option-schemas.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/standard-schema.ts'
 import { remoteCallEntries } from '../call-options.ts'
@@ -75,7 +75,7 @@ export async function callStep<Result = unknown>(
   } catch (cause) {
     throw unanswered(subject, url, cause)
   }
-  const parsed = parse(text)
+  const parsed = parseJsonOr(text, undefined)
   if (response.status !== 200)
     throw errorOf(subject, url, call, response, parsed as Partial<StepErrorBody> | undefined)
   if (typeof parsed !== 'object' || parsed === null || !('result' in parsed))
@@ -137,14 +137,6 @@ async function readText(response: Response, limitBytes: number): Promise<string>
     chunks.push(chunk)
   }
   return Buffer.concat(chunks).toString('utf8')
-}
-
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
 }
 
 /** Converts an error response to an error. A code in the body counts only if it matches the HTTP status. */

@@ -1,3 +1,5 @@
+import { plural } from '../../core/plural.ts'
+
 /** The rows that one statement returned, as text. */
 export interface ResultTable {
   readonly columns: readonly string[]
@@ -18,7 +20,7 @@ export function printTable({ columns, rows }: ResultTable): string {
     line(columns),
     shapes.map(({ width }) => '-'.repeat(width)).join('+'),
     ...rows.map(line),
-    `(${rows.length} row${rows.length === 1 ? '' : 's'})`,
+    `(${plural(rows.length, 'row')})`,
   ]
   return `${lines.join('\n')}\n\n`
 }

@@ -1,3 +1,4 @@
+import { quoteName } from '../../core/quote-name.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import type { CreatedIds } from '../id-places.ts'
 import type { SnapshotRow, Tables } from '../outcome.ts'
@@ -50,7 +51,7 @@ function rowidAliasOf(columns: readonly Column[]): string[] {
 
 export function readSqliteRows(db: SqliteDatabaseLike, tables: Tables): SnapshotRow[] {
   return tables.ids.flatMap(({ name }) => {
-    const statement = db.prepare(`select * from ${quoteSqliteName(name)}`)
+    const statement = db.prepare(`select * from ${quoteName(name)}`)
     statement.safeIntegers?.(true)
     statement.setReadBigInts?.(true)
     return statement.all().map((row) => ({
@@ -65,7 +66,7 @@ export function readSqliteRows(db: SqliteDatabaseLike, tables: Tables): Snapshot
 /** Notes the rowids that exist. The returned function reads the rowids that were added since. */
 export function watchRowids(db: SqliteDatabaseLike, tables: Tables): () => CreatedIds {
   const read = (name: string): string[] => {
-    const [row] = db.prepare(`select group_concat(_rowid_) as ids from ${quoteSqliteName(name)}`).all()
+    const [row] = db.prepare(`select group_concat(_rowid_) as ids from ${quoteName(name)}`).all()
     return (row as { ids: string | null }).ids?.split(',') ?? []
   }
   const before = tables.ids
@@ -77,10 +78,6 @@ export function watchRowids(db: SqliteDatabaseLike, tables: Tables): () => Creat
         .map(({ name, old }) => [name, new Set(read(name).filter((id) => !old.has(id)))] as const)
         .filter(([, ids]) => ids.size > 0),
     )
-}
-
-export function quoteSqliteName(name: string): string {
-  return `"${name.replaceAll('"', '""')}"`
 }
 
 /** Converts bigints and blobs to values that JSON can represent. */

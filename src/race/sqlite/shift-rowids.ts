@@ -6,10 +6,11 @@
  * statement and deleted after it. All three statements run in one savepoint. No other statement sees the
  * placeholder, and a crash cannot leave it in the file.
  */
+
+import { quoteName } from '../../core/quote-name.ts'
 import { inTransaction, type SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { SHIFTED_MIN } from '../id-places.ts'
 import { maskLiterals } from '../sql-text.ts'
-import { quoteSqliteName } from './rows.ts'
 
 /** The distance between the rowid ranges of two tables. */
 const SPACE = 1_000_000
@@ -54,8 +55,8 @@ function placeholdersFor(db: SqliteDatabaseLike, text: string): Placeholder[] {
     .filter(({ table }) => targets.includes(table.toLowerCase()))
     .filter(
       ({ table }) =>
-        all(db, `select 1 from main.${quoteSqliteName(table)} where _rowid_ >= ${SHIFTED_MIN} limit 1`)
-          .length === 0,
+        all(db, `select 1 from main.${quoteName(table)} where _rowid_ >= ${SHIFTED_MIN} limit 1`).length ===
+        0,
     )
 }
 
@@ -66,7 +67,7 @@ function tryInsert(db: SqliteDatabaseLike, { table, rowid }: Placeholder): boole
       `select name, type from pragma_table_info(?, 'main') where "notnull" or pk`,
       table,
     )
-    const names = ['_rowid_', ...columns.map(({ name }) => quoteSqliteName(String(name)))]
+    const names = ['_rowid_', ...columns.map(({ name }) => quoteName(String(name)))]
     const values = [
       rowid,
       ...columns.map(({ type }) => (/^blob$/i.test(String(type)) ? `cast(${rowid} as blob)` : rowid)),
@@ -74,7 +75,7 @@ function tryInsert(db: SqliteDatabaseLike, { table, rowid }: Placeholder): boole
     runWithoutSideEffects(
       db,
       table,
-      `insert or abort into main.${quoteSqliteName(table)} (${names.join()}) values (${values.join()})`,
+      `insert or abort into main.${quoteName(table)} (${names.join()}) values (${values.join()})`,
     )
     return true
   } catch {
@@ -85,7 +86,7 @@ function tryInsert(db: SqliteDatabaseLike, { table, rowid }: Placeholder): boole
 function release(db: SqliteDatabaseLike, inserted: readonly Placeholder[]): void {
   try {
     for (const { table, rowid } of inserted)
-      runWithoutSideEffects(db, table, `delete from main.${quoteSqliteName(table)} where _rowid_ = ${rowid}`)
+      runWithoutSideEffects(db, table, `delete from main.${quoteName(table)} where _rowid_ = ${rowid}`)
     db.exec('release holdfast_shift')
   } catch (error) {
     db.exec('rollback')
@@ -107,7 +108,7 @@ function runWithoutSideEffects(db: SqliteDatabaseLike, table: string, text: stri
   const pragmas = ['ignore_check_constraints', 'defer_foreign_keys'].filter(
     (name) => Number(all(db, `pragma ${name}`)[0]?.[name]) === 0,
   )
-  for (const { name } of triggers) db.exec(`drop trigger main.${quoteSqliteName(String(name))}`)
+  for (const { name } of triggers) db.exec(`drop trigger main.${quoteName(String(name))}`)
   for (const name of pragmas) db.exec(`pragma ${name} = on`)
   try {
     db.exec(text)

@@ -1,6 +1,7 @@
 /** Restores the rows of a race on SQLite that has no `setup`, from copies in a temporary database. */
+
+import { quoteName } from '../../core/quote-name.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
-import { quoteSqliteName } from './rows.ts'
 
 interface SavedTable {
   /** The quoted table name, prefixed with `main.`. */
@@ -57,7 +58,7 @@ export class SqliteState {
     ).map(({ name }) => String(name))
     return names.map((bare, at) => {
       const columns = this.#columnsOf(bare)
-      const [name, copy] = [`main.${quoteSqliteName(bare)}`, `${this.#saved}.t${at}`]
+      const [name, copy] = [`main.${quoteName(bare)}`, `${this.#saved}.t${at}`]
       this.#db.exec(`create table ${copy} as select ${columns} from ${name}`)
       return { name, copy, columns }
     })
@@ -73,7 +74,7 @@ export class SqliteState {
     const isRowid = columns.some(({ pk, type }) => pk === 1 && /^integer$/i.test(String(type)))
     const own = columns
       .filter(({ hidden }) => Number(hidden) === 0)
-      .map((column) => quoteSqliteName(String(column.name)))
+      .map((column) => quoteName(String(column.name)))
     const hasRowid = Number(table?.wr) === 0 && !isRowid
     return [...(hasRowid ? ['rowid'] : []), ...own].join(', ')
   }
@@ -93,7 +94,7 @@ export class SqliteState {
     this.#db.exec('pragma foreign_keys = off')
     this.#db.exec('begin immediate')
     try {
-      for (const { name } of triggers) this.#db.exec(`drop trigger main.${quoteSqliteName(String(name))}`)
+      for (const { name } of triggers) this.#db.exec(`drop trigger main.${quoteName(String(name))}`)
       for (const { name, copy, columns } of tables) {
         this.#db.exec(`delete from ${name}`)
         this.#db.exec(`insert into ${name} (${columns}) select ${saved(columns)} from ${copy}`)

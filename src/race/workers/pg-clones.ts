@@ -2,6 +2,7 @@
 
 import { randomBytes } from 'node:crypto'
 import { HoldfastError } from '../../core/errors.ts'
+import { quoteName } from '../../core/quote-name.ts'
 import type { PoolLike, RawClient } from '../intercept-pg.ts'
 import { openControl } from '../pg-control-connection.ts'
 import { realNow } from '../virtual-globals.ts'
@@ -114,7 +115,7 @@ async function closeIdle(pool: Pool): Promise<void> {
 /** DDL cannot have parameters, so both names are quoted. The server waits 5 s for other sessions to end. */
 async function create(server: RawClient, name: string, template: string): Promise<void> {
   try {
-    await server.query(`create database ${quoted(name)} template ${quoted(template)}`)
+    await server.query(`create database ${quoteName(name)} template ${quoteName(template)}`)
   } catch (error) {
     throw new HoldfastError(
       'RACE_CLONE_FAILED',
@@ -138,8 +139,8 @@ async function describeCloneFailure(
     )
     const { role, creates } = rows[0]
     return creates
-      ? `${prefix}: the role "${role}" is not its owner; run: alter database ${quoted(template)} owner to ${quoted(role)}`
-      : `${prefix}: the role "${role}" lacks the CREATEDB privilege; run: alter role ${quoted(role)} createdb (or run without workers)`
+      ? `${prefix}: the role "${role}" is not its owner; run: alter database ${quoteName(template)} owner to ${quoteName(role)}`
+      : `${prefix}: the role "${role}" lacks the CREATEDB privilege; run: alter role ${quoteName(role)} createdb (or run without workers)`
   }
   if (code === '55006') {
     // Lists the other sessions, so that the user can end them.
@@ -164,7 +165,7 @@ async function copySettings(server: RawClient, name: string): Promise<void> {
     const at = setting.indexOf('=')
     const [parameter, value] = [setting.slice(0, at), setting.slice(at + 1)]
     const target =
-      role === null ? `database ${quoted(name)}` : `role ${quoted(role)} in database ${quoted(name)}`
+      role === null ? `database ${quoteName(name)}` : `role ${quoteName(role)} in database ${quoteName(name)}`
     // The elements of a list are already quoted. Quoting the whole list would turn it into one element.
     const text = LISTS.has(parameter) ? value : `'${value.replaceAll("'", "''")}'`
     await server.query(`alter ${target} set ${parameter} to ${text}`)
@@ -194,9 +195,5 @@ async function dropAbandoned(server: RawClient, prefix: string): Promise<void> {
 
 /** FORCE ends the sessions that a killed worker left behind. It requires PostgreSQL 13. */
 async function dropAll(server: RawClient, names: readonly string[]): Promise<void> {
-  for (const name of names) await server.query(`drop database if exists ${quoted(name)} with (force)`)
-}
-
-function quoted(name: string): string {
-  return `"${name.replaceAll('"', '""')}"`
+  for (const name of names) await server.query(`drop database if exists ${quoteName(name)} with (force)`)
 }

@@ -1,10 +1,11 @@
+import { quoteName } from '../../core/quote-name.ts'
 import type { Dialect, InsertColumn } from '../dialect.ts'
 import { Sql, type SqlValue, sql } from '../sql.ts'
 
 /** Needs PostgreSQL 13 or later. All tests run on 18; the store and lease tests have also run on 15. */
 export const postgresDialect: Dialect = {
   name: 'postgres',
-  quoteName: (name) => `"${name.replaceAll('"', '""')}"`,
+  quoteName,
   placeholder: (position) => `$${position}`,
   isolation: {
     'read-committed':

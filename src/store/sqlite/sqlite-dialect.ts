@@ -1,3 +1,4 @@
+import { quoteName } from '../../core/quote-name.ts'
 import type { Dialect } from '../dialect.ts'
 import { type SqlValue, sql } from '../sql.ts'
 
@@ -6,7 +7,7 @@ const SERIAL = 'serializable: one transaction writes at a time, and each reads o
 /** Needs WAL mode, and SQLite 3.38 or later for the JSON operators. */
 export const sqliteDialect: Dialect = {
   name: 'sqlite',
-  quoteName: (name) => `"${name.replaceAll('"', '""')}"`,
+  quoteName,
   placeholder: () => '?',
   isolation: { 'read-committed': SERIAL, 'repeatable-read': SERIAL, serializable: SERIAL },
   lockStrengths: ['update'],
