@@ -27,8 +27,7 @@ import {
   storedName,
 } from '../core/option-schemas.ts'
 import type { FencedLock } from '../fence/fence.ts'
-import { type Background, background, type Life } from '../worker/background.ts'
-import type { Health } from '../worker/health.ts'
+import { type Background, BackgroundPart, type Life } from '../worker/background.ts'
 import type { ExclusiveLock } from './held-lock.ts'
 import type { Locks } from './locks.ts'
 import { LOCK_OBSERVER, type LockObserver } from './observer.ts'
@@ -169,8 +168,7 @@ interface CampaignParts {
   readonly log: Log
 }
 
-class Campaign implements Candidate {
-  readonly #part: Background
+class Campaign extends BackgroundPart implements Candidate {
   readonly #locks: Locks
   readonly #lockName: string
   readonly #parts: CampaignParts
@@ -180,45 +178,22 @@ class Campaign implements Candidate {
 
   constructor(locks: Locks, lockName: string, parts: CampaignParts, given: CampaignOptions) {
     checkArguments('election.run', isFunction('work', parts.work))
-    const { drainMs, pauseMs, ...start } = resolveOptions('election.run', CampaignSchema, given)
+    const { drainMs, pauseMs, autostart, ...start } = resolveOptions('election.run', CampaignSchema, given)
+    const { clock } = locks.engine
+    const fields = { election: lockName }
+    super({ ...start, name: 'candidate', fields, clock, log: parts.log, drainMs, autostart: false }, (life) =>
+      this.#run(life),
+    )
     this.#locks = locks
     this.#lockName = lockName
     this.#parts = parts
     this.#drainMs = drainMs
     this.#pauseMs = pauseMs
-    const { clock } = locks.engine
-    const fields = { election: lockName }
-    this.#part = background({ ...start, name: 'candidate', fields, clock, log: parts.log, drainMs }, (life) =>
-      this.#run(life),
-    )
+    if (autostart !== false) this.start()
   }
 
   get term(): Term | undefined {
     return this.#term
-  }
-
-  get ready(): Promise<void> {
-    return this.#part.ready
-  }
-
-  get done(): Promise<void> {
-    return this.#part.done
-  }
-
-  start(): void {
-    this.#part.start()
-  }
-
-  health(): Health {
-    return this.#part.health()
-  }
-
-  stop(options?: { readonly drainMs?: number }): Promise<void> {
-    return this.#part.stop(options)
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.stop()
   }
 
   async #run(life: Life): Promise<void> {

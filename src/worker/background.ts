@@ -93,7 +93,11 @@ export function background(options: BackgroundOptions, run: (life: Life) => Prom
   return new BackgroundPart(options, run)
 }
 
-class BackgroundPart implements Background {
+/**
+ * A part that has methods of its own can extend this class. Its constructor must pass `autostart: false` and
+ * call `start` last, because `run` would otherwise begin before the fields of the subclass exist.
+ */
+export class BackgroundPart implements Background {
   readonly #life: Life
   readonly #options: BackgroundOptions
   readonly #run: (life: Life) => Promise<void>
