@@ -2,12 +2,7 @@
 
 export { type GrowCounter, growCounter, type UpDownCounter, upDownCounter } from './counters.ts'
 export { compareVersions, type DottedVersion, dottedVersion } from './dotted-version.ts'
-export {
-  type HybridClock,
-  type HybridClockOptions,
-  hybridClock,
-  nextStamp,
-} from './hybrid-clock.ts'
+export { type HybridClock, type HybridClockOptions, hybridClock } from './hybrid-clock.ts'
 export { type LastWriterWins, type LastWriterWinsKind, lastWriterWins } from './last-writer-wins.ts'
 export { type Mergeable, type MergeableOptions, mergeable, sameState } from './mergeable.ts'
 export { type MultiValue, type MultiValueKind, multiValue } from './multi-value.ts'

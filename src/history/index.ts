@@ -2,12 +2,11 @@ export {
   type CheckHistoryOptions,
   checkHistory,
   type HistorySource,
-  MODELS,
   type ModelName,
 } from './check-history.ts'
 export { type CheckDeliveryOptions, checkDelivery } from './delivery/check-delivery.ts'
 export type { HistoryEvent } from './event.ts'
-export { FORMATS, type Format } from './formats/detect.ts'
+export type { Format } from './formats/detect.ts'
 export { parseEdnHistory } from './formats/edn-history.ts'
 export { parseJsonLines } from './formats/jsonl.ts'
 export { type PorcupineHistory, parsePorcupine } from './formats/porcupine.ts'
@@ -22,7 +21,6 @@ export {
   counter,
   fencedLock,
   kv,
-  LINEARIZABLE_MODELS,
   type LinearizableModel,
   lock,
   mutex,
@@ -41,7 +39,6 @@ export type { BankOptions } from './transactions/bank.ts'
 export {
   type CheckTransactionsInput,
   checkTransactions,
-  TRANSACTION_MODELS,
   type TransactionCheck,
   type TransactionModel,
 } from './transactions/check-transactions.ts'
@@ -64,5 +61,5 @@ export {
   TransactionHistoryBuilder,
 } from './transactions/history.ts'
 export type { Datum } from './transactions/intern.ts'
-export { LEVELS, type Level, levelNamed } from './transactions/levels.ts'
+export type { Level } from './transactions/levels.ts'
 export type { Anomaly, Conclusion, ExplainedStep, InvolvedOperation, Verdict } from './verdict.ts'

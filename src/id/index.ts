@@ -3,7 +3,7 @@ export { type FeistelKeys, feistel } from './feistel.ts'
 export { type FileCounterState, fileCounter, inspectFileCounter } from './file-counter.ts'
 export { type IdType, type IdTypeOptions, idType, type TypedId } from './id-type.ts'
 export { bigintsAsText } from './json.ts'
-export { composeRaw, type IdParts, splitRaw } from './layout.ts'
+export type { IdParts } from './layout.ts'
 export {
   type HeldInstance,
   type InstanceSource,

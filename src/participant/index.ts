@@ -18,5 +18,5 @@ export {
   type StepContext,
   type StepOutcome,
 } from './participant.ts'
-export { STEP_PHASES, type StepCall, type StepPhase } from './step.ts'
+export type { StepCall, StepPhase } from './step.ts'
 export { type CallThriftStepOptions, callThriftStep } from './thrift/call-thrift-step.ts'

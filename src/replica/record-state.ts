@@ -8,6 +8,7 @@
  * would disagree forever unless f were commutative and associative. Storing a, b and c works for every f.
  */
 import { createHash } from 'node:crypto'
+import { nextStamp } from '../causality/hybrid-clock.ts'
 import {
   compareStamps,
   compareVectors,
@@ -17,7 +18,6 @@ import {
   type MultiValue,
   mergeVectors,
   multiValue,
-  nextStamp,
   type ReplicaId,
   type Stamp,
   type VersionVector,

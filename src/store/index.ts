@@ -10,17 +10,13 @@ export type {
   Statements,
   SyncStatements,
 } from './engine.ts'
-export { isRetriable } from './is-retriable.ts'
 export {
   diffMigrations,
   type Migration,
   type MigrationNames,
   type MigrationStep,
   migrate,
-  planMigration,
   printMigrations,
-  readRevision,
-  requireRevision,
   type TableSet,
 } from './migrations.ts'
 export type {

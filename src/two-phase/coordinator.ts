@@ -25,14 +25,8 @@ import { backoffMs } from '../core/backoff.ts'
 import { deferred } from '../core/deferred.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
-import {
-  isRetriable,
-  type OwnTransaction,
-  type PreparedWork,
-  type Sql,
-  type Store,
-  type Transaction,
-} from '../store/index.ts'
+import type { OwnTransaction, PreparedWork, Sql, Store, Transaction } from '../store/index.ts'
+import { isRetriable } from '../store/is-retriable.ts'
 import {
   type CommitDecision,
   commitDecision,

@@ -1,12 +1,12 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { nextStamp } from '../../src/causality/hybrid-clock.ts'
 import {
   compareStamps,
   decodeStamp,
   encodeStamp,
   hybridClock,
   lastWriterWins,
-  nextStamp,
   type Stamp,
 } from '../../src/causality/index.ts'
 import { manualClock } from '../../src/testing/index.ts'

@@ -3,16 +3,15 @@ import { fileURLToPath } from 'node:url'
 import fc from 'fast-check'
 import {
   base62,
-  composeRaw,
   crockford32,
   feistel,
   memoryCounter,
   multiplicative,
   type Permutation,
   permutedIds,
-  splitRaw,
 } from 'holdfast/id'
 import { describe, expect, it } from 'vitest'
+import { composeRaw, splitRaw } from '../../src/id/layout.ts'
 
 const uint64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n })
 const odd = uint64.map((n) => n | 1n)

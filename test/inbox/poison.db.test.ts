@@ -1,11 +1,11 @@
 import { type Store, silentLog, sql } from 'holdfast'
 import { type Broker, directBroker, type Message } from 'holdfast/broker'
 import { createInbox } from 'holdfast/inbox'
-import { putDeadLetter } from 'holdfast/outbox'
 import { memoryBroker, testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { HoldfastError } from '../../src/core/errors.ts'
 import { restoreRequest, takeRequest } from '../../src/inbox/dead-letter-statements.ts'
+import { putDeadLetter } from '../../src/outbox/insert-dead-letter.ts'
 import { applied, apply, stores } from './stores.ts'
 
 const quick = {

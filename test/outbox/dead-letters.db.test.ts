@@ -1,7 +1,8 @@
 import { type Store, sql } from 'holdfast'
 import { directBroker } from 'holdfast/broker'
-import { createOutbox, deadLetters, putDeadLetter } from 'holdfast/outbox'
+import { createOutbox, deadLetters } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
+import { putDeadLetter } from '../../src/outbox/insert-dead-letter.ts'
 import { storeKinds } from '../support/stores.ts'
 import { useStore } from './stores.ts'
 

@@ -1,16 +1,9 @@
 import { statSync } from 'node:fs'
 import { basename } from 'node:path'
-import {
-  FORMATS,
-  type Format,
-  htmlReport,
-  LEVELS,
-  type Level,
-  levelNamed,
-  MODELS,
-  type ModelName,
-  type Verdict,
-} from '../../history/index.ts'
+import { MODELS } from '../../history/check-history.ts'
+import { FORMATS } from '../../history/formats/detect.ts'
+import { type Format, htmlReport, type Level, type ModelName, type Verdict } from '../../history/index.ts'
+import { LEVELS, levelNamed } from '../../history/transactions/levels.ts'
 import { type CheckJob, STANDARD_INPUT } from '../check/job.ts'
 import { runSupervisedCheck } from '../check/supervise.ts'
 import { CliError, usageError } from '../cli-error.ts'

@@ -10,8 +10,8 @@ import {
   permutedIds,
   type ReadId,
   readId,
-  splitRaw,
 } from '../../id/index.ts'
+import { splitRaw } from '../../id/layout.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, type Given, hasFlag, type OptionSpec, textValue } from '../command.ts'
 import { wholeNumber } from '../whole-number.ts'

@@ -1,5 +1,6 @@
 import { HoldfastError } from '../../core/errors.ts'
-import { type MigrationStep, migrate, planMigration, printMigrations, type Store } from '../../store/index.ts'
+import { type MigrationStep, migrate, printMigrations, type Store } from '../../store/index.ts'
+import { planMigration } from '../../store/migrations.ts'
 import {
   allTables,
   diffMigrations,

@@ -1,4 +1,5 @@
-import { migrate, requireRevision, sql, type TableSet } from '../../../src/store/index.ts'
+import { migrate, sql, type TableSet } from '../../../src/store/index.ts'
+import { requireRevision } from '../../../src/store/migrations.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import type { StoreFixture } from './fixture.ts'

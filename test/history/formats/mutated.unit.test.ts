@@ -1,7 +1,9 @@
 /** Fuzz test: a corrupted history must produce a verdict or a HoldfastError, never another exception. */
 import { expect, it } from 'vitest'
 import { isHoldfastError } from '../../../src/core/errors.ts'
-import { checkHistory, LEVELS, MODELS } from '../../../src/history/index.ts'
+import { MODELS } from '../../../src/history/check-history.ts'
+import { checkHistory } from '../../../src/history/index.ts'
+import { LEVELS } from '../../../src/history/transactions/levels.ts'
 import { seededRandom } from '../../../src/testing/seeded-random.ts'
 import { casesOf, SEED } from '../../support/random-cases.ts'
 
