@@ -1,5 +1,5 @@
 /** A subscription stops accepting messages when the total size of its unsettled messages exceeds this. */
-export const UNSETTLED_BYTES_MAX = 8 * 1024 * 1024
+const UNSETTLED_BYTES_MAX = 8 * 1024 * 1024
 
 /** A subscription always accepts this many messages, however large they are. */
 const PREFETCH_MIN = 4

@@ -17,7 +17,7 @@ interface Outage {
   readonly end: () => void
 }
 
-export interface ConnectionOptions {
+interface ConnectionOptions {
   readonly broker: string
   /** Returns `host:port` without credentials, or undefined if the driver does not expose the address. */
   readonly address: () => string | undefined

@@ -1,7 +1,7 @@
 import { HoldfastError } from '../core/errors.ts'
 import type { Message, PublishResult } from './broker.ts'
 
-export interface InKeyOrderOptions {
+interface InKeyOrderOptions {
   /** The maximum number of messages that are sent but not yet confirmed. */
   readonly inFlightMax: number
   readonly signal: AbortSignal

@@ -7,7 +7,7 @@ import { publishWithTimeout } from './publish-timeout.ts'
 import { openSubscription, type ServerConsumer, type ServerSubscription } from './subscription.ts'
 
 /** The parts of a broker that differ between Kafka, RabbitMQ and NATS. */
-export interface BrokerAdapter {
+interface BrokerAdapter {
   readonly name: string
   readonly partitions: number
   readonly publishTimeoutMs: number

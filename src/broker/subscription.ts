@@ -59,12 +59,12 @@ export interface ServerConsumerEvents {
   fail(reason: unknown): void
 }
 
-export interface SubscriptionRequest {
+interface SubscriptionRequest {
   readonly options: SubscribeOptions
   readonly createConsumer: (options: SubscribeOptions) => ServerConsumer
 }
 
-export interface SubscriptionContext {
+interface SubscriptionContext {
   /**
    * The prefetch that `ByteLimit` last chose for each topic. New subscriptions start with this value, because
    * too many large messages can break the connection.

@@ -16,7 +16,7 @@ import { malformedState, readTuples } from './decode.ts'
 import { type Dot, includesDot, type VersionVector } from './version-vector.ts'
 
 /** A value and the event that wrote it. */
-export interface Dotted<V> extends Dot {
+interface Dotted<V> extends Dot {
   readonly value: V
 }
 

@@ -2,7 +2,7 @@ import { isHoldfastError } from '../core/errors.ts'
 import { CliError, usageError } from './cli-error.ts'
 import { EXIT } from './command.ts'
 
-export interface DescribedError {
+interface DescribedError {
   readonly exitCode: number
   readonly code: string
   /** Whether the command's change took effect. */

@@ -26,7 +26,7 @@ export const STORE_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   schema: { type: 'string', value: 'NAME', summary: 'PostgreSQL schema that holds the tables' },
 }
 
-export type StoreAddress =
+type StoreAddress =
   | { readonly kind: 'sqlite'; readonly path: string }
   | { readonly kind: 'postgres'; readonly url: string }
 
@@ -150,7 +150,7 @@ async function openPostgres({ url }: { url: string }, given: Given, max = POOL_M
 }
 
 /** The classes of `pg` that commands use. */
-export interface PgDriver {
+interface PgDriver {
   readonly Pool: new (options: object) => PgPool
   readonly Client: new (options: object) => SpecClient
 }

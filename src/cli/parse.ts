@@ -10,7 +10,7 @@ export const COMMON_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   help: { type: 'boolean', summary: 'show this text' },
 }
 
-export type Parsed =
+type Parsed =
   | { readonly kind: 'version' }
   /** Lists the subcommands of `group`, or all commands. `asked` is true if the user passed --help. */
   | { readonly kind: 'overview'; readonly group?: string; readonly asked: boolean }

@@ -2,7 +2,7 @@ import { ERRORS, type ErrorCode, type ErrorDetails, type ErrorKind, type Outcome
 
 export type { ErrorCode, ErrorDetails, Outcome, PayloadIssue } from './error-table.ts'
 
-export interface HoldfastErrorOptions extends ErrorOptions {
+interface HoldfastErrorOptions extends ErrorOptions {
   /** Overrides the outcome of the code, for example if a connection was lost after COMMIT was sent. */
   readonly outcome?: Outcome
 }
@@ -34,9 +34,6 @@ export class HoldfastError<Code extends ErrorCode = ErrorCode> extends Error {
     this.details = details
   }
 }
-
-/** The union of all errors. Comparing `code` narrows the type of `details`. */
-export type AnyHoldfastError = { [Code in ErrorCode]: HoldfastError<Code> }[ErrorCode]
 
 /**
  * Returns whether `error` is a Holdfast error, optionally with the given code. Use this function instead of

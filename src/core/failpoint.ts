@@ -1,4 +1,4 @@
-export type FailpointHook = (name: string) => void | Promise<void>
+type FailpointHook = (name: string) => void | Promise<void>
 
 let hook: FailpointHook | undefined
 

@@ -11,7 +11,7 @@ import { asOwnWork } from './channels.ts'
 const LONG_MS = 1_000
 
 /** The longest time that an alarm waits for its timer. The alarm may fire this much too late. */
-export const LAZY_DELAY_MS = 10
+const LAZY_DELAY_MS = 10
 
 interface Armable {
   arm(): void

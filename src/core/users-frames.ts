@@ -1,7 +1,7 @@
 import { fileURLToPath } from 'node:url'
 
 /** A stack frame in the user's code. */
-export interface UsersFrame {
+interface UsersFrame {
   /** The line of the stack trace, without indentation. */
   readonly text: string
   readonly file: string

@@ -1,7 +1,7 @@
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 
-export interface StoredFence {
+interface StoredFence {
   readonly resource: string
   /** Decimal text, because a number cannot hold every token. */
   readonly token: string

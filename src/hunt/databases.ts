@@ -23,7 +23,7 @@ import { WriteGuard } from './write-guard.ts'
 type Client = RawClient & EventEmitter & DatabaseAddress
 type ClientClass = new (options: object) => Client
 
-export interface DatabaseRules {
+interface DatabaseRules {
   readonly root: string
   readonly cache: HuntCache
   /** The URL of the database that may hold rows. */

@@ -14,7 +14,7 @@ export interface Host {
   remedy(name: string, seconds: number): Promise<string | undefined>
 }
 
-export interface HostOptions {
+interface HostOptions {
   readonly entry: StopCondition
   readonly startMs: number
   readonly signal: AbortSignal

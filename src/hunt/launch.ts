@@ -24,7 +24,7 @@ export interface Project {
   readonly databases: Databases
 }
 
-export interface Launched {
+interface Launched {
   /**
    * Resolves with the exit code, or with null after a signal. Rejects if the command cannot start or a
    * database is refused.

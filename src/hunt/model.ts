@@ -51,7 +51,7 @@ export interface Action {
   readonly login?: Login | undefined
 }
 
-export interface Login {
+interface Login {
   readonly request: HttpRequest
   readonly issued: IssuedCredentials
   readonly state: DatabaseState

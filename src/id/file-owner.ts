@@ -28,7 +28,7 @@ import { basename, dirname, join } from 'node:path'
 import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 
-export interface FileOwner {
+interface FileOwner {
   release(): Promise<void>
 }
 

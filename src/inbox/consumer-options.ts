@@ -109,7 +109,7 @@ export interface ConsumerBase {
 }
 
 /** The options of `inbox.consumer` without their type parameters. */
-export interface UntypedConsumerOptions extends ConsumerBase {
+interface UntypedConsumerOptions extends ConsumerBase {
   readonly topic?: string | undefined
   readonly topics?: readonly string[] | undefined
   readonly handler?: Handler<never, never> | undefined

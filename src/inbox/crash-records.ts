@@ -55,7 +55,7 @@ const COLUMNS = [
   { name: 'started_at_ms', type: 'bigint' },
 ] as const
 
-export interface CountOptions {
+interface CountOptions {
   /** The key of the message's effect row, which is also the key in `inbox_attempt`. */
   readonly effect: Required<EffectKey>
   /** The number of this attempt if the message has no row yet. */

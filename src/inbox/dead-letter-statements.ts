@@ -53,7 +53,7 @@ export interface RequestedLetter {
   readonly attempts: number
 }
 
-export interface FindOptions {
+interface FindOptions {
   readonly group: string
   readonly partitions: number
   /** The partitions that this process reads. Must not be empty. */

@@ -27,7 +27,7 @@ export function effectOf(group: string, message: Pick<Message, 'id' | 'topic'>) 
   return { scope: `inbox/${group}`, id: message.id, phase: message.topic }
 }
 
-export interface HandleOptions {
+interface HandleOptions {
   readonly group: string
   /** If set, inserting the effect row fails after another holder has taken over this lease. */
   readonly lease?: LeaseRef | undefined

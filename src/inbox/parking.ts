@@ -66,7 +66,7 @@ interface ParkedLane {
   alarm?: Alarm
 }
 
-export interface ParkingOptions {
+interface ParkingOptions {
   readonly store: Store
   readonly place: ParkingPlace
   readonly lease: LeaseEpoch

@@ -29,7 +29,7 @@ const STEADY_MS = 1_000
 /** The pause before resubscribing after a STALE_EPOCH error. */
 const STALE_MS = 1_000
 
-export interface PartitionContext {
+interface PartitionContext {
   readonly life: Life
   readonly store: Store
   readonly options: ResolvedConsumer

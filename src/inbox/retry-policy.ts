@@ -27,7 +27,7 @@ export type HandlerRetryDecision =
   /** Another process holds the partition now. */
   | { readonly kind: 'lost' }
 
-export interface HandlerFailure {
+interface HandlerFailure {
   readonly error: unknown
   /** The number of the failed attempt, starting at 1. */
   readonly attempt: number

@@ -57,7 +57,7 @@ export async function acquireLease(store: Store, options: AcquireOptions): Promi
   return lease
 }
 
-export interface AcquireAllOptions {
+interface AcquireAllOptions {
   readonly scope: string
   readonly names: readonly string[]
   readonly owner: string

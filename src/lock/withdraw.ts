@@ -10,7 +10,7 @@ export const LOCK_REPLY_TIMEOUT_MS = 5_000
 const WITHDRAW_MS = 2_000
 
 /** The state of an `acquire` that ended without the lock. */
-export interface UnfinishedAcquire {
+interface UnfinishedAcquire {
   /** The error of the last request, if it failed. */
   readonly failure: unknown
   /** The request that may still be in flight. */

@@ -38,7 +38,7 @@ export interface ConsumeDecorator<T extends Topics> {
   <Name extends TopicName<T>>(name: string, options: ConsumeOptions<Name>): Decorates<MessageOf<T, Name>>
 }
 
-export interface Declaration {
+interface Declaration {
   readonly name: string
   readonly method: string | symbol
   readonly options: ConsumeOptions & Partial<Batched>

@@ -29,7 +29,7 @@ export interface Grouping<Column extends string> {
   readonly includes?: (value: string) => boolean
 }
 
-export type GroupKey<Column extends string> = Readonly<Record<Column, string>>
+type GroupKey<Column extends string> = Readonly<Record<Column, string>>
 
 export interface Group<Column extends string> {
   readonly key: GroupKey<Column>

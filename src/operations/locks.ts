@@ -4,7 +4,7 @@ import { sql } from '../store/index.ts'
 import type { HeldLockView, LockFilter, LocksAndLeases } from './model.ts'
 import { COUNT_MAX, type Context } from './reader.ts'
 
-export const LOCKS_MAX = 1_000
+const LOCKS_MAX = 1_000
 
 export async function readLocksAndLeases(context: Context): Promise<LocksAndLeases> {
   const locks = await listLocks(context)

@@ -57,14 +57,14 @@ export interface Count {
   readonly isCapped: boolean
 }
 
-export interface Paging {
+interface Paging {
   /** The `next` value of the previous page. */
   readonly after?: string
   /** The page size. Default 50, at most 200. */
   readonly limit?: number
 }
 
-export interface Query<Filter> extends Paging {
+interface Query<Filter> extends Paging {
   /** All given fields must match. Empty strings and lists are invalid. */
   readonly filter?: Filter
 }
@@ -177,7 +177,7 @@ export interface OutboxView {
   readonly oldestAgeMs: number
 }
 
-export interface QueueGroupView {
+interface QueueGroupView {
   readonly topic: string
   readonly group: string
   readonly backlog: number
@@ -522,7 +522,7 @@ export type ActionRequest =
 
 export type ActionName = ActionRequest['action']
 
-export interface Actor {
+interface Actor {
   /** The name for the audit log, at most 200 characters. */
   readonly actor: string
 }

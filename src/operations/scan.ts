@@ -50,7 +50,7 @@ export interface PositionedRow {
 export const RANGES_MAX = 200
 const SEARCH_BYTES_MAX = 16 * 1024 * 1024
 
-export function positionOf({ at_ms, id }: PositionedRow): ScanPosition {
+function positionOf({ at_ms, id }: PositionedRow): ScanPosition {
   return [Number(at_ms), id]
 }
 
@@ -82,7 +82,7 @@ export async function readRows<Row extends PositionedRow>(
   return scan.ranges.length === 0 ? [] : store.read<Row>(merged(scan, columns, page))
 }
 
-export async function countScan(reader: BoundedReader, scan: Scan) {
+async function countScan(reader: BoundedReader, scan: Scan) {
   if (scan.ranges.length === 0) return { value: 0, isCapped: false }
   return countRows(
     reader,

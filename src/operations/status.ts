@@ -9,7 +9,7 @@ import { exactReader } from './reader.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 import { readUnattended, type Unattended } from './unattended.ts'
 
-export interface OutboxStatus {
+interface OutboxStatus {
   readonly name: string
   /** The number of ready and blocked messages, which the broker has not accepted yet. */
   readonly backlog: number
@@ -21,7 +21,7 @@ export interface OutboxStatus {
   readonly later: number
 }
 
-export interface DeadLetterCount {
+interface DeadLetterCount {
   /** `outbox/<name>` or `inbox/<group>`. */
   readonly source: string
   readonly topic: string
@@ -29,7 +29,7 @@ export interface DeadLetterCount {
   readonly oldestAgeMs: number
 }
 
-export interface RetriedGroup {
+interface RetriedGroup {
   /** The consumer group, as `inbox/<group>`. */
   readonly scope: string
   /** Messages whose handler was started more than once. */
@@ -38,7 +38,7 @@ export interface RetriedGroup {
 }
 
 /** Messages that a consumer has set aside because a message with their key has failed. */
-export interface ParkedMessages {
+interface ParkedMessages {
   /** The consumer group, as `inbox/<group>`. */
   readonly scope: string
   readonly topic: string

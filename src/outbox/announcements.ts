@@ -60,7 +60,7 @@ export class Announcer {
   }
 }
 
-export interface ListenOptions {
+interface ListenOptions {
   readonly name: string
   readonly open: OpenListenClient
   readonly log: Log

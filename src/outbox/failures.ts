@@ -11,7 +11,7 @@ export interface Refusal {
 }
 
 /** The messages of one batch, grouped by result. Only the first failure of each key is included. */
-export interface ClassifiedBatch {
+interface ClassifiedBatch {
   readonly stored: ReadyRow[]
   /** Failed attempts, at most one per key. */
   readonly refused: Refusal[]

@@ -109,7 +109,7 @@ export function park(
 }
 
 /** The result of retrying parked messages. */
-export interface RetryResult {
+interface RetryResult {
   /** The lanes that were due. */
   readonly lanes: readonly string[]
   readonly stored: readonly ReadyRow[]

@@ -63,7 +63,7 @@ export interface ReadyRow extends OutboxRowIdentity {
   readonly headers: string | null
 }
 
-export interface ReadRequest {
+interface ReadRequest {
   readonly name: string
   /** The partitions to read, in order of priority. */
   readonly partitions: readonly number[]

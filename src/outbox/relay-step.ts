@@ -24,7 +24,7 @@ export interface RelayState {
   readonly nextResumeAtMs: number
 }
 
-export type RelayStep =
+type RelayStep =
   | { readonly kind: 'end' }
   | { readonly kind: 'start-due' }
   | { readonly kind: 'poll' }

@@ -10,7 +10,7 @@ interface Suspect {
   relayed: number
 }
 
-export interface UnansweredPublish {
+interface UnansweredPublish {
   /** The id of the first message in the batch that got no reply. */
   readonly id: string
   /** The number of messages in the batch. */

@@ -13,7 +13,7 @@ const REFUSED = '!refused '
 const RESULT_LIMIT_BYTES = 1_000_000
 const REFUSAL_LIMIT_BYTES = 16_000
 
-export type StoredStepState =
+type StoredStepState =
   | { readonly kind: 'result'; readonly text: string | null }
   | { readonly kind: 'undone' }
   | { readonly kind: 'refused'; readonly text: string }

@@ -1,6 +1,6 @@
 import { type Sql, sql, type Transaction } from '../store/index.ts'
 
-export interface StepResult {
+interface StepResult {
   readonly scope: string
   readonly id: string
   readonly phase: string

@@ -115,7 +115,7 @@ function inSameTransaction(steps: readonly Step[], first: RowAccess, second: Row
 }
 
 /** Suggests a fix for an UPDATE. If the UPDATE already computes the new value, it needs a condition. */
-export function updateRemedy(update: string): string {
+function updateRemedy(update: string): string {
   const computes = /\bset\b[\s\S]*?("?\w+"?)\s*=\s*(?:\w+\.)?\1\s*[-+*/]/i.test(update)
   return computes
     ? 'the condition in the UPDATE itself (such as WHERE balance >= amount) with a check of the affected row count'

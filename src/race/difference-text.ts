@@ -142,6 +142,6 @@ function withoutNames(text: string): string {
 }
 
 /** Joins names as in `alice, bob and carol`. */
-export function joinTaskNames(names: readonly string[]): string {
+function joinTaskNames(names: readonly string[]): string {
   return names.length < 2 ? (names[0] ?? '') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`
 }

@@ -2,7 +2,7 @@
 import type { RunOutcome } from './outcome.ts'
 
 /** Matches the placeholder name of a generated value, such as an id. */
-export const GENERATED = /#[0-9a-z]{12,}/g
+const GENERATED = /#[0-9a-z]{12,}/g
 
 /** One difference between two outcomes. The `instead` fields hold the values of the serial order. */
 export type OutcomeChange =
@@ -138,7 +138,7 @@ function parsed(line: string): Line {
 }
 
 /** Shortens `public.account` to `account`. */
-export function plainTable(name: string): string {
+function plainTable(name: string): string {
   return name.replace(/^public\./, '').replaceAll('"', '')
 }
 

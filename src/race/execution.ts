@@ -24,7 +24,7 @@ export interface ExecutedSchedule {
 
 export type ExecutionOptions = Pick<ResolvedOptions, 'seed' | 'stallMs' | 'spinMs'>
 
-export interface ScheduleRunOptions {
+interface ScheduleRunOptions {
   /** The indexes of the tasks to run. The other tasks return immediately. */
   readonly only?: readonly number[]
   /** Selects the tasks' random numbers. Runs with the same `draw` get the same numbers. */

@@ -8,7 +8,7 @@
 
 /** Unicode private-use characters, which JSON does not escape. */
 const [BEGIN, END] = ['\uE000', '\uE001']
-export const MARK = /\uE000([^\uE001]*)\uE001/g
+const MARK = /\uE000([^\uE001]*)\uE001/g
 
 export function mark(id: string): string {
   return `${BEGIN}${id}${END}`

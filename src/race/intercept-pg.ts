@@ -31,7 +31,7 @@ export interface RawClient extends DriverClient {
   end(): Promise<void>
 }
 
-export interface Interception extends Ordering {
+interface Interception extends Ordering {
   readonly taskCount: number
   /** Called for each statement of a task. */
   used(client: DriverClient): void

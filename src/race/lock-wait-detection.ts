@@ -21,7 +21,7 @@ import { type DriverClient, type Op, outsideTask, type Task } from './task.ts'
 import { transactionStatus } from './transaction-status.ts'
 import { eventLoopTurn, realNow } from './virtual-globals.ts'
 
-export interface PgLockWaitOptions {
+interface PgLockWaitOptions {
   readonly control: RawClient
   readonly stallMs: number
   /** For each blocked statement, the time from sending it to detecting that it is blocked. */

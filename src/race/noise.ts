@@ -164,7 +164,7 @@ function marked(leaf: Leaf, randomWords: ReadonlySet<string>): unknown {
 }
 
 /** One word that differed between two runs. */
-export interface WordDifference {
+interface WordDifference {
   readonly path: string
   readonly word: string
   readonly kind: Kind
@@ -172,7 +172,7 @@ export interface WordDifference {
   readonly other: string
 }
 
-export interface LearnedNoise {
+interface LearnedNoise {
   readonly differences: readonly WordDifference[]
   /** Describes a difference that is not noise, for example `account.balance is 97, then 94`. */
   readonly unexplained: string | undefined

@@ -70,7 +70,7 @@ export function waitText(step: Step): string | undefined {
 }
 
 /** One outcome for display, without the rows that all outcomes share. */
-export interface OutcomeText {
+interface OutcomeText {
   /** `this schedule`, or the serial order. */
   readonly title: string
   readonly rows: readonly string[]

@@ -1,4 +1,4 @@
-export interface InOrder<Planned, Result> {
+interface InOrder<Planned, Result> {
   /** The maximum number of items in flight. */
   readonly width: number
   /**

@@ -98,7 +98,7 @@ export interface Run {
   readonly outside: readonly (readonly string[])[]
 }
 
-export interface SchedulePlan {
+interface SchedulePlan {
   readonly names: readonly string[]
   readonly bodies: readonly (() => unknown)[]
   readonly random: (index: number) => () => number

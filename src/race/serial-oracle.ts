@@ -2,7 +2,7 @@ import { type RunOutcome, sameOutcome } from './outcome.ts'
 import { isRefusal, isRefusingResponse } from './refusal.ts'
 import type { Run } from './scheduler.ts'
 
-export interface OracleParts {
+interface OracleParts {
   readonly names: readonly string[]
   /** Runs only the given tasks, one after another. */
   readonly runSerially: (order: readonly number[]) => Promise<RunOutcome>
@@ -13,7 +13,7 @@ export interface OracleParts {
 }
 
 /** How a run compares with the serial orders. */
-export type SerialVerdict =
+type SerialVerdict =
   | {
       readonly serial: true
       /** Tasks that were refused in this run but in no serial order. Their callers got an error. */

@@ -20,7 +20,7 @@ export interface SerialRuns {
   readonly runs: readonly Snapshot[]
 }
 
-export interface SerialBaseline extends Omit<ComparisonBaseline, 'idPlaces'> {
+interface SerialBaseline extends Omit<ComparisonBaseline, 'idPlaces'> {
   /** How the very first run differed from all later ones; undefined if it did not. */
   readonly firstRun: string | undefined
 }

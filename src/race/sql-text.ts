@@ -113,7 +113,7 @@ export function comparedValues(
 }
 
 /** Returns the columns and values of an `INSERT … (columns) VALUES (…)`. The map is empty for other forms. */
-export function insertedValues(text: string, values: readonly unknown[]): ReadonlyMap<string, string> {
+function insertedValues(text: string, values: readonly unknown[]): ReadonlyMap<string, string> {
   const given = /\bvalues\s*\(([^()]*)\)/i.exec(text)?.[1]?.split(',') ?? []
   const columns = insertTarget(text)?.columns ?? []
   return new Map(
@@ -145,7 +145,7 @@ const INSERT = new RegExp(
   'i',
 )
 
-export interface InsertTarget {
+interface InsertTarget {
   /** The table name as written in the statement. */
   readonly table: string
   /** The unquoted lowercase column names, or undefined if the statement has no column list. */

@@ -24,7 +24,7 @@ export interface TableAccess {
 }
 
 /** A schedule prefix: several steps of one task, followed by one step of another task. */
-export interface SuggestedPreemption {
+interface SuggestedPreemption {
   readonly choices: readonly number[]
   readonly score: number
 }

@@ -22,7 +22,7 @@ const LISTED = /\b(values|unnest|generate_series|jsonb?_array_elements\w*)\s*\(|
 const FIRST_ROW = /\border\s+by\b[^()]*\blimit\s+1\s*\)/gi
 
 /** True if the statement does not define the order of its rows. */
-export function isUnordered(text: string, { sortedViews }: Ordering): boolean {
+function isUnordered(text: string, { sortedViews }: Ordering): boolean {
   const bare = maskLiterals(text)
   if (/\border\s+by\b/i.test(bare.replace(FIRST_ROW, ')'))) return false
   if (/^\s*(update|delete)\b[\s\S]*\breturning\b/i.test(bare)) return true

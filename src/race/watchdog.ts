@@ -11,7 +11,7 @@ import { BEATS, LIMIT_MS, TASK, type WatchdogTexts, type WatchedRaces } from './
 /** The default for `spinMs`: long enough for real computations and short enough for a CI job. */
 export const SPIN_MS = 30_000
 
-export interface WatchdogTarget {
+interface WatchdogTarget {
   readonly race: string
   readonly names: readonly string[]
   readonly limitMs: number

@@ -10,7 +10,7 @@ import { isTombstone, mergeRecords, type RecordId, type RecordState, recordState
 import type { ResolvedReplica } from './replica-options.ts'
 import { logNewConflict } from './write.ts'
 
-export interface IncomingState {
+interface IncomingState {
   readonly record: RecordId
   readonly state: RecordState
   /** A message older than `ageMaxMs` does not create a record, because the record may have been pruned. */

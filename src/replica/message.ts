@@ -4,7 +4,7 @@ import { HoldfastError } from '../core/errors.ts'
 import { type RecordId, type RecordState, recordState } from './record-state.ts'
 
 /** A message between members, sent on the topic of their set. A `pulse` is a heartbeat. */
-export type ReplicaMessage =
+type ReplicaMessage =
   | ({
       readonly kind: 'change'
       readonly from: ReplicaId

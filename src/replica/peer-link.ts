@@ -35,7 +35,7 @@ export type PeerQuestion = {
 /** One checksum per bucket, in the form `<number of records>:<sum of their digests>`. */
 export type BucketSums = readonly string[]
 
-export interface SumsAnswer {
+interface SumsAnswer {
   readonly replica: ReplicaId
   /** When the checksums were read, on the clock of the responding store. */
   readonly atMs: number

@@ -17,7 +17,7 @@ import { deleteFutureInstants, raiseFloors, readPeers } from './members.ts'
 import { decodeContextColumn } from './record-rows.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
-export interface Pruned {
+interface Pruned {
   readonly tombstones: number
   readonly conflicts: number
   readonly acks: number

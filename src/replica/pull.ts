@@ -49,7 +49,7 @@ export interface PullReport {
   readonly refused: number
 }
 
-export interface PullSettings extends MergeSettings {
+interface PullSettings extends MergeSettings {
   readonly store: Store
   readonly peer: ReplicaId
   readonly link: PeerLink

@@ -25,7 +25,7 @@ import {
 import { mergeDots } from '../causality/live-dots.ts'
 
 /** A value in its JSON form, or a deletion. `at` is an encoded stamp. */
-export type StoredVersion =
+type StoredVersion =
   | { readonly at: string; readonly value: unknown }
   | { readonly at: string; readonly deleted: true }
 
@@ -39,7 +39,7 @@ export interface RecordId {
   readonly key: string
 }
 
-export interface RecordWrite {
+interface RecordWrite {
   readonly replica: ReplicaId
   readonly nowMs: number
   /** The writer's context. Default: the context of the record. */

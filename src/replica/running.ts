@@ -39,7 +39,7 @@ export interface Running extends Background {
   figures(): RunningFigures
 }
 
-export interface RunningParts extends MergeSettings {
+interface RunningParts extends MergeSettings {
   readonly store: Store
   readonly options: ResolvedReplica
   readonly log: Log

@@ -44,7 +44,7 @@ export interface Change extends RecordId {
   readonly context: string
 }
 
-export interface ReplicaWriter {
+interface ReplicaWriter {
   readonly options: ResolvedReplica
   readonly outbox: Outbox
 }

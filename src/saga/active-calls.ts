@@ -9,7 +9,7 @@ interface Wait {
   resume(): void
 }
 
-export interface ActivityEvents {
+interface ActivityEvents {
   nowMs(): number
   /** No call of the saga has been active for one turn of the event loop. */
   onQuiet(): void

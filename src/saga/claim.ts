@@ -22,7 +22,7 @@ export interface Claim {
   readonly hasMore: boolean
 }
 
-export interface SagaEvents {
+interface SagaEvents {
   readonly id: string
   readonly incarnation: number
   readonly cancel: boolean

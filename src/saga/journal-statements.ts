@@ -143,7 +143,7 @@ function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
 const UNLESS_TAKEN = sql.raw(`on conflict (id) do update set incarnation = current.incarnation
   where current.incarnation = excluded.incarnation returning id, incarnation, started_at_ms`)
 
-export function startStatement(store: Store, sagas: readonly NewSaga[]): Sql {
+function startStatement(store: Store, sagas: readonly NewSaga[]): Sql {
   const rows = rowsOf(store.dialect, 'g', START, sagas.map(startValues))
   return sql`insert into ${store.table('saga')} as current (${START_NAMES}) ${selectStarts(store, rows)} ${UNLESS_TAKEN}`
 }

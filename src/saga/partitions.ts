@@ -13,7 +13,7 @@ import { partitionsOf, scopeOf } from './rows.ts'
 import type { ResolvedRunner } from './runner-options.ts'
 import { wakeMisdated } from './wake-misdated.ts'
 
-export interface PartitionEvents {
+interface PartitionEvents {
   /** Called when a takeover is complete, so that the runner may load the partition's sagas. */
   onOpen(): void
   /** Called before the runner releases a partition. Resolves when the partition's sagas have left memory. */

@@ -12,7 +12,7 @@ const BATCH = 1_000
 /** The minimum retention of barrier rows, which are needed to reject late attempts. */
 const PARTICIPANT_MS = 30 * 86_400_000
 
-export interface SagaRetentionOptions {
+interface SagaRetentionOptions {
   readonly sagas: readonly AnySaga[]
   readonly barriers: Barriers
   readonly keepMs: number

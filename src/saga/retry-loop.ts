@@ -22,7 +22,7 @@ export type RetryLoopResult<T> =
       readonly unknown: boolean
     }
 
-export interface RetryLimits {
+interface RetryLimits {
   readonly policy: ResolvedPolicy
   readonly timeoutMs: number
   readonly signal: AbortSignal

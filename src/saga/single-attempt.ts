@@ -30,7 +30,7 @@ export function phaseKeyName(step: string, phase: AttemptPhase): string {
 }
 
 /** The async context of a running step. Used to reject saga calls that are nested inside a step. */
-export interface RunningStep {
+interface RunningStep {
   readonly saga: string
   readonly key: string
   /** The number of ids and random numbers that the step has generated. */
@@ -39,7 +39,7 @@ export interface RunningStep {
 
 export const runningStep = new AsyncLocalStorage<RunningStep>()
 
-export interface AttemptLimits {
+interface AttemptLimits {
   readonly timeoutMs: number
   /** How long to wait for the work after its signal has fired. */
   readonly abandonMs: number

@@ -13,7 +13,7 @@ import type { MethodHandler } from './handler.ts'
 import type { Settings } from './options.ts'
 import type { Service } from './session.ts'
 
-export interface SocketListener {
+interface SocketListener {
   readonly port: number
   /** Refuses new connections, and waits for the calls in flight until `aborting` fires. */
   close(aborting: AbortSignal): Promise<void>

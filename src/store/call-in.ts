@@ -18,7 +18,7 @@ import type { AnyTransaction, SyncTransaction, Transaction } from './transaction
 /** The property of a store that holds its engine. */
 export const ENGINE = Symbol('engine')
 
-export interface CallOptions {
+interface CallOptions {
   /** The name of the function, for errors. */
   readonly subject: string
   readonly store: Store | StoreNeed

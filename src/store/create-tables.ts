@@ -1,7 +1,7 @@
 import type { Migration, MigrationNames } from './migrations.ts'
 
 /** The parts of CREATE TABLE that differ between databases. */
-export interface TableSyntax {
+interface TableSyntax {
   readonly dialect: 'postgres' | 'sqlite'
   /** The type of a 64-bit integer. */
   readonly bigint: string

@@ -16,7 +16,7 @@ export interface ListenClient {
 /** Opens a dedicated connection to the store's database. */
 export type OpenListenClient = () => Promise<ListenClient>
 
-export interface ListenerOptions {
+interface ListenerOptions {
   readonly clock: Clock
   readonly open: OpenListenClient
   /** The LISTEN statement. */

@@ -180,7 +180,7 @@ export async function requireRevision(tx: Transaction, set: TableSet): Promise<v
 }
 
 /** Returns the revision of a capability's tables, or 0 if they are missing. */
-export async function readRevision(
+async function readRevision(
   tx: Transaction,
   capability: string,
 ): Promise<{ found: number; readableFrom: number }> {

@@ -25,13 +25,13 @@ export interface StoreContext {
 }
 
 /** A transaction that is still open after its callback has returned. */
-export interface UncommittedTransaction<T> {
+interface UncommittedTransaction<T> {
   readonly session: Session
   readonly scope: OwnScope
   readonly result: T
 }
 
-export interface OpenOptions {
+interface OpenOptions {
   readonly mode: Pick<TransactionOptions, 'isolation' | 'readOnly' | 'urgent'>
   readonly attempt: number
   /** One statement is the whole transaction. */

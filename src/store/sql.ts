@@ -29,7 +29,7 @@ export class Sql {
   }
 }
 
-export interface Template {
+interface Template {
   readonly strings: TemplateStringsArray
   readonly holes: readonly (SqlValue | Sql)[]
 }

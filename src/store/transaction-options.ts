@@ -11,7 +11,7 @@ import {
 import type { TransactionOptions } from './store.ts'
 
 /** The limits of one call: its duration over all attempts, and the number of retries. */
-export interface TransactionLimits {
+interface TransactionLimits {
   readonly timeoutMs: number
   readonly retries: number
   readonly signal?: AbortSignal | undefined

@@ -2,7 +2,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { HttpRefusal, type StudioReply } from './reply.ts'
 
-export const REQUEST_LIMIT_BYTES = 100_000
+const REQUEST_LIMIT_BYTES = 100_000
 
 /** An HTTP request and its response, independent of the web framework. */
 export interface Exchange {

@@ -35,7 +35,7 @@ export function encodeThriftMessage<T>({ name, kind, sequence }: Header, type: T
   return frame
 }
 
-export interface ThriftMessage extends Header {
+interface ThriftMessage extends Header {
   /** Reads the rest of the frame. Call it once. @throws THRIFT_MALFORMED */
   body<T>(type: Type<T>): T
 }
@@ -163,8 +163,8 @@ export function list<T>(member: Type<T>): Type<T[]> {
 }
 
 /** The number and the type of each field. */
-export type Fields<T> = { readonly [Name in keyof T]: readonly [number, Type<T[Name]>] }
-export type Optional<T> = { readonly [Name in keyof T]?: T[Name] | undefined }
+type Fields<T> = { readonly [Name in keyof T]: readonly [number, Type<T[Name]>] }
+type Optional<T> = { readonly [Name in keyof T]?: T[Name] | undefined }
 
 export function struct<R, O = unknown>(required: Fields<R>, optional?: Fields<O>): Type<R & Optional<O>> {
   const all = Object.entries({ ...required, ...optional } as Fields<Record<string, unknown>>)

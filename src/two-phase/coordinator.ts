@@ -51,7 +51,7 @@ export interface NamedStore {
   readonly store: Store
 }
 
-export interface RunContext {
+interface RunContext {
   readonly logStore: Store
   readonly identity: LogIdentity
   readonly options: ResolvedTwoPhase

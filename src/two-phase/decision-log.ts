@@ -17,7 +17,7 @@ export interface DecisionRow {
   readonly ageMs: number
 }
 
-export interface NewDecision {
+interface NewDecision {
   readonly id: string
   readonly log: string
   readonly participants: readonly string[]
@@ -128,7 +128,7 @@ export async function decideAbort(
 }
 
 /** The limits for one request to the log. */
-export interface LogRequestLimits {
+interface LogRequestLimits {
   readonly timeoutMs?: number | undefined
   readonly signal?: AbortSignal | undefined
 }

@@ -18,7 +18,7 @@ export interface VersionColumn {
  * Expressions for one update. The database compares versions, because the text of an instant depends on the
  * time zone.
  */
-export interface VersionSql {
+interface VersionSql {
   readonly next: Sql
   readonly isExpected: Sql
   readonly isGreater: Sql

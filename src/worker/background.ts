@@ -43,7 +43,7 @@ export interface Background extends AsyncDisposable {
   stop(options?: { readonly drainMs?: number }): Promise<void>
 }
 
-export interface BackgroundOptions {
+interface BackgroundOptions {
   /** The subject of log lines, such as "relay". */
   readonly name: string
   /** Added to each log line. */

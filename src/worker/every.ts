@@ -1,7 +1,7 @@
 import { isPermanent } from '../core/errors.ts'
 import { type Life, RETRY_BACKOFF } from './background.ts'
 
-export interface EveryOptions {
+interface EveryOptions {
   /** Names the work in log lines. Starts with a verb, as in "delete old effects". */
   readonly name: string
   readonly everyMs: number

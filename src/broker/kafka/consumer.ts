@@ -30,7 +30,7 @@ const FETCH_WAIT_MS = 1_000
 const COMMIT_AFTER_MS = 100
 const REFRESH_MS = 30_000
 
-export interface KafkaConsumerContext {
+interface KafkaConsumerContext {
   readonly cluster: Cluster
   readonly topics: KafkaTopics
   readonly startPositions: StartPositions

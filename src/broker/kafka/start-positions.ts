@@ -4,7 +4,7 @@ import type { Producer } from './producer.ts'
 import { type KafkaPosition, KafkaReader } from './reader.ts'
 import type { KafkaTopics } from './topics.ts'
 
-export interface StartPositionsContext {
+interface StartPositionsContext {
   readonly cluster: Cluster
   readonly topics: KafkaTopics
   readonly producer: Producer

@@ -3,7 +3,7 @@ import type { Log } from '../../core/log.ts'
 import { BrokerConnection } from '../connection.ts'
 import type { JetStreamLike, NatsConnectionLike } from './nats-client.ts'
 
-export interface ObservedConnection {
+interface ObservedConnection {
   readonly connection: BrokerConnection
   close(): void
 }

@@ -34,7 +34,7 @@ const ACK_TIMEOUT_MS = 4_000
 /** How long one pull request lasts. A lost request can go unnoticed for this long. */
 const PULL_MS = 4_000
 
-export interface NatsConsumerContext {
+interface NatsConsumerContext {
   readonly jetstream: JetStreamLike
   /** Creates the stream if it does not exist. */
   readonly prepare: () => Promise<JetStreamManagerLike>

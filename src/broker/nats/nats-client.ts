@@ -52,7 +52,7 @@ export interface NatsConsumerInfo {
   readonly delivered: { readonly stream_seq: number }
 }
 
-export interface NatsConsumerLike {
+interface NatsConsumerLike {
   consume(options: {
     max_messages: number
     expires: number

@@ -4,7 +4,7 @@ import type { RabbitChannels } from './channels.ts'
 import { fromDelivery } from './envelope.ts'
 import type { RabbitChannelLike } from './rabbitmq-client.ts'
 
-export interface RabbitConsumerContext {
+interface RabbitConsumerContext {
   readonly channels: RabbitChannels
   readonly queue: string
   /** Creates the queues of the group, unless this process has already done so. */

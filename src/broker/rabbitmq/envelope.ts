@@ -7,7 +7,7 @@ const KEY = 'holdfast-key'
 const PUBLISHED_AT = 'holdfast-published-at-ms'
 const HEADERS = 'holdfast-headers'
 
-export interface RabbitAddress {
+interface RabbitAddress {
   readonly exchange: string
   readonly partition: number
   /** Identifies the message if RabbitMQ returns it as unroutable. */

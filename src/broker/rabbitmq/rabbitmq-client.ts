@@ -59,5 +59,4 @@ export interface RabbitMessageLike {
   readonly body: any
   readonly deliveryTag?: number
   readonly redelivered?: boolean
-  readonly replyText?: string
 }

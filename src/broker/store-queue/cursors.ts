@@ -30,7 +30,7 @@ export interface CursorProgress extends Cursor {
   readonly lastRead: LogPosition
 }
 
-export interface GroupName {
+interface GroupName {
   readonly topic: string
   readonly group: string
 }

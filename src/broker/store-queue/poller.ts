@@ -39,7 +39,7 @@ export interface PolledSubscription {
   fail(error: unknown): void
 }
 
-export interface PollerOptions {
+interface PollerOptions {
   readonly pollMinMs: number
   readonly pollMaxMs: number
 }

@@ -38,7 +38,7 @@ export async function readCursorStates(
   )
 }
 
-export interface Range {
+interface Range {
   readonly partitionId: bigint
   readonly from: bigint
   readonly limit: number

@@ -3,7 +3,7 @@ import { sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { Transaction } from '../../store/transaction.ts'
 
-export interface QueueRetentionOptions {
+interface QueueRetentionOptions {
   /** The age at which a message is deleted if all registered groups have acknowledged it. */
   readonly retentionMs: number
   /** How long messages are kept if a group has not acknowledged them. Default: forever. */

@@ -6,7 +6,7 @@ import type { PolledSubscription } from './poller.ts'
 import { type LogEntry, type LogPosition, RANGE_BYTES_MAX } from './read.ts'
 import { Window, type WindowEntry } from './window.ts'
 
-export interface SubscriptionHooks {
+interface SubscriptionHooks {
   /** Called when messages were delivered or settled, so that the cursor must be stored. */
   onProgress(subscription: QueueSubscription): void
   /** Called when a message was settled, so that the subscription may accept more messages. */
@@ -18,7 +18,7 @@ export interface SubscriptionHooks {
   onClose(subscription: QueueSubscription, isLost: boolean): Promise<void>
 }
 
-export interface QueueSubscriptionOptions extends Pick<SubscribeOptions, 'topic' | 'prefetch'> {
+interface QueueSubscriptionOptions extends Pick<SubscribeOptions, 'topic' | 'prefetch'> {
   readonly aheadMax: number
   readonly cursor: Cursor
 }

@@ -3,9 +3,9 @@ import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { type CheckJob, type CheckJobResult, STANDARD_INPUT } from './job.ts'
 
-export type SupervisedResult = CheckJobResult | { readonly kind: 'stopped'; readonly reason: string }
+type SupervisedResult = CheckJobResult | { readonly kind: 'stopped'; readonly reason: string }
 
-export interface CheckLimits {
+interface CheckLimits {
   readonly timeoutMs: number | undefined
   readonly memoryMb: number
 }

@@ -2,7 +2,7 @@ import { printAge } from '../../core/print-age.ts'
 import { type Store, sql } from '../../store/index.ts'
 import { type DoctorFinding, ok, warning } from './finding.ts'
 
-export interface ClockDifference {
+interface ClockDifference {
   /** The store's clock minus this machine's. */
   readonly differenceMs: number
   /** The maximum measurement error: half of the fastest round trip. */

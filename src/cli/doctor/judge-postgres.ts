@@ -3,7 +3,7 @@ import { printAge } from '../../core/print-age.ts'
 import { type DoctorFinding, note, ok, problem, warning } from './finding.ts'
 import type { PostgresFacts, TableFacts } from './postgres-facts.ts'
 
-export interface PoolPlan {
+interface PoolPlan {
   /** The shortest lease duration. The row locks of a frozen process must be released within this time. */
   readonly leaseMs: number
   /** The maximum number of connections of all application processes. Undefined without --pool-size. */

@@ -1,7 +1,7 @@
 import type { PgPool } from '../open-store.ts'
 import { type DoctorFinding, note, ok, warning } from './finding.ts'
 
-export interface ProxyFacts {
+interface ProxyFacts {
   /** The server process id that the client received when it connected. */
   readonly announced: number | undefined
   /** The id of the server process that ran the first query. */

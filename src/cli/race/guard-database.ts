@@ -17,7 +17,7 @@ interface Address {
   readonly database?: string
 }
 
-export interface GuardedDatabase {
+interface GuardedDatabase {
   /** For example `"shop" on 127.0.0.1:5432`. */
   readonly name: string
   /**

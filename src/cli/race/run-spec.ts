@@ -67,7 +67,7 @@ export async function runSpecCommand(given: Given): Promise<Report> {
   }
 }
 
-export interface SpecFile extends Pick<Io, 'env' | 'out' | 'err'> {
+interface SpecFile extends Pick<Io, 'env' | 'out' | 'err'> {
   readonly file: string
   client(options: { options: string }): SpecClient
 }

@@ -32,7 +32,7 @@ export interface InstalledPostgres {
   readonly folder: string
 }
 
-export interface PostgresAddress {
+interface PostgresAddress {
   readonly port: number
   readonly password: string
 }

@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 
 type CompilerOptions = Readonly<Record<string, unknown>>
-export type ModuleFormat = 'module' | 'commonjs'
+type ModuleFormat = 'module' | 'commonjs'
 
 /** Wraps the project's TypeScript compiler to read a tsconfig.json and to compile a single file. */
 interface Compiler {

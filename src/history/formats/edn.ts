@@ -1,7 +1,7 @@
 import { malformedHistory } from '../errors.ts'
 
 /** An EDN form and its first line. Keywords and symbols become strings, without the colon. */
-export interface EdnForm {
+interface EdnForm {
   readonly value: unknown
   readonly line: number
   /** Set if the form contains ##Inf or ##NaN. The caller throws it if the value must be compared. */

@@ -34,7 +34,7 @@ export type SearchResult =
     }
   | { readonly kind: 'gave-up'; readonly reason: string }
 
-export interface SearchLimits {
+interface SearchLimits {
   /** Returns true when time is up. */
   readonly expired?: (() => boolean) | undefined
   /** Limits the configurations in memory. Default 4 million. */

@@ -4,7 +4,7 @@ import type { Model, ModelOperation } from './model.ts'
 import type { Operation } from './operation.ts'
 
 /** Groups operations into classes. The operations of a class have the same name, argument and result. */
-export interface Classes {
+interface Classes {
   readonly classes: readonly ModelOperation[]
   readonly classOf: Int32Array
   /** The classes without a response. `optionalOf` has each operation's index in this list, or -1. */

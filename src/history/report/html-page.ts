@@ -1,6 +1,6 @@
 import { escapeText } from './svg-text.ts'
 
-export interface HtmlPage {
+interface HtmlPage {
   readonly title: string
   /** The CSS colour of the verdict and of the bar next to it. */
   readonly colour: string

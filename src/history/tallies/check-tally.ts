@@ -15,7 +15,7 @@ export const TALLY_MODELS = ['total-queue', 'set-full', 'unique-ids', 'causal-re
 export type TallyModel = (typeof TALLY_MODELS)[number]
 
 /** Reports an anomaly with the operations that show it. */
-export type ReportAnomaly = (type: string, explanation: string, involved: readonly Operation[]) => void
+type ReportAnomaly = (type: string, explanation: string, involved: readonly Operation[]) => void
 
 export interface Tally {
   readonly name: TallyModel
@@ -27,7 +27,7 @@ export interface Tally {
   check(operations: readonly Operation[], report: ReportAnomaly, unit: string): TallyResult
 }
 
-export interface TallyResult {
+interface TallyResult {
   /** The reason why the verdict is `unknown`, unless an anomaly was reported. */
   readonly unknown?: string
   /** Extra information that does not change the verdict. */

@@ -32,7 +32,7 @@ export interface Alternatives {
   readonly conflictsMax?: number
 }
 
-export type Choice =
+type Choice =
   | { readonly kind: 'chosen'; readonly first: Uint8Array }
   /** `pairs` lists the pairs that took part in conflicts, most recent first. */
   | { readonly kind: 'impossible'; readonly pairs: readonly number[]; readonly conflicts: number }

@@ -21,7 +21,7 @@ export interface FoundCycle {
 }
 
 /** A strongly connected component, with the numbers of the edges inside it. */
-export interface GraphComponent {
+interface GraphComponent {
   readonly nodes: readonly number[]
   readonly edgeNumbers: readonly number[]
 }

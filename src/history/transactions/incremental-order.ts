@@ -1,7 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 
 /** A directed acyclic graph as adjacency lists, with a topological order. */
-export interface OrderedGraph {
+interface OrderedGraph {
   readonly nodes: number
   readonly start: Int32Array
   readonly to: Int32Array

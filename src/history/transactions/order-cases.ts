@@ -11,13 +11,13 @@ export interface CandidateEdge {
 }
 
 /** An order of some of the pairs, and the forbidden cycle that this order closes. */
-export interface OrderCase {
+interface OrderCase {
   /** Literals as in the solver: `2 p` is the first alternative of the p-th pair, `2 p + 1` the second. */
   readonly chosen: readonly number[]
   readonly cycle: readonly CycleEdge[]
 }
 
-export interface CaseInput {
+interface CaseInput {
   /** The dependencies that hold in every version order. `graph` is their `forbiddingGraph`. */
   readonly dependencies: DependencyGraph
   readonly graph: Graph

@@ -17,7 +17,7 @@ import { NIL, type TransactionHistory } from './history.ts'
 import type { Reads } from './reads.ts'
 import type { Versions } from './versions.ts'
 
-export interface SimulatedRunInput {
+interface SimulatedRunInput {
   readonly history: TransactionHistory
   readonly reads: Reads
   readonly versions: Versions

@@ -8,7 +8,7 @@ import { type DatabaseAddress, databaseName } from '../model.ts'
 import { type Agent, type Any, wrap } from './agent.ts'
 import { exempt } from './outside-services.ts'
 
-export interface DriverHooks {
+interface DriverHooks {
   /** Runs before a client connects to an admitted database. */
   connecting?(client: Any): unknown
   checkout?(): void

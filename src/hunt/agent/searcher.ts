@@ -46,7 +46,7 @@ export interface RecordedOperation {
   readonly state: DatabaseState
 }
 
-export interface Application {
+interface Application {
   readonly store: PoolLike
   readonly server: Server | undefined
   readonly operations: ReadonlyMap<string, RecordedOperation>

@@ -3,7 +3,7 @@ import http from 'node:http'
 import type { AddressInfo, Server } from 'node:net'
 import type { HttpRequest } from '../model.ts'
 
-export interface HttpResponse {
+interface HttpResponse {
   readonly status: number
   readonly headers: http.IncomingHttpHeaders
   readonly body: string

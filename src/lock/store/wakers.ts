@@ -1,7 +1,7 @@
 import type { Store } from '../../store/store.ts'
 
 /** The lock waiters of one store in this process. A local release wakes them without a database call. */
-export class Wakers {
+class Wakers {
   readonly #byName = new Map<string, Map<string, () => void>>()
 
   add(name: string, holder: string, wake: () => void): () => void {

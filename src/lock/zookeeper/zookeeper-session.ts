@@ -8,7 +8,7 @@ const EPHEMERAL_SEQUENTIAL = 3
 const [NO_NODE, SESSION_EXPIRED] = [-101, -112]
 const CONNECT_MS = 5_000
 
-export interface ZookeeperSessionOptions {
+interface ZookeeperSessionOptions {
   readonly client: ZookeeperLike
   readonly clock: Clock
   /** Called if the connection is lost or the session ends. Watches may then never fire. */

@@ -13,7 +13,7 @@ export interface Account {
 }
 
 /** The input of the step under test. */
-export interface AccountInput {
+interface AccountInput {
   readonly account: string
   readonly amount: number
   /** Makes the step fail after its writes: with the refusal `asked_to`, or with an unexpected error. */

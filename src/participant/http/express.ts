@@ -10,7 +10,7 @@ import {
 import { invalidCall } from './wire.ts'
 
 /** The members of an Express request that Holdfast uses. */
-export interface ExpressRequestLike extends AsyncIterable<unknown> {
+interface ExpressRequestLike extends AsyncIterable<unknown> {
   readonly method?: string | undefined
   readonly headers: Readonly<Record<string, string | string[] | undefined>>
   /** Set if a body parser has already run. */
@@ -18,7 +18,7 @@ export interface ExpressRequestLike extends AsyncIterable<unknown> {
 }
 
 /** The members of an Express response that Holdfast uses. Node's ServerResponse has them too. */
-export interface ExpressResponseLike {
+interface ExpressResponseLike {
   // biome-ignore lint/suspicious/noExplicitAny: must match all of Node's overloads
   writeHead(status: number, headers: any): unknown
   // biome-ignore lint/suspicious/noExplicitAny: must match all of Node's overloads

@@ -11,14 +11,14 @@ import {
 } from './answer-step.ts'
 
 /** The members of a Fastify request that Holdfast uses. */
-export interface FastifyRequestLike {
+interface FastifyRequestLike {
   readonly method: string
   readonly headers: Readonly<Record<string, string | string[] | undefined>>
   readonly body: unknown
 }
 
 /** The members of a Fastify reply that Holdfast uses. */
-export interface FastifyReplyLike {
+interface FastifyReplyLike {
   // biome-ignore lint/suspicious/noExplicitAny: each of Fastify's types depends on the route
   code(status: number): any
   // biome-ignore lint/suspicious/noExplicitAny: see above
@@ -27,7 +27,7 @@ export interface FastifyReplyLike {
   send(body: any): any
 }
 
-export interface FastifyStepRoute {
+interface FastifyStepRoute {
   readonly method: 'POST'
   readonly url: string
   readonly bodyLimit: number

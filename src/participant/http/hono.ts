@@ -2,7 +2,7 @@ import type { Participant } from '../participant.ts'
 import { answerStep, checkHttpStep, type HttpStep } from './answer-step.ts'
 
 /** The members of a Hono context that Holdfast uses. */
-export interface HonoContextLike {
+interface HonoContextLike {
   readonly req: {
     readonly method: string
     header(name: string): string | undefined

@@ -28,7 +28,7 @@ export interface StatementRewriter {
 }
 
 /** The result of a `pg` query. */
-export interface QueryResult {
+interface QueryResult {
   readonly rows: (Record<string, unknown> | unknown[])[]
   readonly rowCount: number | null
   readonly fields: readonly { readonly name: string }[]

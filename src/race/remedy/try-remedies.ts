@@ -12,10 +12,10 @@ export interface Exploration {
   readonly serial: readonly SerialOutcome[]
 }
 
-export type ExploreOnce = (race: Race, options: RaceOptions, trial: Trial | undefined) => Promise<Exploration>
+type ExploreOnce = (race: Race, options: RaceOptions, trial: Trial | undefined) => Promise<Exploration>
 
 /** The database-specific operations for trying remedies. */
-export interface Trials {
+interface Trials {
   readonly race: Race
   propose(finding: NonNullable<RaceReport['finding']>, tasks: readonly string[]): Proposal[]
   /** Returns a copy of the race with the trial applied to its tasks and `setup`. */

@@ -11,7 +11,7 @@ export interface ParsedSpec {
   readonly permutations: readonly (readonly ParsedEntry[])[]
 }
 
-export interface ParsedSession {
+interface ParsedSession {
   readonly name: string
   readonly setup: string | undefined
   readonly teardown: string | undefined

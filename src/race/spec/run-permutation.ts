@@ -21,7 +21,7 @@ import { primaryOf } from './server-message.ts'
 import type { Blocker, PermutationStep, SpecPermutation } from './spec.ts'
 import type { SpecConnection, SpecStatementResult } from './spec-connection.ts'
 
-export interface PermutationRun {
+interface PermutationRun {
   /** One per session, in the order of the spec. */
   readonly sessions: readonly SpecConnection[]
   readonly isBlocked: IsBlocked

@@ -8,7 +8,7 @@ import { wholeMessage } from './server-message.ts'
 import type { Spec, SpecPermutation } from './spec.ts'
 import { type SpecClient, SpecConnection } from './spec-connection.ts'
 
-export interface SpecRunOptions {
+interface SpecRunOptions {
   /** Creates an unconnected client. Called once per session, and once for the control connection. */
   client(): SpecClient
   /** The prefix of `application_name`, by which specs find their own sessions. */

@@ -19,7 +19,7 @@ export type SpecStatementResult =
   | { readonly kind: 'error'; readonly message: ServerMessage | string }
   | { readonly kind: 'unexpected'; readonly status: string }
 
-export interface Notification {
+interface Notification {
   readonly processId: number
   readonly channel: string
   readonly payload: string

@@ -8,7 +8,7 @@ import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 /** The drivers that are intercepted. */
 export const DRIVERS = ['better-sqlite3', 'libsql', 'node:sqlite'] as const
 export type DriverName = (typeof DRIVERS)[number]
-export type DatabaseClass = (new (path: string) => SqliteDatabaseLike) & { readonly prototype: object }
+type DatabaseClass = (new (path: string) => SqliteDatabaseLike) & { readonly prototype: object }
 
 /** Loads the driver's database class, resolved from the race file `module`. */
 export function loadSqliteClass(name: DriverName, module: string): DatabaseClass {

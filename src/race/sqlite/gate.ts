@@ -23,7 +23,7 @@ import { withShiftedRowids } from './shift-rowids.ts'
 // biome-ignore lint/suspicious/noExplicitAny: the arguments of driver methods are passed on unchanged
 type Any = any
 
-export interface GateParts {
+interface GateParts {
   post(message: FromSqliteThread): void
   /** Blocks the thread until the scheduler signals. */
   wait(): number

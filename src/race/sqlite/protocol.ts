@@ -43,7 +43,7 @@ export type ToSqliteThread =
   /** Rolls back the transactions that the task left open. */
   | { readonly kind: 'reset' }
 
-export interface TimerReport {
+interface TimerReport {
   readonly text: string
   readonly dueMs: number
   readonly again: boolean

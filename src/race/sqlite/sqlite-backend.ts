@@ -19,7 +19,7 @@ import { SqliteState } from './sqlite-state.ts'
 import { SqliteWaits } from './sqlite-waits.ts'
 import { TaskWorker } from './task-worker.ts'
 
-export interface SqliteBackendOptions {
+interface SqliteBackendOptions {
   readonly stallMs: number
   /** The remedy to apply to the tasks, if any. */
   readonly trial: Trial | undefined

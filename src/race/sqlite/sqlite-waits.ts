@@ -4,7 +4,7 @@ import type { Op, Step, Task } from '../task.ts'
 import { realNow } from '../virtual-globals.ts'
 import { BUSY, type TaskWorker } from './task-worker.ts'
 
-export interface SqliteWaitsParts {
+interface SqliteWaitsParts {
   readonly names: readonly string[]
   readonly workers: readonly TaskWorker[]
   readonly stallMs: number

@@ -10,7 +10,7 @@ import { redirectToDatabase } from '../pg-control-connection.ts'
 // biome-ignore lint/suspicious/noExplicitAny: the arguments of driver methods are passed on unchanged
 type Any = any
 
-export interface PgAddress {
+interface PgAddress {
   readonly host: string
   readonly port: number
   readonly database: string

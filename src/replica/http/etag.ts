@@ -4,7 +4,7 @@ import { type IfMatch, parseIfMatch } from '../../version/index.ts'
 import type { FoundRecord } from '../read.ts'
 
 /** The state of the record that a client has seen. */
-export type ContextCondition =
+type ContextCondition =
   | { readonly kind: 'absent' }
   /** `*`: any version, but the record must exist. */
   | { readonly kind: 'any' }

@@ -22,7 +22,7 @@ const NAME_MAX = 100
 /** The maximum number of calls per saga. A replay loads all calls and blocks the event loop while it runs. */
 const CALLS_MAX = 10_000
 
-export interface BranchPositionOptions {
+interface BranchPositionOptions {
   /** Empty for the saga itself, `book/flight/` for a branch. */
   readonly path: string
   /** Aborts when the branch is closed. Recorded calls still return their results, but no new call begins. */

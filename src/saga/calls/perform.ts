@@ -25,7 +25,7 @@ import { decodeSagaValue, encodeSagaValue, hashValue } from '../value.ts'
 import type { BranchPosition, PositionedCall } from './branch-position.ts'
 
 /** Describes how to run and compensate a step of any kind. */
-export interface StepSpec extends Omit<Reversal, 'phase'> {
+interface StepSpec extends Omit<Reversal, 'phase'> {
   readonly hash: string | null
   readonly doPolicy: ResolvedPolicy
   /** Runs one attempt. Returns the result, or `RecordedByAttempt` if the attempt wrote the row itself. */

@@ -6,7 +6,7 @@ import { CommitGate } from './gate.ts'
 // biome-ignore lint/suspicious/noExplicitAny: Holdfast imports no library, and reads fields that their types do not declare
 export type Foreign = any
 
-export interface WatchedMethod {
+interface WatchedMethod {
   readonly gate: CommitGate
   /** Calls the method without the gate. */
   readonly direct: (...given: unknown[]) => Foreign

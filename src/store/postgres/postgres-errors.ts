@@ -5,7 +5,6 @@ interface PgErrorLike extends Error {
   readonly code?: string
   readonly severity?: string
   readonly constraint?: string
-  readonly routine?: string
 }
 
 /** The request that failed. If the reply to COMMIT is missing, the outcome is unknown. */

@@ -12,7 +12,7 @@ import { isBusy, translateSqliteError } from './sqlite-errors.ts'
 import { adoptSqlite, adoptSqliteSync } from './sqlite-join.ts'
 import { SqliteSession } from './sqlite-session.ts'
 
-export interface EngineOptions {
+interface EngineOptions {
   readonly open: () => SqliteDatabaseLike
   readonly busyWaitMs: number
   readonly readersMax: number
