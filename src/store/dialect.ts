@@ -8,7 +8,7 @@
  *    two exclusions of `mysql` and extend `lockSchema`; `migrate` assumes transactional DDL. Then review the
  *    `tables.ts` of each capability (`tables/index.ts` lists them). Several have SQL for each database.
  * 3. Extend the code that inspects SQL text: `store/strip-quoted.ts` (quotes and comments),
- *    `store/transaction-control.ts` and `store/lock-clause.ts`.
+ *    `store/forbidden-statements.ts` and `store/lock-clause.ts`.
  * 4. Recognize the driver in the transactions of database libraries: `drivers.ts`, `find.ts`, `kysely.ts` and
  *    `prisma.ts` in `store/libraries/`.
  * 5. Extend the code that tests `dialect.name`. The compiler reports few of these places, and most would

@@ -25,7 +25,7 @@ describe('the multi-value register', () => {
     expect(register.values(register.merge(register.write(both, 'c', 'settled'), right))).toEqual(['settled'])
   })
 
-  it('keeps a value of the same replica that the writer had not seen', () => {
+  it('keeps two concurrent writes from one replica', () => {
     const start = register.write(register.empty, 'a', 'draft')
     const mine = register.write(start, 'a', 'mine', start.context)
     const theirs = register.write(mine, 'a', 'theirs', start.context)

@@ -75,7 +75,7 @@ it('delays a forced pause and refuses an optional pause while no process can tak
   expect(answers).toEqual([false, true])
 })
 
-it('grants the forced pause of an order only once', async () => {
+it('lets only one process force a pause for the same order', async () => {
   const { ended, process } = setUp()
   const [first, second] = [process('order-1', () => true), process('order-1', () => true)]
   const asked = first.ask(true)

@@ -83,18 +83,21 @@ describe('permutations', () => {
     )
   })
 
-  it.each(permutations)('%s: fill matches encode, including at a 32-bit carry', (_name, permutation) => {
-    for (const first of [0n, 2n ** 32n - 3n, (7n << 48n) | (2n ** 32n - 2n), 2n ** 64n - 6n]) {
-      const out = new Uint32Array(12)
-      permutation.fill(out, 2, 5, Number(first >> 32n), Number(first & M32))
-      const ids = Array.from(
-        { length: 5 },
-        (_, i) => (BigInt(out[2 * i + 3] ?? 0) << 32n) | BigInt(out[2 * i + 2] ?? 0),
-      )
-      expect(ids).toEqual(Array.from({ length: 5 }, (_, i) => permutation.encode(first + BigInt(i))))
-      expect([out[0], out[1]]).toEqual([0, 0])
-    }
-  })
+  it.each(permutations)(
+    '%s: fill() and encode() agree, even when the low 32 bits overflow',
+    (_name, permutation) => {
+      for (const first of [0n, 2n ** 32n - 3n, (7n << 48n) | (2n ** 32n - 2n), 2n ** 64n - 6n]) {
+        const out = new Uint32Array(12)
+        permutation.fill(out, 2, 5, Number(first >> 32n), Number(first & M32))
+        const ids = Array.from(
+          { length: 5 },
+          (_, i) => (BigInt(out[2 * i + 3] ?? 0) << 32n) | BigInt(out[2 * i + 2] ?? 0),
+        )
+        expect(ids).toEqual(Array.from({ length: 5 }, (_, i) => permutation.encode(first + BigInt(i))))
+        expect([out[0], out[1]]).toEqual([0, 0])
+      }
+    },
+  )
 
   it('refuse values that are out of range instead of truncating them', () => {
     for (const bad of [-1n, 2n ** 64n, 1 as unknown as bigint]) {

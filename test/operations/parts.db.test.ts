@@ -110,37 +110,34 @@ describe.each(storeKinds)('operations on %s', (kind) => {
     expect(await locks.list()).toEqual([])
   })
 
-  it.each([false, true])(
-    'release the counted holders of all matching locks (option locks: %s)',
-    async (isGiven) => {
-      await using opened = await freshStore(kind)
-      await using locks = createLocks(opened.store, { log })
-      const operations = createOperations(opened.store, isGiven ? { locks } : {})
-      const action = 'locks.release'
-      const share = (name: string) => locks.acquireShared(name)
-      for (const name of ['order a', 'order a', 'order b', 'menu']) await share(name)
-      const replaced = await share('order c')
-      const plan = await operations.plan({ action, filter: { search: 'order ' } }, ANN)
-      expect(plan.count).toEqual(exactly(3))
-      await replaced.release()
-      for (const name of ['order b', 'order c', 'order d']) await share(name)
-      expect((await finish(operations, plan)).map(({ outcome }) => outcome)).toEqual([
-        'done',
-        'done',
-        'skipped',
-      ])
-      expect((await locks.list()).flatMap(({ name, holders }) => holders.map(() => name))).toEqual([
-        'menu',
-        'order b',
-        'order c',
-        'order d',
-      ])
-      for (const filter of [{}, { search: ' ' }, { name: '' }])
-        await expect(operations.plan({ action, filter }, ANN)).rejects.toMatchObject({
-          code: 'CONFIG_INVALID',
-        })
-    },
-  )
+  it.each([false, true])('release only the holders in the plan (`locks` option set: %s)', async (isGiven) => {
+    await using opened = await freshStore(kind)
+    await using locks = createLocks(opened.store, { log })
+    const operations = createOperations(opened.store, isGiven ? { locks } : {})
+    const action = 'locks.release'
+    const share = (name: string) => locks.acquireShared(name)
+    for (const name of ['order a', 'order a', 'order b', 'menu']) await share(name)
+    const replaced = await share('order c')
+    const plan = await operations.plan({ action, filter: { search: 'order ' } }, ANN)
+    expect(plan.count).toEqual(exactly(3))
+    await replaced.release()
+    for (const name of ['order b', 'order c', 'order d']) await share(name)
+    expect((await finish(operations, plan)).map(({ outcome }) => outcome)).toEqual([
+      'done',
+      'done',
+      'skipped',
+    ])
+    expect((await locks.list()).flatMap(({ name, holders }) => holders.map(() => name))).toEqual([
+      'menu',
+      'order b',
+      'order c',
+      'order d',
+    ])
+    for (const filter of [{}, { search: ' ' }, { name: '' }])
+      await expect(operations.plan({ action, filter }, ANN)).rejects.toMatchObject({
+        code: 'CONFIG_INVALID',
+      })
+  })
 
   it('show a conflict with redacted values', async () => {
     await using here = await freshStore(kind)

@@ -22,7 +22,7 @@ export interface SiteConfig {
   readonly without: ReplicaMechanism | undefined
   readonly storePath: string
   readonly queuePath: string
-  /** 0 at the first start, to choose a free port. A restarted site reuses that port. */
+  /** The port. Pass 0 on the first start to get a free port. A restarted site reuses that port. */
   readonly port: number
   readonly faults: FaultLevel
   readonly seed: number
