@@ -8,7 +8,7 @@ export type CachedPairResult =
   | { readonly kind: 'race'; readonly difference: string; readonly remedy: string; readonly file: string }
   | { readonly kind: 'clean'; readonly runs: number }
   | { readonly kind: 'apart' | 'unknown'; readonly reason: string }
-  /** `variants`: the result of each variant so far. */
+  /** `variants` holds the results so far, one for each entry of `Pair.variants`. */
   | { readonly kind: 'untried'; readonly reason: string; readonly variants?: readonly CachedPairResult[] }
 
 interface Stored {
@@ -74,8 +74,8 @@ export class HuntCache {
   }
 
   /**
-   * Returns the cache key. For a race, the key covers all source files, because the fix may be in any file.
-   * For other results, it omits files that sent statements only for other calls.
+   * Returns the cache key. If a race was found, the key depends on all source files, because the fix may be
+   * in any file. Otherwise, the key ignores files whose statements all came from calls outside this pair.
    */
   #keyOf({ variants }: Pair, { kind }: CachedPairResult, settings: unknown): string {
     const calls = variants.flat()

@@ -6,7 +6,7 @@ export type Handlers = Readonly<Record<string, (argument: never) => unknown>>
 
 interface Message {
   readonly id?: number | undefined
-  /** Undefined in a reply. */
+  /** The name of the method to call. Undefined if the message is a reply. */
   readonly method?: string
   readonly value?: unknown
   readonly error?: string
@@ -33,7 +33,7 @@ export class Channel {
     })
     createInterface({ input: socket })
       .on('error', () => {})
-      // A killed process may leave half a line.
+      // The last line may be incomplete if the other process was killed.
       .on('line', (line) => this.#receive(line).catch(() => socket.destroy()))
   }
 

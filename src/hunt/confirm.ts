@@ -1,10 +1,10 @@
 /**
- * Searches the suspected pairs for races, most likely pair first, until the time limit expires.
+ * Searches the suspected pairs of requests for races, most likely pair first, until the time limit expires.
  *
- * Each variant of a pair is a job. A job has entries: points at which a second run of the user's command can
- * be stopped to host the search. Starting the command is slow, so each host tries all open jobs, including
- * jobs from other test files. A job without a verdict stays open until all of its own entries have been
- * tried.
+ * A job is the search of two specific recorded calls (a `Variant`). To run a job, the user's command is
+ * started again and paused at a point that is called an entry. The paused process is called the host.
+ * Starting the command is slow, so each host tries all unfinished jobs, including jobs from other test files.
+ * A job is finished when it has a verdict, or when all of its own entries have been tried.
  */
 import { headline } from '../race/difference-text.ts'
 import type { CachedPairResult } from './cache.ts'
@@ -40,16 +40,17 @@ interface Job {
   readonly pair: Pair
   readonly variant: Variant
   readonly score: number
-  /** The entries that are left to try. Empty once the result is final. */
+  /** The stop conditions at which this job has not been tried yet. Empty once the result is final. */
   entries: readonly StopCondition[]
   result: CachedPairResult
 }
 
 const UNTRIED: CachedPairResult = {
   kind: 'untried',
-  reason: 'the time expired; run the command again, or raise --seconds',
+  reason:
+    'the time limit expired before the search of this pair finished; run the command again, or raise --seconds',
 }
-/** The part of the budget that is kept for remedies once a race is confirmed. */
+/** The fraction of the time limit that is reserved for trying remedies after a race is confirmed. */
 const REMEDY_SHARE = 0.2
 const START_MS = 60_000
 
@@ -72,7 +73,7 @@ export class Confirmation {
     this.#jobs = pairs
       .flatMap((pair) =>
         pair.variants.map((variant, at): Job => {
-          // Later variants rank lower, especially if the pair consists of the same route twice.
+          // Each further variant of a pair gets a lower score, especially if both calls use the same route.
           const step = pair.names[0] === pair.names[1] ? 4 : 0.2
           const job = { pair, variant, score: pair.score / (1 + at * step) }
           const known = options.known.get(pair)
@@ -103,7 +104,10 @@ export class Confirmation {
     }
   }
 
-  /** Combines the results of a pair's variants. The pair is clean only if every variant has a verdict. */
+  /**
+   * Combines the results of a pair's variants. The result is `clean` only if no variant has a race, an
+   * unknown result or an unfinished search.
+   */
   resultOf(pair: Pair): CachedPairResult {
     const results = this.#jobs.filter((job) => job.pair === pair).map(({ result }) => result)
     const [worst] = ['race', 'unknown', 'untried'].flatMap((kind) =>
@@ -172,14 +176,15 @@ export class Confirmation {
   }
 }
 
-/** An operation is a closure, so only the process of its own script can run it. */
+/** The callback of `hunt.operation` exists only in the script that created it, so it cannot run elsewhere. */
 function canRunAt(variant: Variant, { script }: StopCondition): boolean {
   return variant.every((call) => call.operation === undefined || call.script === script)
 }
 
 /**
- * Returns the entries to try, in order. The first request of the test file comes first, because it is reached
- * soonest. The recorded request comes next, because the stubs of its test are installed at that point.
+ * Returns the points at which the command can be paused for this search, best first. The best point is the
+ * first request of the test file, because it is reached soonest. The next best is the recorded request
+ * itself, because its test has installed its stubs by then.
  */
 function entriesOf(variant: Variant, { calls, exitCode }: HuntRecording): StopCondition[] {
   const { script, isTest } = variant[0]

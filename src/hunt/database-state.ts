@@ -83,7 +83,7 @@ export async function readDatabaseState(client: RawClient, cache: TableCache): P
     )
     if (versions.reduce((sum, [count]) => sum + count, 0) > ROWS_MAX)
       throw new HoldfastError('HUNT_FAILED', {
-        reason: `the database has more than ${ROWS_MAX} rows: use a smaller one`,
+        reason: `the database has more than ${ROWS_MAX} rows: use a smaller database`,
       })
     const tables: Record<string, TableState> = {}
     for (const [at, { name, columns, types }] of catalog.tables.entries()) {
@@ -163,7 +163,10 @@ function each<T>(client: RawClient, selects: readonly string[]): Promise<T[]> {
   return json(client, `select to_json(array[${selects.map((one) => `(${one})`).join(', ')}]::json[])`)
 }
 
-/** Reads text, because an application may replace the driver's parsers of other types. */
+/**
+ * Runs a query that returns JSON. The result is fetched as text, because the application may have replaced
+ * the driver's parsers for other types.
+ */
 async function json<T>(client: RawClient, select: string): Promise<T> {
   return JSON.parse((await client.query(`select (${select})::text as value`)).rows[0].value)
 }

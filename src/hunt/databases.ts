@@ -26,15 +26,20 @@ type ClientClass = new (options: object) => Client
 interface DatabaseRules {
   readonly root: string
   readonly cache: HuntCache
-  /** The URL of the database that may hold rows. */
+  /**
+   * The URL of the database that the user has chosen. Only this database is allowed to contain rows already.
+   */
   readonly named: string | undefined
-  /** True if the named database exists only for this command. */
+  /** True if the database in `named` was created only for this command. */
   readonly isTemporary: boolean
-  /** Returns the error for a database that holds rows and is not named. */
+  /** Returns the error for a database that contains rows but is not the database in `named`. */
   refusal(name: string, tables: readonly string[]): Error
 }
 
-/** An open connection would keep a test from dropping or copying its database. */
+/**
+ * An idle connection is closed after this time, because it would prevent a test from dropping or copying its
+ * database.
+ */
 const IDLE_MS = 200
 const READ_ATTEMPTS = 4
 /** Errors that a retry may fix: a table was locked, or the application dropped it during the read. */
@@ -60,7 +65,8 @@ export class Databases {
   }
 
   /**
-   * Checks a database before the user's command starts, because programs such as psql run without the agent.
+   * Checks the database at `url` before the user's command starts. A later check could come too late, because
+   * the hunt cannot intercept the connections of programs such as psql.
    */
   async admitUrl(url: string | undefined): Promise<void> {
     const Client = driverOf([this.#rules.root])
@@ -92,7 +98,7 @@ export class Databases {
     const backup = cache.path(`restore-${digest(name).slice(0, 8)}.sql`)
     if (existsSync(backup))
       throw failure(
-        `another search is running on the database ${name}, or was killed. If it was killed, run ${backup} with psql to restore the rows, then delete that file`,
+        `another search is running on the database ${name}, or an earlier search was killed. If a search was killed, run ${backup} with psql to restore the rows, then delete that file`,
       )
     const isNamed = named !== undefined && databaseName(new Client({ connectionString: named })) === name
     const database = new Database(() => new Client(address), backup, isNamed && isTemporary)
@@ -109,7 +115,7 @@ export class Databases {
     return this.#known.get(name)?.read()
   }
 
-  /** Saves the rows for `restore`. Databases that appear later are saved when they are admitted. */
+  /** Saves the rows for `restore`. Databases that appear later are saved when `admit` checks them. */
   async save(): Promise<void> {
     this.#saves = true
     for (const [name, database] of this.#known) {
@@ -159,7 +165,7 @@ export class Databases {
         if (isLast) rmSync(database.backup, { force: true })
       } catch (error) {
         problems.push(
-          `could not restore the database ${name} (${messageOf(error)}): its rows are in ${database.backup}`,
+          `could not restore the database ${name} (${messageOf(error)}): the saved rows are in the file ${database.backup}`,
         )
       }
       if (isLast || database.wasEmpty) await database.guard.stop()
@@ -169,7 +175,9 @@ export class Databases {
   }
 }
 
-/** One DROP statement for each object that is not part of another object or of an extension. */
+/**
+ * A query that returns a DROP statement for each object that is not part of another object or an extension.
+ */
 const OBJECTS = `
   select format('drop %s if exists %s cascade', replace(o.type, 'composite ', ''), o.identity) as text
   from (select 'pg_class'::regclass as class, oid from pg_class where relkind in ('r', 'p', 'v', 'm', 'S')
@@ -185,7 +193,7 @@ class Database {
   readonly backup: string
   readonly guard: WriteGuard
   readonly isTemporary: boolean
-  /** True if all rows come from recorded runs. */
+  /** True if the database was empty, or contained only rows that an earlier recording had left. */
   wasEmpty = false
   readonly #create: () => Client
   readonly #cache: TableCache = new Map()
@@ -219,13 +227,14 @@ class Database {
     } catch (error) {
       if (!hasCode(error, ['42501'])) throw error
       throw failure(
-        'this database user may not restore rows: use a superuser, or "grant set on parameter session_replication_role"',
+        'this database user is not allowed to restore rows: use a superuser, or run "grant set on parameter session_replication_role"',
       )
     }
   }
 
   async save(): Promise<DatabaseState> {
-    // An empty database is guarded only after start-up, so that any program can seed it.
+    // If the database was empty, other clients are allowed to write until the application has started. Any
+    // program can therefore insert the initial rows.
     if (!this.wasEmpty) await this.guard.start()
     const state = await this.read()
     this.#keep(state, await this.#objects())
@@ -247,7 +256,8 @@ class Database {
       ([name, table]) => formOf(table) !== formOf(state.tables[name]),
     )
     if (migrated.length === 0) return
-    // The saved sequences could be behind the ids in these tables.
+    // Keep the higher value of each sequence. The saved value could be lower than the ids in the migrated
+    // tables.
     this.#keep(
       {
         ...now,
@@ -274,7 +284,7 @@ class Database {
       })
       const { tables } = await this.read()
       const missing = filledTables(state).find((name) => tables[name] === undefined)
-      if (missing !== undefined) throw failure(`the command has dropped ${missing}`)
+      if (missing !== undefined) throw failure(`your command dropped the table ${missing}`)
     } catch (error) {
       if (!hasCode(error, ABSENT) || filledTables(state).length > 0) throw error
     }
@@ -322,14 +332,14 @@ function highestSequences(before: DatabaseState, now: DatabaseState): DatabaseSt
   return { ...now.sequences, ...Object.fromEntries(ahead) }
 }
 
-/** Ignores the order of rows, which restoring may change. */
+/** Returns a hash of all rows. The hash ignores the order of the rows, because a restore may change it. */
 function rowsDigest({ tables }: DatabaseState): string {
   return digest(
     Object.entries(tables).map(([name, { rows }]) => [name, rows.map((row) => JSON.stringify(row)).sort()]),
   )
 }
 
-/** Returns the application's own driver. */
+/** Returns the `Client` class of the first `pg` package that can be resolved from one of these paths. */
 function driverOf(places: readonly string[]): ClientClass | undefined {
   for (const place of places) {
     try {

@@ -1,5 +1,6 @@
 /**
- * Runs the user's command again until a process reaches the `StopCondition`. That process hosts the searches.
+ * Runs the user's command again until a process reaches the `StopCondition`. The searches then run inside
+ * that process, which is called the host.
  */
 import { messageOf } from '../core/thrown.ts'
 import type { Channel } from './channel.ts'
@@ -35,7 +36,7 @@ export async function withHost<T>(
     arrive = resolve
   })
   const launched = await launch(project, entry, (channel) => ({
-    // The call is never answered, which keeps the process alive.
+    // Never reply to `arrive`. The application's process stays alive while it waits for the reply.
     arrive: () => new Promise(() => arrive(channel())),
     state: (database: string) => project.databases.read(database),
   }))

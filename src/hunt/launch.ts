@@ -31,7 +31,7 @@ interface Launched {
    */
   readonly ended: Promise<number | null>
   readonly channels: ReadonlySet<Channel>
-  /** Returns the last part of the command's output. Output is captured only in a second run. */
+  /** Returns the last part of the command's output. The output is not captured while recording. */
   output(): string
   /** Ends all processes of the command. They get `graceMs` to react to SIGINT. */
   stop(graceMs?: number): Promise<void>
@@ -59,7 +59,7 @@ export async function launch(
         pids.add(pid)
         socket.on('close', () => pids.delete(pid))
       },
-      // A refused connection waits until its process is stopped.
+      // If the database is refused, no reply is sent. The application then waits until it is stopped.
       admit: ({ address, folders }: { address: DatabaseAddress; folders: string[] }) =>
         new Promise((resolve) => databases.admit(address, folders).then(resolve, fail)),
     })
@@ -120,7 +120,7 @@ function send(signal: NodeJS.Signals, pids: readonly number[]): void {
   }
 }
 
-/** Resolves with undefined if the time passes or the signal aborts first. */
+/** Resolves with the result of `work`, or with undefined if `ms` passes or the signal aborts first. */
 export async function orUndefinedAfter<T>(
   ms: number,
   work: Promise<T>,

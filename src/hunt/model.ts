@@ -7,7 +7,10 @@ import type { DatabaseState } from './database-state.ts'
 /** The environment variable that holds the `AgentSettings`. */
 export const SETTINGS = 'HOLDFAST_HUNT'
 
-/** The start-up option by which the `WriteGuard` recognizes the sessions of a second run. */
+/**
+ * A PostgreSQL connection option that marks the application's sessions during a search. The `WriteGuard`
+ * allows writes from these sessions.
+ */
 export const OWN_SESSION = '-c holdfast.hunt=on'
 
 export interface AgentSettings {
@@ -15,7 +18,7 @@ export interface AgentSettings {
   readonly root: string
   /** Outside servers that requests may use, as `host:port`. */
   readonly allow: readonly string[]
-  /** Undefined while recording. */
+  /** The point at which to pause the application for a search. Undefined while recording. */
   readonly entry: StopCondition | undefined
 }
 
@@ -43,7 +46,7 @@ export interface Action {
   readonly request?: HttpRequest | undefined
   /** The name of the operation and the number of the call: `settle#2`. */
   readonly operation?: string | undefined
-  /** The recorded status. An operation has 200, or 500 if it threw. */
+  /** The recorded HTTP status. For an operation, this is 200 if it returned and 500 if it threw. */
   readonly status: number
   /** The tables that the recorded run wrote. */
   readonly writes: readonly string[]
@@ -95,11 +98,11 @@ export interface RecordedCall extends CallStart, CallEnd {
  */
 export interface StopCondition {
   readonly script: string
-  /** These operations have been called. */
+  /** The operations that must have been called. */
   readonly operations: readonly string[]
-  /** A request of this shape arrives. */
+  /** The method and path of a request that must arrive, in the format of `requestShape`. */
   readonly request?: string | undefined
-  /** The server with this number listens. */
+  /** The index of an HTTP server that must be listening. */
   readonly server?: number | undefined
 }
 
@@ -121,7 +124,10 @@ export interface Search {
 
 export type PairVerdict =
   | { readonly kind: 'searched'; readonly report: RaceReport; readonly isComplete: boolean }
-  /** `apart` means that the second action is declined on the rows that were recorded for the first action. */
+  /**
+   * `apart` means that the actions need different rows: the second action does not behave as recorded when it
+   * runs on the rows of the first action.
+   */
   | { readonly kind: 'apart' | 'unknown'; readonly reason: string }
 
 export function databaseName({ database, host, port }: DatabaseAddress): string {

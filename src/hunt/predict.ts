@@ -45,7 +45,7 @@ export function predict(calls: readonly RecordedCall[]): Pair[] {
     route,
     all: varied(all, pathOf, CALLS_MAX)
       .map((call) => ({ call, path: pathOf(call), uses: usesOf(call.statements) }))
-      // A declined call matters only if it writes, for example to count failed logins.
+      // A call with a 4xx status matters only if it writes, for example to count failed logins.
       .filter(({ call, uses }) => call.status < 400 || (call.status < 500 && uses.some((use) => use.writes))),
   }))
   const pairs = profiles.flatMap((one, at) =>
@@ -63,7 +63,7 @@ export function writtenTables(statements: readonly StepStatement[]): string[] {
 
 interface Use extends TableAccess {
   readonly inserts: boolean
-  /** False for a table that is only joined. */
+  /** False if the statement only joins this table, or only sets columns such as `updated_at`. */
   readonly isMain: boolean
   readonly words: ReadonlySet<string>
 }
@@ -116,7 +116,10 @@ function pairOf(
   return [{ id, names: [best.a.call.name, best.b.call.name], score: best.score, table: best.table, variants }]
 }
 
-/** Pairs the request with a copy that has the credentials of another user, taken from the nearest call. */
+/**
+ * Pairs the request with a copy of itself that another user sends. The copy gets the credentials of the
+ * nearest recorded call from a different user.
+ */
 function withOtherUser(call: RecordedCall, calls: readonly RecordedCall[]): Variant[] {
   const [other] = calls
     .filter(
@@ -187,8 +190,8 @@ function usesOf(statements: readonly StepStatement[]): Use[] {
   return accesses.flatMap((access, index) => {
     const text = access.text.toLowerCase()
     const words = new Set(text.match(/\w+|\*/g))
-    // Finds the comparisons that identify rows. They do not count if the statement contains OR or sets the
-    // compared column.
+    // Find the column comparisons that identify a row. Ignore a comparison if the statement contains OR or
+    // changes the compared column.
     const keys = new Map(
       words.has('or') ? [] : [...access.keys].filter(([column]) => !access.sets?.includes(column)),
     )
@@ -196,13 +199,17 @@ function usesOf(statements: readonly StepStatement[]): Use[] {
       accesses[index - 1]?.at !== access.at && !access.sets?.every((column) => HOUSEKEEPING.test(column))
     const writes = text.startsWith('with') ? /\b(insert|update|delete)\b/.test(text) : access.writes
     const use = { ...access, keys, words, isMain, writes, inserts: writes && text.startsWith('insert') }
-    // INSERT … WHERE NOT EXISTS reads before it writes, and so may a function.
+    // Add a read before the write, because INSERT … WHERE NOT EXISTS reads first. A stored function may also
+    // read first.
     if (!writes || !(words.has('select') || text.startsWith('call'))) return [use]
     return [{ ...use, at: use.at - 0.5, writes: false, locks: false, inserts: false }, use]
   })
 }
 
-/** The tables of a stored function are not known, so all such functions share one imaginary table. */
+/**
+ * We do not know which tables a stored function uses. Every call of a stored function therefore counts as a
+ * write to the same imaginary table.
+ */
 function hiddenAccesses({ text }: StepStatement, at: number): TableAccess[] {
   const name = /^(?:call|select(?:\s+\*\s+from)?)\s+([\w."]+)\(/i.exec(text)?.[1]?.toLowerCase()
   if (name === undefined || PURE_FUNCTIONS.includes(name)) return []

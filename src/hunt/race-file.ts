@@ -6,7 +6,7 @@ import { digest, type HuntScenario, type StopCondition } from './model.ts'
 
 export interface RecordedRace extends HuntScenario {
   readonly command: readonly string[]
-  /** The folder of the command, relative to the file. */
+  /** The working directory of the command, relative to the race file. */
   readonly root: string
   readonly allow: readonly string[]
   readonly entry: StopCondition
@@ -16,14 +16,17 @@ export const SECRETS_WARNING =
   'Race files contain the command line, the requests with their credentials (cookies, tokens, passwords), and all rows. Read them before you commit them.'
 
 const SECRET_NAME = /^(?!\d)\w*(SECRET|TOKEN|PASSWORD|KEY|DATABASE_URL)\w*$/
-/** Shorter values, such as the password `postgres`, occur in rows by accident. */
+/**
+ * Shorter secrets are not replaced, because a value such as the password `postgres` can occur in rows by
+ * accident.
+ */
 const SECRET_LENGTH_MIN = 16
 
 export function isRecordedRace(file: string): boolean {
   return file.endsWith('.mjs') && /^export const recordedByHunt = /m.test(readFileSync(file, 'utf8'))
 }
 
-/** Returns the path of the file, relative to the project. */
+/** Writes the race file and returns its path, relative to the project. */
 export function writeRaceFile(
   { command, root, allow, env }: Project,
   out: string,

@@ -10,7 +10,7 @@ import type { CallEnd, CallStart, RecordedCall } from './model.ts'
 
 export interface HuntRecording {
   readonly calls: readonly RecordedCall[]
-  /** Undefined if the user stopped the command. */
+  /** The exit code of the command. Undefined if the user stopped the command. */
   readonly exitCode: number | null | undefined
   readonly durationMs: number
   /** Database drivers that calls may have used, other than `pg`. */
@@ -36,7 +36,10 @@ interface Open {
   release?: (value: unknown) => void
 }
 
-/** The next call starts after this time at the latest, because a call such as a long poll may wait for it. */
+/**
+ * The maximum time that a call waits for the previous call to end. The limit is needed because the previous
+ * call may be a long poll that ends only after another request.
+ */
 const TURN_MS = 1_000
 const SHUTDOWN_MS = 5_000
 

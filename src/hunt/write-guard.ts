@@ -20,7 +20,8 @@ type Client = RawClient & EventEmitter
 
 const LOCK = `hashtextextended('holdfast hunt', 0)`
 /**
- * How often to check if DROP or CREATE DATABASE is waiting for this session. They fail after five seconds.
+ * How often to check whether a DROP DATABASE or CREATE DATABASE statement is waiting for this session to end.
+ * Such a statement fails after waiting for five seconds.
  */
 const POLL_MS = 500
 
@@ -32,7 +33,10 @@ const OPEN = `
     raise read_only_sql_transaction using message = 'holdfast hunt is searching this database and would revert this write';
   end $$`
 
-/** CREATE TRIGGER waits for uncommitted writes. Committing after each table avoids a deadlock with them. */
+/**
+ * Adds the trigger to each table. CREATE TRIGGER waits for open transactions that have written to the table.
+ * Committing after each table avoids a deadlock with those transactions.
+ */
 const CREATE_TRIGGERS = `
   do $$ declare target text; begin
     for target in select name from (${OWN_RELATIONS}) own where relkind <> 'S' and not exists (
@@ -58,7 +62,10 @@ export class WriteGuard {
     this.#create = create
   }
 
-  /** Guards the tables that exist now. The guard stops if the command drops or copies the database. */
+  /**
+   * Rejects writes from other clients to the tables that exist now. The guard stops if the user's command
+   * drops or copies the database.
+   */
   async start(): Promise<void> {
     const isOpen = this.#client !== undefined
     clearInterval(this.#poll)
@@ -68,7 +75,7 @@ export class WriteGuard {
       await client.query(CREATE_TRIGGERS)
     } catch (cause) {
       await this.stop()
-      const reason = `could not keep other clients from writing during the search (${messageOf(cause)}): end their transactions, and connect as the owner of the tables`
+      const reason = `could not prevent other clients from writing during the search (${messageOf(cause)}): end their transactions, and connect as the owner of the tables`
       throw new HoldfastError('HUNT_FAILED', { reason }, { cause })
     }
     this.#poll = setInterval(async () => {
@@ -81,7 +88,8 @@ export class WriteGuard {
     const client = this.#client
     this.#client = undefined
     clearInterval(this.#poll)
-    // Closing the session also releases the lock and drops the triggers, but only after `end` has resolved.
+    // Release the lock and drop the triggers explicitly. The server also does this when the session closes,
+    // but it may not have finished when `end` resolves.
     await client?.query('select pg_advisory_unlock_all(); discard temp').catch(() => {})
     await client?.end().catch(() => {})
   }

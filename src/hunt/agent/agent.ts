@@ -9,13 +9,13 @@ export interface Agent {
   readonly channel: Channel
   /** The methods that the `holdfast` process may call. */
   readonly handlers: Record<string, (argument: never) => unknown>
-  /** Folders from which `pg` may be found. */
+  /** The folders from which to look for the application's `pg` package. */
   readonly folders: readonly string[]
   script(): string
   isTest(): boolean
 }
 
-/** Replaces a method for the life of the process. `original` is bound to the receiver. */
+/** Replaces a method until the process exits. `original` is the old method, with `this` already bound. */
 export function wrap(
   holder: Any,
   name: string,

@@ -1,6 +1,6 @@
 /**
- * Patches each copy of `pg` when it constructs its first client or pool. This works however the application
- * loads or bundles `pg`.
+ * Patches each copy of `pg` when that copy constructs its first client or pool. It therefore does not matter
+ * how the application loads or bundles `pg`.
  */
 import { AsyncResource } from 'node:async_hooks'
 import { EventEmitter } from 'node:events'
@@ -9,7 +9,7 @@ import { type Agent, type Any, wrap } from './agent.ts'
 import { exempt } from './outside-services.ts'
 
 interface DriverHooks {
-  /** Runs before a client connects to an admitted database. */
+  /** Runs before a client connects, after the `holdfast` process has checked the client's database. */
   connecting?(client: Any): unknown
   checkout?(): void
   query(client: Any, args: Any[], send: () => unknown): unknown
@@ -18,7 +18,10 @@ interface DriverHooks {
 export class Driver {
   /** The open clients. */
   readonly clients = new Set<Any>()
-  /** The latest client of each admitted database, in the order of their connections. */
+  /**
+   * For each database that the hunt is allowed to use, the client that connected last. The last entry is the
+   * database with the most recent connection.
+   */
   readonly databases = new Map<string, Any>()
   readonly pools: Any[] = []
   readonly #agent: Agent

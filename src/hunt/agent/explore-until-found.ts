@@ -7,8 +7,8 @@ import { ScheduleRunner } from '../../race/schedule-runner.ts'
 import type { UnitResult, WorkUnit } from '../../race/work-unit.ts'
 
 /**
- * Searches until the first confirmed difference in rows or errors, to leave time for other pairs. Running the
- * race file later finds any further differences.
+ * Stops searching at the first confirmed race that changes rows or errors. This leaves time for the other
+ * pairs of requests. The user can run the generated race file later to find further differences.
  */
 export async function exploreUntilFound(race: Race, options: ResolvedOptions): Promise<Exploration> {
   const names = Object.keys(race.definition.tasks)

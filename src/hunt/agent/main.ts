@@ -24,7 +24,8 @@ if (text !== undefined && isMainThread) {
     handlers,
     channel: new Channel(socket, handlers),
     folders: [process.cwd(), dirname(main)],
-    // Jest decides again in each run whether it uses workers.
+    // Use one name for all Jest processes, because Jest may use worker processes in one run but not in the
+    // next.
     script: () => (process.env.JEST_WORKER_ID ? 'jest' : relative(settings.root, testFile() ?? main)),
     isTest: () => (testFile() ?? process.env.NODE_TEST_CONTEXT ?? process.env.JEST_WORKER_ID) !== undefined,
   }

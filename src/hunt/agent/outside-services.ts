@@ -9,7 +9,10 @@ import { servers } from './servers.ts'
 
 const exempted = new WeakSet<object>()
 const LOOPBACK = /^(localhost|127\.\d+\.\d+\.\d+|::1?|0\.0\.0\.0)$/
-/** TypeScript loaders use these targets when a request imports a module. */
+/**
+ * Matches the pipe of tsx and the esbuild program. They are never blocked, because they compile the
+ * TypeScript modules that a request imports.
+ */
 const LOADER = /[/\\]tsx-[^/]*[/\\]\d+\.pipe$|^the program esbuild$/
 
 export function exempt(socket: object): void {
@@ -17,7 +20,8 @@ export function exempt(socket: object): void {
 }
 
 /**
- * Calls `blocks` before each connect, socket write and process start. The operation fails if it returns true.
+ * Calls `blocks` before the application opens a connection, writes to a socket or starts a process. If
+ * `blocks` returns true, that operation fails.
  */
 export function watchOutside(allow: readonly string[], blocks: (target: string) => boolean): void {
   const canonical = (target: string): string => target.replace(/^localhost:/, '127.0.0.1:')
@@ -44,7 +48,7 @@ export function watchOutside(allow: readonly string[], blocks: (target: string) 
     const error = refusal(targets.get(socket))
     return error === undefined ? write(...args) : args.at(-1)(error)
   })
-  // HTTP/2 writes to its socket in native code.
+  // HTTP/2 needs its own patch, because it writes to its socket in native code.
   wrap(http2, 'connect', (connect, _, args) => {
     const session = connect(...args)
     wrap(session, 'request', (request, __, given) => {
@@ -67,7 +71,10 @@ export function watchOutside(allow: readonly string[], blocks: (target: string) 
   syncBuiltinESMExports()
 }
 
-/** Returns the target in the arguments of `connect`, or undefined if it is a server in this process. */
+/**
+ * Returns the address that the arguments of `connect` specify. Returns undefined if the address belongs to a
+ * server in this process.
+ */
 function targetOf([first, second]: unknown[]): string | undefined {
   if (typeof first === 'string' && Number.isNaN(Number(first))) return first
   const given =

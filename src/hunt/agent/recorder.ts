@@ -18,7 +18,10 @@ import { type Arrival, handleWith, operationKeys, servers, watchServers } from '
 const BODY_BYTES_MAX = 1_000_000
 /** Only this many characters of a response are scanned for credentials. */
 const RESPONSE_MAX = 16_000
-/** Limits the updates per call, because a request may start a poller that sends statements forever. */
+/**
+ * The maximum number of `CallUpdate` messages for one recorded call. The limit is needed because a request
+ * may start a poller that sends statements forever.
+ */
 const NOTES_MAX = 5_000
 const FRAMES = 60
 /** The maximum number of databases to read before each call. A test suite may create a database per test. */
@@ -145,17 +148,17 @@ function observe(
   }
   wrap(response, 'end', (end, _, args) => {
     copy(args[0])
-    // Once the client has the response, it may kill this process.
+    // Report before the response is sent, because the client may kill this process when it has the response.
     finish()
     return end(...args)
   })
-  // Session libraries set their cookie while `end` writes the headers.
+  // Report again afterwards, because session libraries set their cookie while `end` writes the headers.
   response.once('finish', finish)
 }
 
 /**
- * Parameters are recorded only to distinguish rows. All objects count as equal, which may add suspected pairs
- * but cannot hide any.
+ * Converts an SQL parameter to a text that is used only to distinguish rows. All objects get the same text.
+ * As a result, the hunt may suspect too many pairs of requests, but never too few.
  */
 function keyText(value: unknown): string {
   return typeof value === 'object' ? '' : String(value).slice(0, 200).toLowerCase()

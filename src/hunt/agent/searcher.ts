@@ -66,9 +66,12 @@ const SETTINGS = ['no cache', 'advancing clock', 'warm cache', 'new login', 'rec
 type Setting = (typeof SETTINGS)[number]
 
 const CACHE_MS = 10 * 60_000
-/** The number of runs for the serial orders and for the interruptions that the explorer suggests. */
+/** The number of runs to reserve for the serial orders and for the schedules that the explorer suggests. */
 const GUESSED_RUNS = 16
-/** Pairs with at most `steps` steps are cheap to run, so they get at least `runs` runs. */
+/**
+ * If two actions together have at most `SHORT.steps` steps, they are cheap to run. Their search is then
+ * allowed at least `SHORT.runs` runs.
+ */
 const SHORT = { steps: 40, runs: 40 }
 const STALL_MS = 10_000
 const UNAUTHORIZED = 401
@@ -89,9 +92,12 @@ export class Searcher {
   readonly #cache: TableCache = new Map()
   readonly #found = new Map<string, Found>()
   #send: Send | undefined
-  /** The setting that worked last. */
+  /** The entry of `SETTINGS` with which the last search succeeded. It is tried first. */
   #setting: Setting = 'no cache'
-  /** Never decreases, because cache entries of earlier searches have to expire too. */
+  /**
+   * How far the application's clock is moved forward. The value never decreases, because cache entries from
+   * earlier searches have to expire too.
+   */
   #aheadMs = 0
 
   constructor(application: Application) {
@@ -163,13 +169,15 @@ export class Searcher {
     const { report, serial } = await (search.stopsEarly ? exploreUntilFound : exploreOnce)(race, options)
     const { finding, coverage } = report
     if (finding?.anomaly === 'state outlives setup') return unknown(finding.explanation)
-    // A token may have expired during the search, or a rate limit may have been reached.
+    // Check the actions again: during the search, a token may have expired or a rate limit may have been
+    // reached.
     const afterwards = await rehearse(race, search, false)
     if (typeof afterwards !== 'number') return unknown(`after the search, ${afterwards.reason}`)
     if (finding !== undefined)
       this.#found.set(race.name, { scenario, setting, report, serial, schedules: options.schedules })
     const remedies = wantsRemedies(report, options) ? await remediesOf(race, report, serial, options) : []
-    // Error responses do not count as failures here: the rehearsal has shown that they match the recording.
+    // Error responses do not count as failures here, because `rehearse` has shown that the recorded requests
+    // got the same status.
     const ok = finding === undefined && report.untested.length === 0
     return {
       kind: 'searched',
@@ -180,8 +188,8 @@ export class Searcher {
   }
 
   /**
-   * Loads the recorded rows and builds the race. It has no `setup`, so the explorer restores the rows each
-   * run.
+   * Loads the recorded rows and builds the `Race`. The `Race` has no `setup`, so the explorer restores these
+   * rows before each run.
    */
   async #prepare({ actions: recorded, state, atMs }: HuntScenario, setting: Setting): Promise<Race> {
     const { store, operations } = this.#application
@@ -211,7 +219,8 @@ export class Searcher {
   #taskOf({ name, request, operation = '' }: Action): () => unknown {
     const [send, run] = [this.#send, this.#application.operations.get(operation)?.run]
     if (run !== undefined) return run
-    if (request === undefined || send === undefined) throw new Error(`the command has not reached ${name}`)
+    if (request === undefined || send === undefined)
+      throw new Error(`cannot repeat ${name}, because the second run of your command did not reach that call`)
     return async () => {
       const { status, headers, body } = await send(request)
       return { status, location: headers.location, body: parsed(body) }
@@ -283,7 +292,8 @@ async function rehearse(
     const { run: reversed } = await execution.run(serially([1, 0]))
     const other = deviation(reversed, 1)
     if (other === undefined) return runsFor(reversed)
-    // The same action has just worked on the same rows, so the cause is in the memory of the process.
+    // If both actions are identical, this action has just succeeded on the same rows. The difference must
+    // then come from state in the application's memory.
     if (digest(scenario.actions[0]) === digest(scenario.actions[1])) return unknown(other)
     return {
       kind: 'apart',

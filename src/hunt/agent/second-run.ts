@@ -1,6 +1,7 @@
 /**
- * The agent during the second run of the user's command. It stops the application at the entry (see
- * `StopCondition`), so that searches can run inside it. Each process is in one of three phases:
+ * This part of the agent is active during the second run of the user's command. It pauses the application at
+ * a chosen point, called the entry (see `StopCondition`). Searches then run inside the paused application.
+ * Each process is in one of three phases:
  *
  * - `running`: the application runs as usual, but requests and operations cannot reach outside services.
  * - `hosting`: this process has reached the entry, and only the search runs. Other requests and operations
@@ -27,7 +28,7 @@ import { watchOutside } from './outside-services.ts'
 import type { RecordedOperation, Searcher } from './searcher.ts'
 import { handleWith, operationKeys, servers, watchServers } from './servers.ts'
 
-/** An application may still prepare its database after it has begun to listen. */
+/** How long to wait after a server starts to listen. The application may still be preparing its database. */
 const LISTENING_MS = 500
 const QUIET_MS = 30
 const QUIET_POLLS = 200
@@ -45,7 +46,8 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
   let lastClient: Any
 
   const driver = new Driver(agent, {
-    // A client with its own `options` ignores PGOPTIONS, so the session marker is added here too.
+    // A client with its own `options` ignores PGOPTIONS. Add `OWN_SESSION` here too, so that the `WriteGuard`
+    // allows this client's writes.
     connecting({ connectionParameters }) {
       connectionParameters.options = `${connectionParameters.options ?? ''} ${OWN_SESSION}`
     },
@@ -59,7 +61,7 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
     },
   })
 
-  /** Returns a client of the application's database. A pool may not have connected yet. */
+  /** Returns a client for the application's database. This works even if its pool has not connected yet. */
   const findClient = async (): Promise<Any> => {
     const pools = driver.pools.filter(({ ending }) => !ending)
     const clients = pools.map((pool) => new pool.Client(pool.options))
@@ -108,7 +110,10 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
     await channel.call('arrive')
   }
 
-  /** Starts hosting if the entry is reached. Returns true if the application may continue. */
+  /**
+   * Returns true if the application is allowed to continue. If the application has reached the stop
+   * condition, pauses it and prepares this process for searches.
+   */
   const continues = (): boolean => {
     const hasServer = server !== undefined || (entry.request === undefined && entry.server === undefined)
     if (
@@ -141,7 +146,7 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
     (arrival) => {
       if (context.getStore() === 'search') return arrival.handle()
       if (arrival.isInjected && context.getStore() === 'call') return arrival.handle()
-      // The search may call a stub that a test has started in this process.
+      // Allow requests from the searched code to a stub server that a test has started in this process.
       if (searched !== undefined && currentTask.getStore() !== undefined) return arrival.handle()
       const { method = '', url = '' } = arrival.request
       if (phase === 'running' && requestShape({ method, url }) === entry.request) server = arrival.server
@@ -161,7 +166,8 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
     if (context.getStore() !== undefined) return run()
     if (phase === 'running' && agent.script() === entry.script) {
       const key = keyOf(entry.script, name)
-      // `run` is a closure over ids from this run, so it needs the current rows, not the recorded rows.
+      // The callback `run` may use ids that were generated after the command was restarted. It therefore
+      // needs the current rows, not the recorded rows.
       operations.set(key, {
         run,
         state: await channel.call<DatabaseState>('state', databaseName(await findClient())),
