@@ -19,8 +19,8 @@ function testMs(): number {
 }
 
 /**
- * Explores the race within the test's time limit, because a test that times out shows neither the race nor
- * its schedule. Remedies are tried in the remaining time.
+ * Runs the search within the test's time limit, because a test that times out does not print the report.
+ * Remedies are tried in the remaining time.
  */
 async function exploreInTest(race: Race, given: RaceOptions): Promise<RaceReport> {
   checkRace('explore', race, given)

@@ -9,7 +9,7 @@ import type { Op, Task } from './task.ts'
 /** The rows after a run, with generated ids marked. `value()` marks the ids in a returned value. */
 export interface MarkedRows {
   readonly rows: readonly SnapshotRow[]
-  /** Set only on SQLite, where generated ids look like other numbers. */
+  /** The ids of the rows that the tasks created. Set only on SQLite, where ids look like other numbers. */
   readonly created?: CreatedIds | undefined
   value(value: unknown): unknown
 }
@@ -34,7 +34,8 @@ export interface RaceBackend {
   findTables(): Promise<Tables>
   read(tables: Tables): Promise<MarkedRows>
   /**
-   * Reads the table metadata that is needed to find independent steps. Returns undefined if it is unusable.
+   * Reads the table metadata that is needed to find independent steps. Returns undefined if statements cannot
+   * be analyzed on this database.
    */
   readRelations?(): Promise<Relations | undefined>
   /** Creates the lock wait detector for one schedule. */

@@ -1,6 +1,9 @@
 import { usersFrames } from '../core/users-frames.ts'
 
-/** Node's default of 10 stack frames is too few: frames of the driver and of Node come before the user's. */
+/**
+ * The number of stack frames to capture. Node's default of 10 is too low, because frames from the driver and
+ * from Node come before the user's code.
+ */
 const FRAMES = 50
 
 /** Returns an error whose stack trace records where an operation started. */

@@ -11,7 +11,10 @@ export type StatementEffect =
   | { readonly kind: 'begin' | 'end' | 'nothing' | 'opaque' | 'global' }
   | { readonly kind: 'access'; readonly reads: readonly string[]; readonly locks: readonly string[] }
 
-/** Matches only READ COMMITTED. At higher isolation levels, a statement depends on unrelated commits. */
+/**
+ * Matches BEGIN unless it requests an isolation level other than READ COMMITTED. At higher levels, the result
+ * of a statement can depend on unrelated commits.
+ */
 const BEGIN =
   /^(begin|start\s+transaction)(\s+(work|transaction))?(\s+isolation\s+level\s+read\s+committed)?(\s+read\s+write)?$/i
 const END = /^(commit|end|rollback|abort)(\s+(work|transaction))?$/i

@@ -1,5 +1,5 @@
 /**
- * Finds the places where tasks store or return an elapsed time.
+ * Finds the places (columns, fields or words in a text) in which tasks store or return an elapsed time.
  *
  * A few runs are not enough to distinguish a duration from a count. The values 3, 2, 1 could be a stock level
  * that is never restored, and 6, 2, 2 could be the effect of a cache. So we experiment: a duration grows if
@@ -28,7 +28,7 @@ export async function learnDurations(
 ): Promise<boolean> {
   const before = samples.map(amountsOf)
   const at = (runs: typeof before, key: string): number[] => runs.flatMap((amounts) => amounts.get(key) ?? [])
-  // Durations in two rows may vary and still have the same sum.
+  // Compare individual rows as well as sums, because two durations can change while their sum stays the same.
   const differing = differingPlaces(noise, samples)
   const varies = (key: string): boolean =>
     !noise.kinds.has(key) && (differing.has(key) || new Set(at(before, key)).size > 1)
@@ -53,7 +53,7 @@ function differingPlaces(noise: Noise, [first, ...later]: readonly Snapshot[]): 
   return new Set(differences.map(({ path, word }) => `${path}\n${word}`))
 }
 
-/** Returns the sum of the small numbers at each place. */
+/** Returns the sum of the small numbers for each place (a column, a field or a word in a text). */
 function amountsOf(snapshot: Snapshot): Map<string, number> {
   const sums = new Map<string, number>()
   // Sum integers (millionths), because a floating-point sum depends on the order of the rows.

@@ -160,7 +160,8 @@ function rowChanges(more: readonly Line[], less: readonly Line[]): OutcomeChange
     const columns = Object.keys(line.values)
       .filter((column) => !same(line.values[column], counterpart.values[column]))
       .map((column) => ({ column, is: line.values[column], instead: counterpart.values[column] }))
-    // The name of a generated value depends on the whole row, so it changes whenever another column does.
+    // Ignore columns that differ only in the placeholder for a generated value. The placeholder depends on
+    // the whole row, so it changes whenever another column changes.
     const significant = columns.filter(isRealChange)
     return [
       {
@@ -174,20 +175,21 @@ function rowChanges(more: readonly Line[], less: readonly Line[]): OutcomeChange
   return [...changed, ...counted('surplus row', surplus), ...counted('missing row', left)]
 }
 
-/** Two rows with different keys are different rows. */
+/** True if both rows have the same id, key or name. Also true if row `a` has none of these columns. */
 function isSameRow(a: Line['values'], b: Line['values']): boolean {
   const key = keyOf(a)
   return key === undefined || isAlike(a[key], b[key])
 }
 
 /**
- * False if the values differ only in the names of generated values, which is a side effect of other changes.
+ * False if the values differ only in their placeholders for generated values. Such a difference is a side
+ * effect of other changes.
  */
 function isRealChange({ is, instead }: { readonly is: unknown; readonly instead: unknown }): boolean {
   return !isAlike(is, instead)
 }
 
-/** True if the values are equal, ignoring the names of generated values. */
+/** True if the values are equal, apart from their placeholders for generated values. */
 function isAlike(a: unknown, b: unknown): boolean {
   const [one, other] = [a, b].map((value) => (JSON.stringify(value) ?? '').replace(GENERATED, '#'))
   return one === other

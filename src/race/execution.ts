@@ -35,7 +35,10 @@ interface ScheduleRunOptions {
   readonly shiftsIds?: boolean | undefined
 }
 
-/** The seed offset per draw. It is large to avoid the seeds that users typically choose. */
+/**
+ * Each increment of `draw` adds this number to the seed. The number is large, so that the result differs from
+ * the seeds that users typically choose.
+ */
 const SEED_STEP_PER_DRAW = 7_919
 
 /** Runs one schedule at a time: calls `setup`, runs the tasks, reads the rows and checks the invariant. */
@@ -52,7 +55,10 @@ export class Execution {
   readonly #options: ExecutionOptions
   readonly #names: readonly string[]
   readonly #backend: RaceBackend
-  /** A task's behavior may depend on the date even if no compared value contains a date. */
+  /**
+   * True once a task has read the current time. The task's behavior may then depend on the time, even if its
+   * rows and results do not contain a date.
+   */
   #tasksReadDate = false
   #tables: Tables | undefined
   #relations: Relations | undefined
@@ -162,7 +168,7 @@ export class Execution {
   }
 }
 
-/** Blocks the thread before each step, so that nothing happens except that time passes. */
+/** Blocks the thread before each step, so that time passes but no callback runs. */
 function slowly(choose: Choose, pauseMs: number): Choose {
   if (pauseMs === 0) return choose
   const never = new Int32Array(new SharedArrayBuffer(4))

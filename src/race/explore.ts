@@ -26,7 +26,8 @@ export async function explore(race: Race, overrides: RaceOptions = {}): Promise<
 }
 
 /**
- * Like `explore`, but stops trying remedies `remedySeconds` from now, or after `options.seconds` if earlier.
+ * Like `explore`, but with a time limit for trying remedies. The limit is `remedySeconds` or
+ * `options.seconds` from now, whichever is shorter.
  */
 export async function exploreWithin(
   race: Race,

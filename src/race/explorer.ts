@@ -41,14 +41,17 @@ import type {
   WorkUnit,
 } from './work-unit.ts'
 
-/** The maximum number of schedules to run while shrinking a finding. */
+/** The maximum number of schedules to run while looking for the same finding with fewer preemptions. */
 const SHRINK_TRIES = 300
-/** The maximum number of serial orders that are slowed down to find durations. Each may take a second. */
+/**
+ * The maximum number of serial orders that are rerun slowly, to detect values that measure elapsed time. Each
+ * slow run may take a second.
+ */
 const SLOWED_ORDERS = 2
 
 interface Planned {
   readonly unit: WorkUnit
-  /** Set if the unit belongs to the systematic search. */
+  /** The first choices of the schedule. Set only if the schedule comes from `PreemptionSearch`. */
   readonly prefix?: Prefix
 }
 
@@ -65,7 +68,7 @@ export class Explorer {
   #serialRuns: readonly SerialOutcome[] = []
   readonly #statements = new Map<readonly number[], readonly StepStatement[]>()
   readonly #findings = new Findings()
-  /** The runs of suggested schedules, by their choices. */
+  /** The results of the suggested schedules, keyed by their lists of task indexes. */
   readonly #suggestions = new Map<string, Promise<UnitResult>>()
   readonly #blockedAfterMs: number[] = []
   readonly #refused = new Map<string, RefusedTask>()
@@ -164,7 +167,10 @@ export class Explorer {
     return first !== undefined
   }
 
-  /** Runs each order that created rows once more, with shifted ids. These runs are not judged. */
+  /**
+   * Learns where the tasks copy generated ids. Each serial order that created rows runs once more, with very
+   * high ids that are easy to recognize. These runs are not checked for races.
+   */
   async #learnIdPlaces(all: readonly SerialRuns[]): Promise<IdPlaces> {
     const shifted: Snapshot[] = []
     for (const { order, runs } of all) {
@@ -264,8 +270,8 @@ export class Explorer {
   }
 
   /**
-   * For a finding with one preemption, finds the earliest step after which the preemption causes the race. An
-   * earlier preemption has a serial outcome, so a binary search finds that step.
+   * For a finding with one preemption, finds the earliest step after which the preemption causes the race. A
+   * binary search works, because preempting the task before that step produces a correct outcome.
    */
   async #narrow(found: RaceFinding): Promise<RaceFinding> {
     const choices = decodeSchedule(found.schedule, this.#names.length)
@@ -275,7 +281,8 @@ export class Explorer {
     if (found.preemptions !== 1 || first === undefined || next === undefined) return found
     const kind = findingKindOf(found)
     let [nearest, serial, racing] = [found, 0, end]
-    // A suggested preemption directly follows the critical read, so try one step earlier first.
+    // A suggested schedule preempts the task right after the critical read, so it is probably the earliest
+    // already. To confirm this quickly, start the binary search one step earlier.
     for (let at = end - 1; racing - serial > 1 && this.#hasBudget(0); at = (serial + racing) >> 1) {
       const unit: WorkUnit = { kind: 'guess', choices: [...Array.from({ length: at }, () => first), next] }
       const finding = this.#learn({ unit }, await this.#run(unit))
@@ -305,7 +312,7 @@ export class Explorer {
     })
   }
 
-  /** Runs a unit. If the systematic search reaches a suggested schedule, the earlier result is reused. */
+  /** Runs a schedule. If it has already run as a suggested schedule, returns the earlier result instead. */
   #runOnce({ unit }: Planned): Promise<UnitResult> {
     if (unit.kind !== 'prefix' && unit.kind !== 'guess') return this.#run(unit)
     const key = unit.choices.join()
@@ -355,7 +362,9 @@ export class Explorer {
       this.#search.extent === 'bounded' &&
       this.#options.replay === undefined
     )
-      this.#untested.add('the search ended after only serial orders had run: increase seconds or schedules')
+      this.#untested.add(
+        'the search ended after only serial orders had run: increase the option seconds or schedules',
+      )
     for (const [index, task] of this.#names.entries())
       if (activities.every((all) => all[index]?.steps === 0) && !failing.some((one) => one.task === task))
         this.#untested.add(

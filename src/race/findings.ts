@@ -1,11 +1,11 @@
 /** All findings of one search, one for each kind of difference. */
 import type { RaceFinding } from './report.ts'
 
-/** The number of further runs after a finding with wrong rows or errors. They may reveal related findings. */
+/** How many more schedules to run after finding wrong rows or errors. They may reveal related findings. */
 const FURTHER_RUNS = 16
 /**
- * The time limit for those runs, which are slow in large applications. If the search needed longer than this
- * to reach the finding, that longer time is the limit.
+ * The time limit for the `FURTHER_RUNS`, which are slow in large applications. If the search took longer than
+ * this to reach the finding, it is allowed to continue for the same time again.
  */
 const FURTHER_SECONDS = 10
 /** If only returned values differ, the search continues for longer, because it may still find wrong rows. */

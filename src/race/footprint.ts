@@ -164,7 +164,10 @@ function publish(held: ReadonlySet<string>, touched: FootprintDraft): void {
   for (const name of held) touched.publishes.add(name)
 }
 
-/** True if `op` was still waiting when `now` ran. A wait that the scheduler canceled counts as endless. */
+/**
+ * True if the statement `op` was still waiting for a lock when the statement `now` ran. If the scheduler
+ * canceled `op`, it counts as waiting until the end of the schedule.
+ */
 function waitsStill(op: Op, now: Op): boolean {
   const { wokenAfter = Number.POSITIVE_INFINITY } = op.step ?? {}
   return wokenAfter >= (now.step?.number ?? 0)

@@ -19,7 +19,8 @@ export function isMarked(text: string): boolean {
 }
 
 /**
- * The number of refinement rounds. Each round makes a name depend on rows that are one more reference away.
+ * How often `nameMarks` recomputes the names. After the first round, a name depends on the rows that contain
+ * the value. Each further round also includes the rows that share a generated value with those rows.
  */
 const ROUNDS = 3
 

@@ -20,25 +20,28 @@ export const SHIFTED_MIN = 1_100_000_000
 /** The ids of the rows that the tasks created, by table. */
 export type CreatedIds = ReadonlyMap<string, ReadonlySet<string>>
 
-/** For each place that holds ids, the numbers that appeared there in the shifted runs. */
+/** For each place (such as a column) that holds ids, the numbers seen there in the runs with high ids. */
 export type IdPlaces = ReadonlyMap<string, readonly Example[]>
 
 interface Example {
-  /** Undefined if the number is not a generated id. */
+  /** The table that generated this id. Undefined if the number is not a generated id. */
   readonly table: string | undefined
-  /** The words of the same row or returned value, by place. */
+  /** All words of the row or returned value that contains the number, keyed by their position. */
   readonly words: Words
 }
 
 type Words = ReadonlyMap<string, string>
 
-/** Finds the places that hold ids. `usual` has runs of the same orders as `shifted`, but with normal ids. */
+/**
+ * Finds the columns, fields and words that hold ids. `shifted` contains runs with very high ids. `usual`
+ * contains runs of the same serial orders with normal ids.
+ */
 export function learnIdPlaces(shifted: readonly Snapshot[], usual: readonly Snapshot[]): IdPlaces {
   const places = new Map<string, Example[]>()
   for (const snapshot of shifted) {
     mapNumbers(snapshot, (number, place, words) => {
       const [table] = Number(number) >= SHIFTED_MIN ? tablesWith(snapshot, number) : []
-      // Other numbers matter only if they can be mistaken for an id.
+      // Record a number that is not an id only if it equals an id from a normal run.
       if (table === undefined && !usual.some((run) => tablesWith(run, number).length > 0)) return undefined
       if (!places.has(place)) places.set(place, [])
       places.get(place)?.push({ table, words: words() })
@@ -70,8 +73,8 @@ function tablesWith({ created }: Snapshot, id: string): string[] {
 }
 
 /**
- * Returns the table of the most similar example. In a tie, an example that is not an id wins, because marking
- * a number by mistake can hide a race.
+ * Returns the table of the example that has the most words in common with `words`. If several examples are
+ * equally similar, prefers one that is not an id. Treating a number as an id by mistake can hide a race.
  */
 function nearestTable(examples: readonly Example[], place: string, words: Words): string | undefined {
   if (examples.every(({ table }) => table === examples[0]?.table)) return examples[0]?.table
@@ -84,7 +87,8 @@ function nearestTable(examples: readonly Example[], place: string, words: Words)
 }
 
 /**
- * Calls `change` for each integer, without leading zeros. If it returns a string, that replaces the integer.
+ * Calls `change` for each integer in the snapshot, after removing leading zeros. If `change` returns a
+ * string, that string replaces the integer.
  */
 function mapNumbers(
   snapshot: Snapshot,
@@ -115,7 +119,8 @@ function wordsOf(tree: unknown, path: string): Words {
 }
 
 /**
- * Maps each word of a value. Each list item has its own place, because in `[id, count]` only one is an id.
+ * Applies `change` to each word of a value. Each list item gets its own path, because a list such as `[id,
+ * count]` can mix ids with other numbers.
  */
 function mapWords(value: unknown, path: string, change: (word: string, place: string) => string): unknown {
   const tree = typeof value === 'string' ? (jsonWithin(value) ?? value) : value
@@ -130,7 +135,8 @@ function mapWords(value: unknown, path: string, change: (word: string, place: st
     )
   }
   if ((typeof tree !== 'string' && typeof tree !== 'number') || isMarked(String(tree))) return tree
-  // Number the parts per word, so that the digits in a random token do not shift the places of later words.
+  // Count the groups of digits and letters separately within each word. Otherwise the digits in a random
+  // token would change the positions of all later words.
   let wordAt = 0
   const changed = String(tree).replace(/[\p{L}\d]+/gu, (word) => {
     let partAt = 0

@@ -54,7 +54,10 @@ class Exchange {
   }
 }
 
-/** Holds the call site of `fetch`, which creates its request after the caller has left the stack. */
+/**
+ * Holds the call site of `fetch`. It must be saved early, because `fetch` creates its request when the caller
+ * is no longer on the stack.
+ */
 const fetchCall = new AsyncLocalStorage<Error>()
 
 /** The `node:http` requests that go to a server in this process. */

@@ -112,7 +112,10 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
 
 const RESET_MS = 1_000
 
-/** The SQLSTATE of a procedure that commits inside our transaction. It is then rerun as a single step. */
+/**
+ * The SQLSTATE that PostgreSQL reports if a procedure commits inside the transaction that `Autocommit` added.
+ * The procedure is then run again without that transaction.
+ */
 const ENDS_TRANSACTION = '2D000'
 
 /** For each connection, the last task that opened it or took it from a pool. */
@@ -164,7 +167,8 @@ class Autocommit {
   }
 
   /**
-   * Every statement passes through here. The method is not `async`, because extra promises run async hooks.
+   * Sends the statement, after a BEGIN if it is a write outside a transaction. The method is not `async`,
+   * because it runs for every statement and async hooks make each extra promise costly.
    */
   send(step: Step, perform: () => Promise<unknown>): Promise<unknown> {
     const { client, interception } = this.#call
@@ -215,7 +219,7 @@ class Autocommit {
     try {
       await committed
     } catch (error) {
-      // The schedule may have been aborted before the COMMIT was sent.
+      // Roll back, because the schedule may have been aborted before the COMMIT was sent.
       await outsideTask(() => query.call(client, 'rollback')).catch(() => {})
       throw error
     }
@@ -374,7 +378,8 @@ function withRelease(client: Any): Any[] {
 }
 
 /**
- * Runs a driver call that is not a step. The scheduler waits for it. The callback runs in the task's context.
+ * Runs a driver call that is not a step of the schedule, such as opening a connection. The scheduler waits
+ * until the call has finished. The callback runs in the task's context.
  */
 function driverWork(task: Task, self: Any, method: Any, callback: Any): unknown {
   task.driverWork += 1

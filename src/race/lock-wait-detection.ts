@@ -1,5 +1,6 @@
 /**
- * Detects that a statement is waiting for a lock on PostgreSQL. The SQLite version is in `sqlite/`.
+ * Detects that a statement is waiting for a lock on PostgreSQL. `sqlite/sqlite-waits.ts` does the same for
+ * SQLite.
  *
  * After it sends a statement, the scheduler must know whether a reply is coming or another task has to run
  * first. A timeout cannot distinguish a blocked statement from a slow one, and would make replays unreliable.
@@ -12,7 +13,7 @@
  * - A statement that waits for a transaction is not checked again until a lock may have been released.
  *
  * PostgreSQL releases locks before it replies to COMMIT, so a check after that reply is never out of date.
- * Errors are different: see `failed`.
+ * After an error, however, the reply arrives before the locks are released: see `PgLockWaitDetector.failed`.
  */
 
 import { deadlockError, type LockWaitDetector, noReplyError, settledWithin } from './backend.ts'
@@ -26,12 +27,13 @@ interface PgLockWaitOptions {
   readonly stallMs: number
   /** For each blocked statement, the time from sending it to detecting that it is blocked. */
   readonly blockedAfterMs: number[]
-  /** Shared by the schedules of one exploration. */
+  /** Decides when to check for a lock wait. All schedules of one search share this object. */
   readonly timing: LockCheckTiming
 }
 
 /**
- * The delay before checking a statement that should not be blocked. An SQL function may have taken a lock.
+ * The delay before the first lock check if no other connection appears to hold a lock. The check is still
+ * needed, because an SQL function may have acquired a lock that the statement's text does not show.
  */
 const HIDDEN_MS = 50
 

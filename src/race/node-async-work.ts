@@ -44,7 +44,9 @@ const EVENT_SOURCES: ReadonlyMap<string, string> = new Map([
 /** Matches the types of Node's built-in resources. */
 const BUILT_IN = /^([A-Z][A-Z0-9]*|PROMISE|Timeout|Immediate|TickObject|Microtask)$/
 
-/** Saves a call for each promise. Older versions of Node ignore the option. */
+/**
+ * Tells Node not to call the async hook for promises, which saves time. Older versions ignore this option.
+ */
 const WITHOUT_PROMISES = { trackPromises: false }
 
 /** Records the asynchronous work of each task until `disable` is called. */
@@ -63,9 +65,9 @@ export function watchNodeAsyncWork(): { disable(): unknown } {
     owners.set(id, task)
     calledBack.enable()
   }
-  // Enabled only when needed, because Node calls this hook after every promise continuation.
+  // This hook is enabled only when needed, because Node calls it after every promise callback.
   const calledBack = createHook({ after: finish })
-  // Enabled only when needed, because it makes Node track the destruction of every promise, which is slow.
+  // This hook is enabled only when needed, because it makes Node track every promise, which is slow.
   const destroyed = createHook({ destroy: finish })
   const begun = createHook({
     ...WITHOUT_PROMISES,

@@ -22,14 +22,17 @@ import type { RunOutcome, SnapshotRow } from './outcome.ts'
 import { distanceText, isSameDistance, type Period } from './timestamps.ts'
 import { fieldPath, jsonWithin, type Leaf, mapLeaves } from './value-tree.ts'
 
-/** The rows and task results after one run. Generated ids are marked, but noise is not yet normalized. */
+/**
+ * The rows and task results after one run. Generated ids are marked, but timestamps and random values are not
+ * yet normalized.
+ */
 export interface Snapshot {
   readonly rows: readonly SnapshotRow[]
   /** The value that each task returned, or undefined if the task failed. */
   readonly returned: readonly ({ readonly value: unknown } | undefined)[]
   readonly errors: readonly (string | undefined)[]
   readonly period: Period
-  /** Set only on SQLite, where generated ids look like other numbers. */
+  /** The ids of the rows that the tasks created. Set only on SQLite, where ids look like other numbers. */
   readonly created?: CreatedIds | undefined
 }
 
@@ -42,11 +45,15 @@ export interface NoiseData {
   readonly constants: ReadonlySet<string>
 }
 
-/** The set of noisy places. A key consists of the path, the number of words and the index of the word. */
+/**
+ * The places whose values depend on randomness or time. Each place is identified by the path of a column or
+ * field, the number of words in its value, and the index of the word that varies.
+ */
 export class Noise implements NoiseData {
   readonly kinds: Map<string, Kind>
   /**
-   * Words in noisy places that were equal between runs, such as a fixed date. They are compared literally.
+   * Words that were equal in two runs although other values of the same column or field vary. An example is a
+   * fixed date. These words are compared literally.
    */
   readonly constants: Set<string>
   readonly #paths: Set<string>
@@ -61,7 +68,10 @@ export class Noise implements NoiseData {
     return this.#paths.has(path)
   }
 
-  /** Records a noisy place. Returns false if it was already recorded with this kind. */
+  /**
+   * Records that the value at this path and word varies. Returns false if it was already recorded with this
+   * kind.
+   */
   learn(path: string, word: string, kind: Kind): boolean {
     const key = `${path}\n${word}`
     if (this.kinds.get(key) === kind) return false
@@ -77,19 +87,20 @@ export class Noise implements NoiseData {
 }
 
 /**
- * Matches one word: a mark, a timestamp, a time of day, the prefix of `INV-1767225600000`, or a sequence of
- * letters, digits and hyphens with an optional fraction.
+ * Matches one word. A word is a marked generated value, a timestamp, a time of day, a prefix such as `INV-`
+ * in `INV-1767225600000`, or a sequence of letters, digits and hyphens with an optional fraction.
  */
 const WORD =
   /\uE000[^\uE001]*\uE001|\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:\s?(?:Z|[+-]\d\d(?::?\d\d)?)(?!\d))?)?(?![\w-])|\d\d:\d\d:\d\d(?:\.\d+)?|\p{L}+[_-](?=\d{13}\b)|[\p{L}\p{N}_-]+(?:\.\d+)?/gu
-/** The key of a text that is noisy as a whole. */
+/** Used instead of a word's position if the whole text varies between runs. */
 const WHOLE = 'all'
 /**
- * The minimum length of a random value that is also replaced in other places. Short values match by accident.
+ * If a random value has at least this length, its copies in other columns and fields are normalized too.
+ * Shorter values could be equal by accident.
  */
 const DISTINCTIVE_LENGTH = 6
 
-/** Returns the outcome of a run with its noise normalized. */
+/** Returns the outcome of a run, with timestamps, random values and measurements normalized. */
 export function outcomeOf(snapshot: Snapshot, noise: Noise): RunOutcome {
   const { rows, values, errors } = comparable(snapshot, noise)
   return { rows: [...rows].sort().join('\n'), values, errors }
@@ -196,12 +207,14 @@ export function learnNoise(
     if (typeof compared === 'string') return { differences: [...found.values()], unexplained: compared }
     let learned = false
     const known = new Map(noise.kinds)
-    // Known timestamps are listed whenever their row differs. Reconsider them only if no new place differs.
+    // If a row differs, `compare` also lists its timestamps, even if they are already known to vary. Handle
+    // those known differences only if there are no new ones.
     const fresh = compared.filter(({ path, word }) => !known.has(`${path}\n${word}`))
     for (const difference of fresh.length > 0 ? fresh : compared) {
       const { path, word } = difference
       if (known.get(`${path}\n${word}`) === 'measured') continue
-      // The word only seemed constant. For example, two runs within one second have the same Unix time.
+      // The word was recorded as constant, but it varies after all. This happens with a Unix time, for
+      // example, if the earlier runs were in the same second.
       if (
         [difference.one, difference.other].some((text) => noise.constants.delete(`${path}\n${word}\n${text}`))
       ) {
@@ -216,10 +229,13 @@ export function learnNoise(
     if (!learned)
       return { differences: [...found.values()], unexplained: describeDifference(compared, names) }
   }
-  return { differences: [...found.values()], unexplained: 'too many values depend on each other' }
+  return {
+    differences: [...found.values()],
+    unexplained: 'the runs could not be compared, because too many varying values depend on each other',
+  }
 }
 
-/** Records the words in noisy places that both runs have in common. */
+/** For the columns and fields that are known to vary, records the words that are equal in both runs. */
 function noteConstants(noise: Noise, one: Snapshot, other: Snapshot): void {
   const [before, after] = [one, other].map((run) => {
     const words = new Set<string>()
@@ -238,7 +254,7 @@ function noteConstants(noise: Noise, one: Snapshot, other: Snapshot): void {
   for (const key of before ?? []) if (after?.has(key)) noise.constants.add(key)
 }
 
-/** Returns each word of a run with the key of its place. */
+/** Returns each word in the rows and results of a run, with a key that identifies its path and position. */
 export function wordsIn({ rows, returned, errors }: Snapshot): [key: string, word: string][] {
   const words: [string, string][] = []
   const note = (leaf: Leaf, path: string): Leaf => {
@@ -344,7 +360,8 @@ function likeness(a: SnapshotRow, b: SnapshotRow): number {
 }
 
 /**
- * Calls `onDifference` for each leaf that differs. If the structures differ, returns the path where they do.
+ * Calls `onDifference` for each primitive value that differs. If the two values have different structures,
+ * returns the path of the first structural difference.
  */
 function differ(
   one: unknown,
@@ -422,7 +439,7 @@ export function findLeftoverState(
     const samples = [one, other, next.other]
     const [a, b, c] = samples.map(Number) as [number, number, number]
     const isNumber = samples.every((text) => /^-?\d+(\.\d+)?$/.test(text))
-    // A counter inside a text is part of a name, such as `request 17`.
+    // Ignore a counter inside a longer text, because it is part of a name such as `request 17`.
     if (isNumber && word !== '1.0') continue
     const isTrace = isNumber ? b - a === c - b : new Set(samples).size < samples.length
     if (isTrace) return `${placeText(path, names)} is ${samples.join(', then ')}`

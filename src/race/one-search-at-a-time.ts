@@ -8,7 +8,10 @@ import type { RawClient } from './intercept-pg.ts'
 import { currentTask } from './task.ts'
 import { realNow } from './virtual-globals.ts'
 
-/** The key of a promise for the end of all queued searches. It is global, so that package copies share it. */
+/**
+ * The key of a promise that resolves when all queued searches have ended. The promise is stored on
+ * `globalThis`, so that all copies of this package share it.
+ */
 const LAST = Symbol.for('holdfast.race.last')
 const shared = globalThis as { [LAST]?: Promise<unknown> }
 
@@ -70,7 +73,7 @@ export async function claimDatabase(race: string, control: RawClient, waitMs: nu
     if (rows[0].free === true) return
     if (realNow() - began > waitMs)
       throw new HoldfastError('RACE_BUSY', {
-        reason: `race "${race}" was not searched: another process has searched on the database "${rows[0].name}" for longer than ${waitMs} ms; run such test files one after the other, or give each a database`,
+        reason: `race "${race}" was not searched: another process has been running a search on the database "${rows[0].name}" for longer than ${waitMs} ms; run such test files one after the other, or give each file its own database`,
       })
     await delay(POLL_MS)
   }

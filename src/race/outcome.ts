@@ -13,7 +13,8 @@ export interface Tables {
   /** The columns that hold generated ids. Used only on SQLite, where ids look like other numbers. */
   readonly ids: readonly TableIds[]
   /**
-   * True if a table is large. `statement` then takes a transaction id to find the rows written after `setup`.
+   * True if at least one table is too large to read in full. `statement` then needs a transaction id as its
+   * parameter, to find the rows that were written after `setup`.
    */
   readonly large?: boolean
 }

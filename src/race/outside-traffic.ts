@@ -9,10 +9,13 @@ import { listensHere } from './intercept-http.ts'
 import { currentTask, type Task } from './task.ts'
 import { realNow } from './virtual-globals.ts'
 
-/** If no reply arrives within this time, we assume that none is expected, as for a metric. */
+/**
+ * How long to wait for the server's reply. After this time, we assume that the server does not reply at all,
+ * like a server that collects metrics.
+ */
 const ANSWER_MS = 100
 
-/** Watches until the returned function is called. */
+/** Watches the tasks' socket writes until the returned function is called. */
 export function watchOutsideTraffic(): () => void {
   const { write } = Socket.prototype
   Socket.prototype.write = function watchedWrite(this: Socket, ...args: unknown[]) {
@@ -20,7 +23,8 @@ export function watchOutsideTraffic(): () => void {
     if (task !== undefined && !isExempt(this)) note(task, this)
     return Reflect.apply(write, this, args)
   } as typeof write
-  // Socket inherits `write`, so `delete` would also restore it. But `delete` makes V8 deoptimize the driver.
+  // Restore `write` by assignment. Deleting the patch would also work, because Socket inherits `write`, but
+  // V8 would then deoptimize the driver.
   return () => {
     Socket.prototype.write = write
   }

@@ -117,7 +117,7 @@ function checkDatabase({ name }: Race, compared: string, used: ReadonlySet<strin
   throw new HoldfastError('CONFIG_INVALID', {
     subject: `race "${name}"`,
     problems: [
-      `store is the database ${compared}, but the tasks use ${[...used].join(' and ')}: connect both to the same database`,
+      `the store option points to the database ${compared}, but the tasks use ${[...used].join(' and ')}: connect the store and the tasks to the same database`,
     ],
   })
 }
@@ -128,8 +128,9 @@ const CLOCK_SAMPLES = 3
  * Returns how far the database's clock is ahead of the local clock.
  *
  * The database reads its clock at an unknown moment between request and reply, so the samples yield only a
- * range. If the range includes zero, the result is zero. Otherwise it is the upper bound: if the tasks' clock
- * were behind, they would not see that a row from `setup` is due.
+ * range. If the range includes zero, the result is zero. Otherwise the result is the upper bound, so that the
+ * tasks' clock is never behind. A timestamp that `setup` wrote with `now()` must not appear to be in the
+ * future.
  */
 async function databaseClock(control: RawClient): Promise<number> {
   let [leastMs, mostMs] = [Number.NEGATIVE_INFINITY, Number.POSITIVE_INFINITY]

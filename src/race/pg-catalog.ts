@@ -21,7 +21,7 @@ export interface Relation {
   readonly clock: boolean
 }
 
-/** Keyed by lowercase name without the schema. Tables with the same name are treated as one table. */
+/** The tables, keyed by lowercase name without the schema. Tables with the same name count as one table. */
 export type Relations = ReadonlyMap<string, Relation>
 
 /**

@@ -24,7 +24,7 @@ interface Sequence {
   readonly name: string
   /** The first id that the sequence generates for the tasks. */
   readonly start: number
-  /** The last value before the search; null if there was none. */
+  /** The last value that the sequence generated before the search, or null if it was never used. */
   readonly before: string | null
   /** The next value of an unused sequence: the start, or the number at which the sequence was restarted. */
   readonly first: string
@@ -70,7 +70,7 @@ export class PgSequences {
     }
   }
 
-  /** Stops setting the sequences that the serial orders did not use. */
+  /** From now on, skips the sequences that the serial orders did not use. This saves time in each run. */
   skipUnused(): void {
     this.#used ??= this.#sequences?.filter(({ used }) => used)
   }

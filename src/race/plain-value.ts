@@ -52,7 +52,10 @@ export async function withBody(task: () => unknown): Promise<unknown> {
   return value
 }
 
-/** Recognizes the class by its tag, because libraries bring their own copies of it. */
+/**
+ * Recognizes a `Response` by its string tag. `instanceof` would fail for libraries that have their own
+ * `Response` class.
+ */
 export function isResponse(value: unknown): value is Response {
   try {
     return Object.prototype.toString.call(value) === '[object Response]'

@@ -6,12 +6,14 @@
  * follows a *prefix* of choices and then continues without preemption. Each alternative choice after the
  * prefix becomes a new, longer prefix. When no prefix is left, every schedule has run.
  *
- * Sleep sets identify *equivalent* prefixes, which only reorder independent steps of other schedules. If they
- * have more than two preemptions, they run last. With `skipEquivalent`, they do not run at all.
+ * A prefix is *equivalent* if it differs from another schedule only in the order of independent steps. The
+ * search detects this with sleep sets (see Godefroid). Equivalent prefixes with more than two preemptions run
+ * last. With `skipEquivalent`, no equivalent prefix runs.
  *
- * A prefix is queued, then in flight after `next`, then done after `learn`. All prefixes in flight come from
- * the same level of the same queue, and new prefixes are appended. The order of the search is therefore the
- * same for any number of workers, provided that `learn` is called in the order of `next`.
+ * A prefix waits in a queue until `next` returns it. It is then in flight until `learn` receives its result.
+ * All prefixes in flight come from the same queue and have the same number of preemptions. New prefixes are
+ * added at the end. The order of the search is therefore the same for any number of workers, provided that
+ * `learn` receives the prefixes in the order in which `next` returned them.
  *
  * @see Musuvathi, Qadeer 2007, Iterative Context Bounding for Systematic Testing of Multithreaded Programs
  * @see Godefroid 1996, Partial-Order Methods for the Verification of Concurrent Systems, chapter 5
@@ -26,13 +28,13 @@ import type { Choose, Run } from './scheduler.ts'
 export interface Prefix {
   readonly choices: readonly number[]
   readonly preemptions: number
-  /** The branch point of the last choice. */
+  /** The point in an earlier schedule at which this prefix makes a different choice. */
   readonly from?: BranchPoint
   /** True if the prefix only reorders independent steps of other schedules. */
   readonly equivalent: boolean
 }
 
-/** Counts the prefixes in flight. They all come from one level of one queue. */
+/** Counts the running prefixes. They all come from one queue and have the same number of preemptions. */
 interface InFlight {
   readonly levels: Levels
   readonly preemptions: number
@@ -42,7 +44,8 @@ interface InFlight {
 /** A point in a schedule at which several tasks are ready. */
 interface BranchPoint {
   /**
-   * The sleep set: tasks whose next step was explored at an earlier point and conflicts with no step since.
+   * The sleep set: the tasks that need not be tried at this point. The next step of each was already tried at
+   * an earlier point, and no conflicting step has run since then.
    */
   readonly asleep: ReadonlyMap<number, Footprint>
   /** Tasks whose next step was already explored from this point. */
@@ -58,7 +61,7 @@ export type NextSchedule =
 /** Every third schedule is random, so that races with many preemptions can be found early. */
 const RANDOM_EVERY = 3
 
-/** Equivalent schedules with at most this many preemptions are not postponed. */
+/** Schedules that only reorder independent steps run last if they have more preemptions than this. */
 const PLAIN_PREEMPTIONS = 2
 
 /** Decides which schedule runs next. Does no I/O. */
@@ -68,7 +71,7 @@ export class PreemptionSearch {
   readonly #skips: boolean
   #turns = 0
   #inFlight: InFlight | undefined
-  /** False once a run could not be analyzed. Sleep sets are disabled from then on. */
+  /** False once a run could not be analyzed. From then on, no schedule counts as equivalent to another. */
   #usesSleepSets = true
 
   constructor({ skipEquivalent = false }: { skipEquivalent?: boolean } = {}) {
@@ -77,8 +80,8 @@ export class PreemptionSearch {
   }
 
   /**
-   * Returns the next schedule. Returns undefined if the search is complete or must wait for results in
-   * flight.
+   * Returns the next schedule. Returns undefined if the search is complete, or if it first needs the results
+   * of the running schedules.
    */
   next(): NextSchedule | undefined {
     const from = this.#nextQueue()

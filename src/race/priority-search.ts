@@ -10,7 +10,10 @@ import type { Choose } from './scheduler.ts'
 export interface PriorityBound {
   readonly depth: number
   readonly schedules: number
-  /** An upper bound of the probability, for a race within the first `PrioritySearch.steps` choices. */
+  /**
+   * An upper bound on the probability of missing a race that occurs in the first `PrioritySearch.steps`
+   * steps.
+   */
   readonly missedAtMost: number
 }
 
@@ -18,9 +21,9 @@ const DEPTHS = [2, 3]
 
 /**
  * Each schedule assigns random priorities to the tasks and always runs the ready task with the highest
- * priority. At `depth - 1` random points, that task's priority is lowered. Schedules alternate between the
- * depths. With n tasks and k choices, one schedule finds a race of its depth with a probability of at least 1
- * / (n * k^(depth - 1)).
+ * priority. At `depth - 1` random points, that task's priority is lowered. The schedules alternate between
+ * the values in `DEPTHS`. With n tasks and k steps, a schedule of depth d finds a race of the same depth with
+ * a probability of at least 1 / (n * k^(d - 1)).
  *
  * @see Burckhardt, Kothari, Musuvathi, Nagarakatte 2010, A Randomized Scheduler with Probabilistic Guarantees
  * of Finding Bugs

@@ -49,7 +49,8 @@ export interface RaceDefinition {
    */
   readonly tasks: Readonly<Record<string, () => unknown>>
   /**
-   * Runs after every schedule. Returning false or throwing is a finding, even if the outcome is serializable.
+   * Checks the database after every schedule. If it returns false or throws, the search reports a finding,
+   * even if the outcome is serializable.
    */
   readonly invariant?: (db: RaceDatabase) => unknown
   /**
@@ -161,8 +162,8 @@ function taskCountProblem({ received }: { readonly received: string }): string {
 }
 
 /**
- * The `setup` functions that a remedy added to races without a `setup`. Such races still need their rows
- * restored.
+ * The `setup` callbacks that were added only to try a remedy. The user's definition had no `setup`, so the
+ * search must still restore the rows before each run.
  */
 const addedSetups = new WeakSet<object>()
 
@@ -181,7 +182,8 @@ export interface Race {
   /** @internal Set by `holdfast hunt`. Returns how far the tasks' clock is ahead in the next run. */
   readonly aheadMs?: () => number
   /**
-   * @internal Set by `holdfast hunt`. Suggests additional preemptions, as the number of steps before each.
+   * @internal Set by `holdfast hunt`. Suggests more points at which to interrupt a task. Each point is the
+   * number of steps that run before the interruption.
    */
   readonly windows?: (steps: readonly StepStatement[]) => readonly number[]
   /** @internal Set by `holdfast hunt`. Returns the part of a row that is compared. */
@@ -205,7 +207,7 @@ export function race(name: string, definition: RaceDefinition): Race {
 }
 
 /**
- * Checks the race by its shape, because it may come from another copy of the package.
+ * Checks that `race` has the fields of a `Race`. The object may come from another copy of this package.
  * @throws CONFIG_INVALID
  */
 export function checkRace(subject: string, race: Race, options: RaceOptions): void {

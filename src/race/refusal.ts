@@ -19,7 +19,10 @@ const [SQLITE_BUSY, SQLITE_CONSTRAINT] = [5, 19]
 /** The maximum number of library errors to unwrap to reach the driver's error. */
 const DEPTH_MAX = 5
 
-/** True if the driver's error is a refusal. A deadlock counts as a finding, not as a refusal. */
+/**
+ * True if the database rejected a valid statement because of the data or of other transactions. False for a
+ * deadlock, which the search reports as a finding.
+ */
 export function isDatabaseRefusal(error: unknown): boolean {
   if (typeof error !== 'object' || error === null) return false
   const { code, errcode, deadlock } = error as Record<string, unknown>

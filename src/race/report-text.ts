@@ -71,7 +71,7 @@ export function waitText(step: Step): string | undefined {
 
 /** One outcome for display, without the rows that all outcomes share. */
 interface OutcomeText {
-  /** `this schedule`, or the serial order. */
+  /** Either the text `this schedule` or a serial order such as `alice, then bob`. */
   readonly title: string
   readonly rows: readonly string[]
   /** Lines like `bob returned 20`. */
@@ -153,7 +153,8 @@ function extentText(coverage: RaceReport['coverage']): string {
 }
 
 /**
- * Describes the probability that the random schedules missed a race. Omits bounds of 0.5 or more as useless.
+ * Describes the probability that the random schedules missed a race. Omits upper bounds of 0.5 or more,
+ * because they are too high to be useful.
  */
 function missed({ priorities, prioritySteps }: RaceReport['coverage']): string {
   const bounds = priorities

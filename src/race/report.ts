@@ -32,9 +32,14 @@ export interface JudgedFinding {
 export interface RaceFinding extends JudgedFinding {
   /** The difference from the most similar serial order. */
   readonly difference: Difference | undefined
-  /** The number of the step after which a preemption causes the race. Usually a read that becomes stale. */
+  /**
+   * The race occurs if the task is interrupted after the step with this number. That step is usually a read
+   * whose result becomes stale.
+   */
   readonly decision: number | undefined
-  /** The number of the first run with this finding, counting the serial orders. */
+  /**
+   * The number of the first run that produced this finding. The count includes the runs of the serial orders.
+   */
   readonly run: number
 }
 

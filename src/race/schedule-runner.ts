@@ -28,18 +28,23 @@ import {
   type WorkUnit,
 } from './work-unit.ts'
 
-/** The maximum number of serial orders to rerun for a finding. More could take longer than the search. */
+/**
+ * The maximum number of serial orders to rerun when a finding is confirmed. Rerunning all orders could take
+ * longer than the search itself.
+ */
 const CHECKED_ORDERS = 6
 /** How far the tasks' clock advances between runs to make in-memory caches expire. */
 const CACHE_MS = 10 * 60_000
 /** The maximum number of attempts to reproduce a finding. */
 const REPEATS = 2
 /**
- * A rerun of a serial order is slowed by this much, like a schedule with lock waits. This reveals durations.
+ * The total delay that is added when a serial order is rerun, to imitate a schedule with lock waits. The
+ * delay reveals values that measure elapsed time.
  */
 const SLOWER_MS = 20
 /**
- * Matches a count, a word or a sentence. Unlike a signed token, such a value does not change with time alone.
+ * Matches a small number, a word or a sentence. If such a value changes between runs, the cause is not just
+ * that time has passed. A signed token, in contrast, can change every second.
  */
 const MEANINGFUL = /^(-?\d{1,6}(\.\d+)?|\p{L}{1,16})$|\s/u
 
@@ -92,7 +97,8 @@ export class ScheduleRunner implements UnitRunner {
   }
 
   /**
-   * Recomputes the serial outcomes with the current noise. The oracle reruns subsets of the tasks on demand.
+   * Normalizes the serial outcomes again, after `#noise` has changed. The outcomes for subsets of the tasks
+   * are discarded, and `SerialOracle` reruns those subsets when it needs them.
    */
   #refreshOracle(): void {
     this.#oracle.forget()
@@ -169,16 +175,17 @@ export class ScheduleRunner implements UnitRunner {
   }
 
   /**
-   * Reruns the serial orders. Returns true if their outcomes changed because time has passed, such as a new
-   * second or day. The changed places count as noise from then on.
+   * Reruns the serial orders. Returns true if their outcomes changed because time has passed, for example
+   * because a new second or day has begun. The values that changed are normalized in all later comparisons.
    *
    * @throws RACE_SCHEDULE_DIVERGED if an outcome changed for another reason
    */
   async #serialOrdersChanged({ run: { choices }, snapshot: { period } }: ExecutedSchedule): Promise<boolean> {
-    // One check per half second is enough: truncated seconds change at .0 and rounded seconds at .5.
+    // One check per half second is enough. A time in whole seconds changes only at each full second if it is
+    // truncated, or halfway between two seconds if it is rounded.
     if (Math.floor(this.#checkedMs / 500) === Math.floor(period.toMs / 500)) return false
-    // Skipped pauses may have moved a task's clock into the next second. Wait for the real clock to get
-    // there.
+    // A task's sleeps advance its clock without taking real time, so that clock may already be in the next
+    // second. Wait until the real clock reaches that second too.
     const nextSecondMs = Math.ceil((this.serial.at(-1)?.snapshot.period.toMs ?? 0) / 1_000) * 1_000
     while (period.toMs >= nextSecondMs && this.#backend.nowMs() < nextSecondMs) await delay(10)
     const beganMs = this.#backend.nowMs()
@@ -205,7 +212,10 @@ export class ScheduleRunner implements UnitRunner {
     return changed
   }
 
-  /** Learns the noise between an early and a late run of one order. Returns a difference that is not noise. */
+  /**
+   * Compares an early and a late run of one serial order, and records the values that vary with time or
+   * randomness. If a difference has another cause, returns its description.
+   */
   #learnChange(early: Snapshot, late: Snapshot): string | undefined {
     const known = new Noise(this.#noise)
     const { unexplained, differences } = learnNoise(this.#noise, early, late, this.#names)

@@ -31,12 +31,12 @@
  * 1. Replies are delivered to one task at a time, in a fixed order.
  * 2. Before each choice, every sent statement has either been delivered or is known to be blocked.
  *
- * To see why the second is needed, suppose that Bob waits for Alice's lock and Alice commits. If the
- * scheduler chose again immediately, Bob would be ready in some runs and not in others, depending on how fast
- * his reply arrives.
+ * To see why the second invariant is needed, suppose that Bob waits for Alice's lock and Alice commits. If
+ * the scheduler chose again immediately, Bob would be ready in some runs and not in others, depending on how
+ * fast his reply arrives.
  *
- * If no task is ready, the scheduler fires the earliest timeout. Without a timeout, it waits for idle tasks.
- * If they do not continue either, it records a deadlock and fails the statement that was blocked last.
+ * If no task is ready, the scheduler fires the earliest timer. If there is no timer, it waits for the idle
+ * tasks. If no idle task continues, it records a deadlock and fails the statement that was blocked last.
  */
 
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
@@ -68,11 +68,14 @@ export interface WaitEdge {
   readonly statement: string
 }
 
-/** The effect of one choice. */
+/** The effect of choosing one task to take the next step. */
 export interface Transition {
-  /** Undefined if the choice started a task that then requested no operation or reached a yield point. */
+  /**
+   * The operation that was sent. Undefined if the task has just started, and has either requested no
+   * operation or stopped at a yield point.
+   */
   readonly op: Op | undefined
-  /** True if the choice was followed by the end of a lock wait, a timeout or a deadlock. */
+  /** True if a lock wait ended, a timeout fired or a deadlock occurred right after this step. */
   readonly affectedOthers: boolean
 }
 
@@ -90,7 +93,10 @@ export interface Run {
   readonly endMs: number
   /** True if a task in this thread asked `Date` for the time. */
   readonly hasReadDate: boolean
-  /** For each task, the database's last refusal. Undefined if the task wrote successfully afterwards. */
+  /**
+   * For each task, the last error with which the database refused a statement, such as a constraint
+   * violation. Undefined if the task wrote successfully afterwards.
+   */
   readonly refusals: readonly unknown[]
   /** For each task, the transaction status if it released a connection with an open transaction. */
   readonly leftOpen: readonly (Task['leftOpen'] | undefined)[]
@@ -102,7 +108,7 @@ interface SchedulePlan {
   readonly names: readonly string[]
   readonly bodies: readonly (() => unknown)[]
   readonly random: (index: number) => () => number
-  /** Returns the tasks' current time in milliseconds since 1970, not counting skipped pauses. */
+  /** Returns the tasks' current time in milliseconds since 1970, without the time that their sleeps add. */
   readonly nowMs: () => number
   readonly waits: LockWaitDetector
   /** How long to wait, in real time, for a task's next step before the run fails. */
@@ -111,7 +117,7 @@ interface SchedulePlan {
   readonly statementMs?: number
 }
 
-/** A longer timer is treated as a timeout instead of a pause. It fires only when no task is ready. */
+/** A timer that is longer than this counts as a timeout. A timeout fires only when no task is ready. */
 const PAUSE_MS_MAX = 5_000
 /** After this many event loop turns without activity, a task is assumed to wait for another task's code. */
 const IDLE_TURNS = 8
@@ -263,20 +269,24 @@ export class RaceScheduler {
   }
 
   /**
-   * Returns the task's oldest operation that can be sent. If it has only timers, returns the earliest pause.
+   * Returns the task's oldest operation that can be sent. If the task has only timers, returns the earliest
+   * timer, unless that timer is a timeout or an interval.
    */
   #nextOp(task: Task): Op | undefined {
     const others = task.pending.filter((op) => op.kind !== 'timer')
     const op = others.find((candidate) => candidate.enabled() && !this.#clientBusy(task, candidate))
     if (op !== undefined || others.length > 0 || task.sent.length > 0) return op
     const timer = earliest(task)
-    // Intervals and the timers of an ended task are usually a library's housekeeping, so they are not
-    // choices.
+    // Intervals and the timers of an ended task usually belong to a library's background work. Such timers do
+    // not make the task ready.
     if (timer?.again === true || task.ended !== undefined) return undefined
     return timer !== undefined && (timer.dueMs ?? 0) - task.virtualMs <= PAUSE_MS_MAX ? timer : undefined
   }
 
-  /** True if the task already has a statement in flight on this connection, which runs one at a time. */
+  /**
+   * True if the task already has a statement in flight on this connection. A connection runs only one
+   * statement at a time.
+   */
   #clientBusy(task: Task, op: Op): boolean {
     return op.client !== undefined && task.sent.some((sent) => sent.client === op.client)
   }
@@ -326,7 +336,8 @@ export class RaceScheduler {
     } else {
       if (op.kind === 'statement') {
         step.result = resultOf(answer.value)
-        // COMMIT of a failed transaction rolls it back.
+        // A successful write or COMMIT clears the earlier refusal. The COMMIT of a failed transaction does
+        // not count, because the server rolls back instead.
         if (task.refusal !== undefined && writesOrCommits(op.text) && step.result?.command !== 'ROLLBACK')
           task.refusal = undefined
       }

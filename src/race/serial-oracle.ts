@@ -49,7 +49,7 @@ export class SerialOracle {
     this.#known.set(order.join(), outcome)
   }
 
-  /** Clears the cached outcomes. Call this when the set of noisy places changes. */
+  /** Clears the cached outcomes. Call this when more values are found to vary with time or randomness. */
   forget(): void {
     this.#known.clear()
   }
@@ -97,7 +97,10 @@ export class SerialOracle {
     return { serial: false, explanation }
   }
 
-  /** True if the task threw or returned a refusal, or if it caught a refusal from the database. */
+  /**
+   * True if the task's error or returned value shows that its request was refused. Also true if the task
+   * caught such an error from the database.
+   */
   async #isRefused(
     { results, refusals }: Pick<Run, 'results' | 'refusals'>,
     outcome: RunOutcome,

@@ -1,4 +1,4 @@
-/** Learns which values are noise by comparing repeated runs of the serial orders. */
+/** Compares repeated runs of the serial orders, to learn which values vary with time or randomness. */
 import { HoldfastError } from '../core/errors.ts'
 import {
   describeDifference,

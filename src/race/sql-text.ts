@@ -22,7 +22,8 @@ const OBSTACLES: readonly (readonly [RegExp, string])[] = [
 ]
 
 /**
- * Returns the reason why a statement is not a plain SELECT of rows from one table, or undefined if it is one.
+ * Returns undefined for a plain SELECT of rows from one table. For any other statement, returns the reason
+ * why it does not qualify.
  */
 export function whyNotPlain(text: string): string | undefined {
   const bare = maskLiterals(text).replace(/\border\s+by\b[\s\S]*$/i, '')

@@ -29,7 +29,7 @@ interface SuggestedPreemption {
   readonly score: number
 }
 
-/** More suggestions than this would delay the systematic search. */
+/** The maximum number of suggestions. More would delay the systematic search too much. */
 const SUGGESTIONS_MAX = 12
 
 const RELATION = String.raw`(?:only\s+)?((?:"[^"]+"|\w+)(?:\.(?:"[^"]+"|\w+))?)`
@@ -163,7 +163,9 @@ function windowsOf(
   return [...found].map(([after, score]) => ({ after, score }))
 }
 
-/** Ranks a possible deadlock below a read of a known row that is followed by a write. */
+/**
+ * The score for a possible deadlock. A task that reads a specific row and then writes gets a higher score.
+ */
 const DEADLOCK_SCORE = 3
 
 /**
@@ -211,7 +213,9 @@ export function mayTouchSameRow(a: TableAccess, b: TableAccess): boolean {
   return true
 }
 
-/** True if the accesses may touch the same row, and one changes columns that the other uses. */
+/**
+ * True if both accesses may touch the same row, and one access changes columns that the other access uses.
+ */
 function conflict(a: TableAccess, b: TableAccess): boolean {
   if (!(a.writes || b.writes) || !mayTouchSameRow(a, b)) return false
   return (!a.writes || matters(a, b)) && (!b.writes || matters(b, a))

@@ -109,7 +109,8 @@ export class Task {
   readonly asyncWork = new Map<number, NodeAsyncWork>()
   uncontrolled: Error | undefined
   /**
-   * The call site of the task's last real timer. Code gets one if it saved `setTimeout` before the search.
+   * The call site of the task's last real timer. The task creates a real timer if it uses a reference to
+   * `setTimeout` that was saved before the search patched the timers.
    */
   realTimer: Error | undefined
   /**
@@ -123,14 +124,17 @@ export class Task {
   ended: { readonly value: unknown } | { readonly error: unknown } | undefined
   /** The task's first unhandled rejection or uncaught exception. In production it would crash the process. */
   escaped: { readonly error: unknown } | undefined
-  /** The database's last refusal, even if the task caught the error. A later successful write clears it. */
+  /**
+   * The last error with which the database refused a statement, even if the task caught that error. A later
+   * successful write clears this field.
+   */
   refusal: unknown
   /** The servers that the task contacted outside the scheduler's control. */
   readonly outside = new Set<string>()
   /** Set if the task released a connection inside an open ('T') or failed ('E') transaction. */
   leftOpen: 'T' | 'E' | undefined
   virtualMs = 0
-  /** The total length of the pauses that were skipped. */
+  /** The total time that the task has slept. Its sleeps are simulated and take no real time. */
   pausedMs = 0
   /** The task's current time: the database time at its last reply, plus `pausedMs`. */
   clockMs: number
@@ -153,7 +157,7 @@ export class Task {
     return Math.floor(this.clockMs)
   }
 
-  /** Advances the task's clocks by the length of a skipped pause. */
+  /** Simulates a sleep by advancing the task's clocks. */
   pause(ms: number): void {
     this.virtualMs += ms
     this.pausedMs += ms

@@ -58,8 +58,8 @@ function unitOf(seconds: string): number {
 const SLACK_MS = 50
 
 /**
- * Returns the possible range of the offset that the code added to the current time. The result is a range
- * because the code may have read the clock at any moment of the run.
+ * Treats the timestamp as "now plus an offset", and returns the lowest and highest possible offset. The exact
+ * offset is unknown, because the application may have read the clock at any moment of the run.
  */
 function distances(
   { atMs, unitMs, ofDay }: ParsedTime,
@@ -69,8 +69,9 @@ function distances(
   const rounded = unitMs === SECOND ? unitMs / 2 : 0
   const [least, most] = [atMs - rounded - toMs - SLACK_MS, atMs + unitMs - fromMs + SLACK_MS]
   if (!ofDay) return [least, most]
-  // Normalize a time of day to within about 12 hours of now. The time zone counts as part of the offset. The
-  // boundary is moved by 7 minutes, because a 12-hour clock can be off by exactly 12 hours.
+  // A time of day has no date, so choose the day that puts it within about 12 hours of now. The time zone
+  // counts as part of the offset. A time in 12-hour format can be exactly 12 hours away, so the boundary
+  // between two days is moved by 7 minutes to keep the choice stable.
   const turns = Math.round(((least + most) / 2 - 7 * MINUTE) / DAY) * DAY
   return [least - turns, most - turns]
 }

@@ -1,5 +1,6 @@
 /**
- * The server reports the transaction status after each statement, but only recent `pg` versions expose it.
+ * Tracks the transaction status of each connection. The server reports this status after each statement, but
+ * only recent `pg` versions expose it.
  */
 import type { DriverClient } from './task.ts'
 
@@ -10,7 +11,10 @@ export function transactionStatus(client: DriverClient): string | undefined {
   return client.getTransactionStatus?.() ?? statuses.get(client)
 }
 
-/** Call this before each statement. A connection that is new to the search counts as idle. */
+/**
+ * Starts tracking the client's transaction status if `pg` does not expose it. Call this before each
+ * statement. On the first call, the connection is assumed to be outside a transaction.
+ */
 export function watchTransactionStatus(client: DriverClient): void {
   if (client.getTransactionStatus !== undefined || client.connection === undefined || statuses.has(client))
     return

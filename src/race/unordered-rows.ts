@@ -6,9 +6,12 @@ import { maskLiterals } from './sql-text.ts'
 import { wallClock } from './virtual-globals.ts'
 
 export interface Ordering {
-  /** Views that sort their rows, in lower case and without their schemas. */
+  /** The names of the views that sort their rows. The names are lowercase and have no schema. */
   readonly sortedViews: ReadonlySet<string>
-  /** Generated ids depend on the order of the inserts, so they are used only to break ties. */
+  /**
+   * True if the number is a generated id. Such ids depend on the order of the inserts, so rows are sorted by
+   * their other values first.
+   */
   isGeneratedId(value: number): boolean
 }
 
@@ -18,7 +21,7 @@ const DAY_MS = 86_400_000
 const SET_FUNCTION = /\bfrom\s+(only\s+)?[\w".]+\s*\(|\bwith\s+ordinality\b|^\s*select\s+\w+\s*\([^)]*\)\s*$/i
 /** Matches queries whose row order comes from the SQL text or from an array. Code relies on that order. */
 const LISTED = /\b(values|unnest|generate_series|jsonb?_array_elements\w*)\s*\(|\b(union\s+all|recursive)\b/i
-/** The end of a subquery that sorts only to choose one row. */
+/** Matches `ORDER BY … LIMIT 1` at the end of a subquery. This clause does not sort the outer query. */
 const FIRST_ROW = /\border\s+by\b[^()]*\blimit\s+1\s*\)/gi
 
 /** True if the statement does not define the order of its rows. */

@@ -18,8 +18,8 @@ export const wallClock = Date.now.bind(Date)
 export const eventLoopTurn = (): Promise<void> => new Promise((resolve) => realImmediate(resolve))
 
 /**
- * Keeps the event loop busy until the returned function is called, because waking it up can take as long as a
- * query. Calls `each` on every turn.
+ * Keeps the event loop busy until the returned function is called. This saves time, because waking an idle
+ * event loop can take as long as a query. Calls `each` on every turn of the loop.
  */
 export function stayAwake(each: () => void): () => void {
   let over = false
@@ -60,7 +60,7 @@ export function installVirtualGlobals(): () => void {
     })
   }
   virtualTimers(replace)
-  // Skipped pauses advance this clock, so that a task's own deadlines still expire.
+  // Simulated sleeps advance this clock, so that a task's own deadlines still expire.
   replace(performance, 'now', () => () => currentTask.getStore()?.virtualMs ?? realNow())
   replace(process, 'hrtime', (real) => {
     const nanoseconds = (): bigint => {

@@ -13,7 +13,10 @@ parentPort?.on('message', (message: WatchedRaces) => {
 })
 
 let beats = -1
-/** Computed from the number of polls, so that time during which the process was suspended does not count. */
+/**
+ * How long the event loop has been stuck. The time is computed from the number of polls, so that it does not
+ * grow while the whole process is suspended.
+ */
 let stuckMs = 0
 let isReported = false
 

@@ -31,7 +31,10 @@ export function exitIfEventLoopBlocks(
   formatFatalError = format
 }
 
-/** Registers a child process for the watchdog to stop too. The returned function unregisters it. */
+/**
+ * Registers a child process that the watchdog stops before it kills this process. The returned function
+ * unregisters the child.
+ */
 export function endsWithThisProcess(pid: number): () => void {
   children.add(pid)
   return () => children.delete(pid)

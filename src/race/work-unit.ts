@@ -23,7 +23,7 @@ export type WorkUnit =
       readonly shiftsIds?: boolean | undefined
     }
   | { readonly kind: 'prefix' | 'replay'; readonly choices: readonly number[] }
-  /** A suggested prefix. Choices of tasks that are not ready are ignored. */
+  /** The first steps of a suggested schedule. If a chosen task is not ready, another task takes the step. */
   | { readonly kind: 'guess'; readonly choices: readonly number[] }
   | { readonly kind: 'walk'; readonly seed: number }
   | { readonly kind: 'priorities'; readonly seed: number; readonly depth: number; readonly steps: number }
@@ -32,19 +32,19 @@ export interface UnitResult {
   readonly choices: readonly number[]
   /** For each choice, the tasks that were ready. */
   readonly ready: readonly (readonly number[])[]
-  /** One footprint per choice, or undefined if the steps were not analyzed. */
+  /** For each step, the tables that it touched. Undefined if the steps were not analyzed. */
   readonly footprints: readonly Footprint[] | undefined
   readonly outcome: RunOutcome
   /** The statements of a serial order; undefined for other schedules. */
   readonly statements: readonly StepStatement[] | undefined
-  /** The raw rows and results from which noise is learned. Set only for serial orders. */
+  /** The rows and results before timestamps and random values are normalized. Set only for serial orders. */
   readonly snapshot: Snapshot | undefined
   readonly activity: readonly TaskActivity[]
   /** Tasks that were refused in this run but in no serial order. */
   readonly refused: readonly RefusedTask[]
   /** True if the run had a wrong outcome that could not be reproduced. */
   readonly unrepeated: boolean
-  /** For a serial order, this can only be a bug that needs no concurrency. */
+  /** The bug that this run revealed, if any. A serial order can reveal only bugs that need no concurrency. */
   readonly finding: JudgedFinding | undefined
   /** For each blocked statement, the time from sending it to detecting that it is blocked. */
   readonly blockedAfterMs: readonly number[]
@@ -96,7 +96,10 @@ export interface UnitRunner {
    * the very first run. In that case, the clock also advances before every later run.
    */
   expireCaches?(): Promise<boolean>
-  /** Returns a finding for a first run that differed from all later runs, if it ran in this process. */
+  /**
+   * Returns the finding that the first run differed from all later runs. Returns undefined if the first run
+   * did not happen in this process.
+   */
   describeFirstRun?(difference: string): JudgedFinding | undefined
 }
 

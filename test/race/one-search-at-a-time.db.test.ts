@@ -39,7 +39,7 @@ it('waits while another process searches the database, and throws RACE_BUSY afte
   const mine = additions('mine', 'update shared set n = n + $1')
   await expect(explore(mine, { seconds: 0.2 })).rejects.toMatchObject({
     code: 'RACE_BUSY',
-    message: expect.stringContaining('another process has searched'),
+    message: expect.stringContaining('another process has been running a search'),
   })
   const waiting = explore(mine, { remedies: false })
   await control.end()

@@ -20,7 +20,9 @@ export function applyPgTrial(race: Race, trial: Trial): Race {
   return withIndex({ ...race, definition: { ...race.definition, tasks: Object.fromEntries(tasks) } }, trial)
 }
 
-/** If the current task has a retryable refusal, clears it and returns true. */
+/**
+ * If the database has refused the current task with a retryable error, clears that error and returns true.
+ */
 function clearRefusal(isRetryable: (error: unknown) => boolean): boolean {
   const task = currentTask.getStore()
   if (task === undefined || !isRetryable(task.refusal)) return false

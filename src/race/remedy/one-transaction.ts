@@ -18,7 +18,7 @@ interface OuterTransaction {
   address: string
   /** A proxy of the client for the task. Its `release` does nothing. */
   shared: Any
-  /** The number of the task's own transactions that are open, as savepoints. */
+  /** How many transactions the task itself has open. Each of them runs as a savepoint. */
   savepoints: number
 }
 

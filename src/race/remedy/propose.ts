@@ -32,7 +32,10 @@ export interface Trial {
   readonly again: readonly string[]
   readonly againOn: readonly string[]
   readonly index?: UniqueKey
-  /** Set to a reason if the trial applies only part of the remedy. A remaining race then proves nothing. */
+  /**
+   * If the trial applies only part of the remedy, this is the reason. If the race still occurs in such a
+   * trial, the full remedy might work nevertheless.
+   */
   readonly incomplete?: string
 }
 
@@ -74,8 +77,8 @@ function rowLock(finding: FindingToRemedy, facts: readonly TransactionUsage[]): 
   )
   const joined = near.find((step) => /\bjoin\b/i.test(step.text) && whyNotPlain(step.text) !== undefined)
   const partly = joined && { incomplete: `FOR UPDATE cannot be added to the join at step ${joined.number}` }
-  // First lock only the reads involved in the race. Then lock every read before a write, such as a parent
-  // row.
+  // The first trial adds FOR UPDATE only to the reads that are involved in the race. The second trial adds it
+  // to every read that precedes a write, such as the read of a parent row.
   const trials = [near, writing].flatMap((steps) => {
     const plain = steps.filter((step) => whyNotPlain(step.text) === undefined)
     return plain.length === 0 ? [] : [{ ...lockTrial(plain, facts), ...partly }]
@@ -192,7 +195,7 @@ function uniqueTrial(index: UniqueKey): Trial {
   return { ...EMPTY_TRIAL, how: `UNIQUE ${keyText(index)} on ${index.table}`, index }
 }
 
-/** Only suggests a lock order. It cannot be tried, because we cannot reorder the statements of a task. */
+/** Suggests a lock order. This remedy cannot be tested, because we cannot reorder a task's statements. */
 function orderedLocking(finding: FindingToRemedy): Proposal {
   const remedy = 'ordered locking'
   if (finding.deadlock === undefined) return { remedy, reason: NO_DEADLOCK }

@@ -118,8 +118,8 @@ async function tryOne(
         { result: 'not tried', reason: 'the remedy does not apply to any statement of the tasks' },
         used,
       ]
-    // Accept a remedy that fixes the rows even if returned values still differ. A task may read them after
-    // COMMIT.
+    // Accept a remedy that fixes the rows, even if the returned values still differ. A task may read those
+    // values after its COMMIT, when the remedy no longer protects it.
     const isHarmless =
       report.finding?.difference?.costly === false && before.finding.difference?.costly !== false
     if (report.finding !== undefined && !isHarmless) {

@@ -1,6 +1,9 @@
 import type { RaceDatabase } from '../race.ts'
 
-/** The name of the trial index. It is fixed, so that a search can drop an index left by a killed process. */
+/**
+ * The name of the index that is created to try a remedy. The name is always the same, so that a search can
+ * drop an index that a killed process left behind.
+ */
 export const INDEX = 'holdfast_race_unique'
 
 export interface UniqueKey {

@@ -4,9 +4,10 @@ import type { SpecClient } from './spec-connection.ts'
 export type IsBlocked = (processId: number) => Promise<boolean>
 
 /**
- * Uses the server function that `isolationtester` uses. It counts only waits for the given sessions, so it
- * ignores locks held by autovacuum. It also detects waits for a safe snapshot. If the server lacks that
- * function, `pg_blocking_pids` is the fallback, which detects only lock waits.
+ * Returns a function that checks whether a session is blocked. The check calls the same SQL function as
+ * `isolationtester`. That SQL function counts only waits for the given sessions, so it ignores locks held by
+ * autovacuum. It also detects waits for a safe snapshot. On a server without it, the check uses
+ * `pg_blocking_pids`, which detects only lock waits.
  */
 export async function blockedBy(client: SpecClient, sessions: readonly number[]): Promise<IsBlocked> {
   const { rows } = await client.query(

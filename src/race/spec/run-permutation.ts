@@ -22,7 +22,7 @@ import type { Blocker, PermutationStep, SpecPermutation } from './spec.ts'
 import type { SpecConnection, SpecStatementResult } from './spec-connection.ts'
 
 interface PermutationRun {
-  /** One per session, in the order of the spec. */
+  /** One connection per session, in the order in which the spec defines the sessions. */
   readonly sessions: readonly SpecConnection[]
   readonly isBlocked: IsBlocked
   /** Cancels the current statement of a session. */
@@ -198,7 +198,7 @@ class PermutationRunner {
     })
   }
 
-  /** Returns true if the step has a marker that is not yet satisfied. */
+  /** Returns true if one of the step's `Blocker` markers still delays the report of its result. */
   #isHeldBack({ of, noticesWanted }: Active): boolean {
     return of.blockers.some((blocker) => {
       if (blocker.kind === 'once') return false

@@ -32,7 +32,8 @@ export function wholeMessage(from: ServerMessage, kind: 'error' | 'notice', sql:
 }
 
 /**
- * A long line is cut to `SHOWN` characters, with at least `SHOWN_RIGHT` to the right of the error position.
+ * A long line of SQL is cut to `SHOWN` characters. At least `SHOWN_RIGHT` characters after the error position
+ * are kept.
  */
 const SHOWN = 60
 const SHOWN_RIGHT = 10

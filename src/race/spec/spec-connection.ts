@@ -88,7 +88,7 @@ export class SpecConnection {
     this.processId = rows[0].pid
   }
 
-  /** Safe to call on a lost connection. */
+  /** Closes the connection. Does not throw if the connection is already lost. */
   async close(): Promise<void> {
     await this.#client.end().catch(() => {})
   }
@@ -161,7 +161,8 @@ export class SpecConnection {
   }
 
   /**
-   * Processes the queue in order. Stops at a result or `ready` event while an earlier result is still held.
+   * Processes the queued events in order. Stops at a `result` or `ready` event if `nextResult` has not yet
+   * returned the previous result.
    */
   #read(): void {
     for (let next = this.#events[0]; next !== undefined; next = this.#events[0]) {

@@ -4,7 +4,9 @@ export interface Spec {
   readonly setups: readonly string[]
   readonly teardown: string | undefined
   readonly sessions: readonly SpecSession[]
-  /** Undefined if the file does not list permutations. Every interleaving is run in that case. */
+  /**
+   * The step orders that the file lists. Undefined if it lists none, in which case every interleaving is run.
+   */
   readonly permutations: readonly SpecPermutation[] | undefined
   /** Steps that do not occur in any listed permutation. They only cause a warning. */
   readonly unused: readonly string[]

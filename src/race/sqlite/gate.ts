@@ -38,7 +38,10 @@ const SETS_TIMEOUT = /\bpragma\s+(\w+\.)?busy_timeout\s*[=(]/i
 /** The maximum number of result rows that a report shows. */
 const ROWS_SHOWN = 5
 
-/** Each thread has one gate. Statements outside the task, for example during module loading, run directly. */
+/**
+ * Makes each statement of a task wait for the scheduler. Each thread has one instance. Statements outside the
+ * task, for example during module loading, run immediately.
+ */
 export class StatementGate {
   readonly #parts: GateParts
   readonly #treatment: TaskTreatment
@@ -51,7 +54,8 @@ export class StatementGate {
   /** The handles that had an open transaction after their last statement. */
   readonly #open = new Set<SqliteDatabaseLike>()
   /**
-   * Handles whose transaction has read or written. If the file is locked, SQLite fails them without waiting.
+   * The handles whose transaction has already read or written. If such a handle finds the file locked, SQLite
+   * returns an error instead of waiting.
    */
   readonly #begun = new WeakSet<SqliteDatabaseLike>()
   /** The original `exec` of each driver, which runs the gate's own statements. */
@@ -59,7 +63,10 @@ export class StatementGate {
   /** Prototypes that are patched. */
   readonly #patched = new WeakSet<object>()
   readonly #checked = new WeakSet<SqliteDatabaseLike>()
-  /** For each failed libsql statement, a function that runs it again, and its handle. See `reset`. */
+  /**
+   * One entry for each failed libsql statement. The key is a callback that runs the statement again, and the
+   * value is the database handle. See `reset`.
+   */
   readonly #failed = new Map<() => unknown, SqliteDatabaseLike>()
   #bypassing = false
   #aborted = false
@@ -248,7 +255,9 @@ export class StatementGate {
     }
   }
 
-  /** `inTransaction` may run a statement itself, which must bypass the scheduler. */
+  /**
+   * True if the handle has an open transaction. The check may run a statement, so it bypasses the scheduler.
+   */
   #isOpen(db: SqliteDatabaseLike): boolean {
     const wasBypassing = this.#bypassing
     this.#bypassing = true

@@ -60,9 +60,9 @@ export type FromSqliteThread =
       readonly error: SerializedRaceError | undefined
       /** True if the file is locked and SQLite would normally have waited for the lock. */
       readonly busy: boolean
-      /** A transaction is open on the handle of the statement. */
+      /** True if a transaction is open on the handle that ran the statement. */
       readonly open: boolean
-      /** A transaction is open on at least one handle of the task. */
+      /** True if a transaction is open on at least one handle of the task. */
       readonly holds: boolean
     }
   | {

@@ -63,7 +63,7 @@ export function readSqliteRows(db: SqliteDatabaseLike, tables: Tables): Snapshot
   })
 }
 
-/** Notes the rowids that exist. The returned function reads the rowids that were added since. */
+/** Records the existing rowids. The returned function reads the rowids that were added after this call. */
 export function watchRowids(db: SqliteDatabaseLike, tables: Tables): () => CreatedIds {
   const read = (name: string): string[] => {
     const [row] = db.prepare(`select group_concat(_rowid_) as ids from ${quoteName(name)}`).all()

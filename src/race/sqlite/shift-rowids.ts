@@ -23,7 +23,10 @@ interface Placeholder {
   readonly rowid: number
 }
 
-/** Calls `perform`, which runs `text`. A table that refuses the placeholder keeps its usual rowids. */
+/**
+ * Calls `perform`, which runs the SQL in `text`, and makes the inserted rows get very high rowids. If the
+ * placeholder row cannot be inserted into a table, that table generates its usual rowids.
+ */
 export function withShiftedRowids(db: SqliteDatabaseLike, text: string, perform: () => unknown): unknown {
   const bare = maskLiterals(text)
   const placeholders = WRITES.test(bare) && !CONTROLS_TRANSACTION.test(bare) ? placeholdersFor(db, bare) : []
@@ -33,7 +36,7 @@ export function withShiftedRowids(db: SqliteDatabaseLike, text: string, perform:
   try {
     return perform()
   } finally {
-    // ON CONFLICT ROLLBACK ends the savepoint too.
+    // The savepoint no longer exists if ON CONFLICT ROLLBACK has ended the transaction.
     if (inTransaction(db)) release(db, inserted)
   }
 }

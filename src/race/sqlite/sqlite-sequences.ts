@@ -7,7 +7,7 @@ export function saveSequences(db: SqliteDatabaseLike): () => void {
   const saved = readSequences(db)
   return () => {
     if (readSequences(db) === saved) return
-    // One statement, so that a crash cannot lose a counter.
+    // Restore all counters in one statement, so that a crash cannot lose a counter.
     db.prepare(
       'update main.sqlite_sequence set seq = coalesce((select value from json_each(?) where key = name), 0)',
     ).run(saved)

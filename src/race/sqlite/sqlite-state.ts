@@ -1,4 +1,4 @@
-/** Restores the rows of a race on SQLite that has no `setup`, from copies in a temporary database. */
+/** Restores SQLite rows between runs if a race has no `setup`. The saved rows are in a temporary database. */
 
 import { quoteName } from '../../core/quote-name.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'

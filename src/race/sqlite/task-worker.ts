@@ -18,7 +18,7 @@ export const BUSY: unique symbol = Symbol('busy')
 
 /** Controls one task's thread, and turns its statements and timers into operations for the scheduler. */
 export class TaskWorker {
-  /** A transaction of the task is open on one of its handles, as of its last statement. */
+  /** True if any handle of the task had an open transaction after the task's last statement. */
   inTransaction = false
   /** True if the last statement left no transaction open on its handle, and so may have released a lock. */
   mayHaveReleasedLock = false
@@ -37,7 +37,7 @@ export class TaskWorker {
   #end: { resolve(value: unknown): void; reject(error: unknown): void } | undefined
   #reset: (() => void) | undefined
   #failed: Error | undefined
-  /** A statement failed since the last reset. */
+  /** True if a statement has failed since the last call of `reset`. */
   #hadError = false
 
   constructor(start: Omit<SqliteThreadStart, 'signal' | 'times'>) {
@@ -148,7 +148,7 @@ export class TaskWorker {
       })
     task
       .enqueue({ kind: 'statement', text, values, enabled: () => true, send: go })
-      // The thread keeps the original error, so a failed statement also needs only the CONTINUE signal.
+      // Send CONTINUE even if the statement failed. The thread still has the original error and throws it.
       .then(
         () => this.#resume(task),
         () => (task.closed ? this.#signalTo(task, ABORT) : this.#resume(task)),

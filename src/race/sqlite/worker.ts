@@ -141,7 +141,10 @@ async function report(): Promise<void> {
   }
 }
 
-/** A value that cannot be cloned is sent in the plain form that is used to compare outcomes. */
+/**
+ * Builds the message with the task's returned value. If the value cannot be cloned, it is converted to
+ * JSON-compatible data.
+ */
 function endedWith(value: unknown): FromSqliteThread {
   try {
     return { kind: 'ended', value: isResponse(value) ? toPlainValue(value) : structuredClone(value) }

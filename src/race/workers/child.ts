@@ -72,10 +72,11 @@ async function handle(message: ToWorker): Promise<FromWorker | undefined> {
 }
 
 async function begin({ module, race: name, options: given, redirect }: WorkerStart): Promise<Open> {
-  // The file may keep references to timers, clocks or random functions, so they are patched before it loads.
+  // Patch timers, clocks and random functions first, because the race file may save references to them.
   installVirtualGlobals()
   if (redirect.kind === 'pg') redirectPgOf(module, redirect)
-  // No callback is needed: a refused file makes `setup` throw, and tasks open files in their own threads.
+  // The error callback can be empty. If `setup` opens a different database file, `setup` throws. The tasks
+  // run in their own threads, which report such errors themselves.
   else redirectSqlite(redirect, module, () => {})
   const race = withClonedStore(
     await watchLoading(module, () => loadRace(module, name), given.spinMs),

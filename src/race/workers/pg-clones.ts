@@ -8,7 +8,7 @@ import { openControl } from '../pg-control-connection.ts'
 import { realNow } from '../virtual-globals.ts'
 import { type PgClientClass, type PgRedirect, pgAddressOf } from './redirect-pg.ts'
 
-/** One database for each worker, until `drop`. */
+/** The database clones, one for each worker. They exist until `drop` is called. */
 export interface Clones<Redirect> {
   readonly redirects: readonly Redirect[]
   /** Drops the clones, even if sessions are still connected. */
@@ -112,7 +112,10 @@ async function closeIdle(pool: Pool): Promise<void> {
   while (one.idleCount > 0) (await one.connect()).release(true)
 }
 
-/** DDL cannot have parameters, so both names are quoted. The server waits 5 s for other sessions to end. */
+/**
+ * Creates a database from a template. Both names are quoted, because DDL cannot have parameters. The server
+ * waits up to 5 seconds for other sessions to disconnect from the template.
+ */
 async function create(server: RawClient, name: string, template: string): Promise<void> {
   try {
     await server.query(`create database ${quoteName(name)} template ${quoteName(template)}`)
@@ -139,7 +142,7 @@ async function describeCloneFailure(
     )
     const { role, creates } = rows[0]
     return creates
-      ? `${prefix}: the role "${role}" is not its owner; run: alter database ${quoteName(template)} owner to ${quoteName(role)}`
+      ? `${prefix}: the role "${role}" does not own that database; run: alter database ${quoteName(template)} owner to ${quoteName(role)}`
       : `${prefix}: the role "${role}" lacks the CREATEDB privilege; run: alter role ${quoteName(role)} createdb (or run without workers)`
   }
   if (code === '55006') {

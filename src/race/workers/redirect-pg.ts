@@ -22,7 +22,7 @@ export interface PgRedirect {
   readonly to: string
 }
 
-/** The Client class of `pg`. An instance exposes its target before it connects. */
+/** The Client class of `pg`. A client's host, port and database can be read before it connects. */
 export interface PgClientClass {
   new (options: object): { readonly host: string; readonly port: number; readonly database: string }
   readonly prototype: object
@@ -41,7 +41,10 @@ export function refusedConnection(): HoldfastError<'RACE_CLONE_FAILED'> | undefi
   return refused
 }
 
-/** Redirects the copy of `pg` that the race file `module` resolves. Call this before loading that file. */
+/**
+ * Patches the `pg` package that the race file imports, so that it connects to the clone. Call this before
+ * loading the race file, whose URL is `module`.
+ */
 export function redirectPgOf(module: string, redirect: PgRedirect): void {
   let driver: { readonly Client: PgClientClass }
   try {

@@ -52,8 +52,9 @@ export function cloneSqlite(
 }
 
 /**
- * The write lock prevents other connections from appending to the log or restarting it. A concurrent
- * checkpoint is harmless, because the copied log also contains the pages that it writes.
+ * Copies the database file and its write-ahead log while holding the write lock. The lock prevents other
+ * connections from appending to the log or restarting it. A concurrent checkpoint is harmless, because the
+ * copied log also contains the pages that the checkpoint writes.
  *
  * A child process makes the copies, because closing the file here would release this process's locks on it.
  * @see https://www.sqlite.org/howtocorrupt.html, section 2.2

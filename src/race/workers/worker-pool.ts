@@ -8,7 +8,10 @@ import { Worker } from './worker.ts'
  * Each worker is sent up to two schedules, so that it can start the second without waiting for the parent.
  */
 const SENT_PER_WORKER = 2
-/** Schedules in flight per worker. The surplus keeps the other workers busy while one schedule is slow. */
+/**
+ * The number of planned but unprocessed schedules per worker. It is higher than `SENT_PER_WORKER`, so that
+ * the other workers stay busy while one schedule is slow.
+ */
 const IN_FLIGHT_PER_WORKER = 4
 
 interface Job {
@@ -60,8 +63,8 @@ export class WorkerPool implements UnitRunner {
   }
 
   /**
-   * Tries the remedies in one worker and stops the other workers. Trials cannot run in parallel, because each
-   * gets the budget that the previous trials left.
+   * Tries the remedies in one worker and stops the other workers. Remedies cannot be tried in parallel,
+   * because each remedy gets the time and the schedules that the previous remedies did not use.
    */
   async remedies(report: RaceReport): Promise<readonly RemedyResult[]> {
     const [first, ...others] = this.#workers as [Worker, ...Worker[]]
