@@ -60,7 +60,7 @@ export interface UpDownCounter {
 
 /**
  * A counter that can be incremented and decremented. It cannot enforce a minimum, because two replicas can
- * both spend the last unit. Keep stock and money in a single store instead.
+ * both see the value 1 and decrement it concurrently. Keep stock and money in a single store instead.
  *
  * Size: two counts per replica that has changed the counter.
  * @see Shapiro et al. 2011, section 3.1.2 (PN-Counter)

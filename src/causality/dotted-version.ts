@@ -22,8 +22,8 @@ export interface DottedVersion {
 }
 
 /**
- * Returns the version of a new write at `replica`. `past` is the client's context. `known` is the replica's
- * context, which is needed to choose an unused dot.
+ * Returns the version of a new write at `replica`. `past` describes the writes that the client has seen.
+ * `known` describes the writes that the replica has seen, and is needed to choose an unused write id (dot).
  * @throws CONFIG_INVALID if the replica name is invalid
  */
 export function dottedVersion(

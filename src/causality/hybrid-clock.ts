@@ -9,7 +9,7 @@ const HybridClockOptions = v.object({
   replica: storedName(),
   /** How far a stamp of another replica may be ahead of this machine's clock. Default 60,000. */
   driftMaxMs: v.optional(durationMs({ min: 0 }), 60_000),
-  /** The latest stamp that this replica stored, so that stamps keep growing after a restart. */
+  /** The latest stamp that this replica stored. Pass it after a restart, so that new stamps are greater. */
   last: v.optional(valueThat<Stamp>('a stamp', (value) => isObject('last', value) === true)),
   clock: v.optional(clock, systemClock),
 })

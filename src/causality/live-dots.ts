@@ -24,8 +24,8 @@ interface Dotted<V> extends Dot {
 export type LiveDots<V> = readonly Dotted<V>[]
 
 /**
- * Keeps a dot if both sides hold it, or if one side holds it and the other side has not seen it yet. Makes
- * one pass over both lists.
+ * Merges the writes of two states in one pass. A write is kept if both states hold it, or if one state holds
+ * it and the other state has not seen it yet.
  */
 export function mergeDots<V>(
   a: LiveDots<V>,
@@ -48,7 +48,10 @@ export function mergeDots<V>(
   return alive
 }
 
-/** Returns the dots that are not in `seen`. These dots survive a write or removal with that context. */
+/**
+ * Returns the writes that `seen` does not include. A writer cannot replace or remove writes that it has not
+ * seen.
+ */
 export function withoutDots<V>(alive: LiveDots<V>, seen: VersionVector): LiveDots<V> {
   return alive.filter((dot) => !includesDot(seen, dot))
 }

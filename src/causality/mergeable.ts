@@ -17,7 +17,8 @@ export interface Mergeable<S> {
   readonly kind: string
   readonly empty: S
   /**
-   * Returns the smallest state that contains both arguments. May return an argument, but never changes one.
+   * Returns the smallest state that contains both arguments. It is allowed to return one of the arguments,
+   * but it must not modify them.
    */
   merge(a: S, b: S): S
   /** Returns the order of `a` relative to `b`. 'before' means that they differ and their merge equals `b`. */
@@ -35,7 +36,8 @@ export function isMergeableArgument(name: string, kind: unknown): Check {
 
 /**
  * Wraps the methods of `kind` so that they throw CONFIG_INVALID if a JavaScript caller passes an invalid
- * state. `merge` and `compare` take two states. All other methods except `decode` take a state first.
+ * state. `merge` and `compare` take two states. All other methods except `decode` take a state as their first
+ * argument.
  */
 export function withStateChecks<S, Kind extends Mergeable<S>>(
   kind: Kind & Mergeable<S>,
@@ -73,9 +75,12 @@ export interface MergeableOptions<S> {
   readonly empty: S
   readonly merge: (a: S, b: S) => S
   readonly compare?: (a: S, b: S) => CausalOrder
-  /** By default the state is stored unchanged, so it must be a JSON value. */
+  /** Converts a state to JSON. Without this function, the state itself must be a JSON value. */
   readonly encode?: (state: S) => unknown
-  /** By default any JSON value is accepted. Pass a function that validates states from untrusted sources. */
+  /**
+   * Converts JSON back to a state. The default accepts any JSON value, so pass a function that validates it
+   * if states come from untrusted sources.
+   */
   readonly decode?: (json: unknown) => S
 }
 

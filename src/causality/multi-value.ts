@@ -34,10 +34,11 @@ export interface MultiValueKind<T> extends Mergeable<MultiValue<T>> {
    */
   write(state: MultiValue<T>, replica: ReplicaId, value: T, past?: VersionVector): MultiValue<T>
   /**
-   * Removes the siblings that `past` includes (default: all). The removal counts as an event in the context.
+   * Removes the values whose writes `past` includes (default: all values). Like a write, the removal
+   * increments the replica's count in the version vector.
    */
   clear(state: MultiValue<T>, replica: ReplicaId, past?: VersionVector): MultiValue<T>
-  /** Returns the siblings in the order of their dots. A new or cleared register has no siblings. */
+  /** Returns the concurrent values, sorted by replica and count. A new or cleared register has no values. */
   values(state: MultiValue<T>): readonly T[]
 }
 
@@ -56,7 +57,8 @@ export function multiValue<T>(): MultiValueKind<T> {
     merge: mergeMultiValues,
     compare: (a, b) => compareVectors(a.context, b.context),
     write(state, replica, value, past = state.context) {
-      // `past` may include writes that `state` lacks, even from this replica. The dot must be new to both.
+      // The writer may have seen writes that `state` lacks, even writes of this replica. The id of the new
+      // write must therefore be unused in both `past` and `state`.
       const context = mergeVectors(state.context, past)
       const dot = nextDot(context, replica)
       return {

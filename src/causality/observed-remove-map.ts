@@ -18,7 +18,9 @@ import {
   withDot,
 } from './version-vector.ts'
 
-/** The live dots of each key, and one context for the whole map. Every key has at least one live dot. */
+/**
+ * The current writes of each key, and one version vector for the whole map. Every key has at least one write.
+ */
 export interface ObservedRemoveMap<S> {
   readonly context: VersionVector
   readonly entries: ReadonlyMap<string, LiveDots<S>>
@@ -51,8 +53,9 @@ export interface ObservedRemoveMapKind<S> extends Mergeable<ObservedRemoveMap<S>
  * Size: one value per key and concurrent update, and one count per replica that has written. Removed keys use
  * no space. Each change copies the map.
  *
- * If one replica removes and recreates a counter while another replica updates it, the merge keeps the
- * larger of each replica's two counts, not their sum.
+ * Be careful with counters as values. Suppose that one replica removes and recreates a counter while another
+ * replica updates the old counter. For each replica, the merge then keeps the larger of the old and the new
+ * count. It does not add them.
  * @see Almeida, Shoker, Baquero 2018, Delta State Replicated Data Types, section 7.4; Riak's maps
  */
 export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKind<S> {

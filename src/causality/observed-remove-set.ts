@@ -15,7 +15,8 @@ export interface ObservedRemoveSetKind<T> extends Mergeable<ObservedRemoveSet<T>
    */
   add(state: ObservedRemoveSet<T>, replica: ReplicaId, element: T): ObservedRemoveSet<T>
   /**
-   * Removes the element. A concurrent addition survives. Returns `state` if the element is not in the set.
+   * Removes the element. If another replica adds it concurrently, it stays in the set. Returns `state` if the
+   * element is not in the set.
    */
   remove(state: ObservedRemoveSet<T>, replica: ReplicaId, element: T): ObservedRemoveSet<T>
   has(state: ObservedRemoveSet<T>, element: T): boolean
@@ -55,7 +56,7 @@ export function observedRemoveSet<T>(): ObservedRemoveSetKind<T> {
   }
 }
 
-/** All live dots of a key hold the same element, so `merge` can return either argument. */
+/** All writes of one key contain the same element, so `merge` can return either argument. */
 const ELEMENT: Mergeable<unknown> = {
   kind: 'element',
   empty: null,

@@ -1,5 +1,6 @@
 /**
- * The order of one version relative to another. `concurrent`: each has seen a write that the other has not.
+ * The order of one version relative to another. `concurrent` means that each version includes a write that
+ * the other version lacks.
  */
 export type CausalOrder = 'before' | 'after' | 'equal' | 'concurrent'
 

@@ -4,7 +4,8 @@ import type { ReplicaId } from './version-vector.ts'
 
 /**
  * A timestamp of a hybrid logical clock. It stays close to the wall clock, and exceeds every stamp that its
- * replica had seen. A cause has a smaller stamp than its effect, but a smaller stamp does not prove a cause.
+ * replica had seen. If event A caused event B, then A has the smaller stamp. However, a smaller stamp does
+ * not prove that A caused B.
  * @see Kulkarni, Demirbas, Madappa, Avva, Leone 2014, Logical Physical Clocks
  */
 export interface Stamp {
@@ -29,7 +30,8 @@ export function compareStamps(a: Stamp, b: Stamp): -1 | 0 | 1 {
 }
 
 /**
- * Returns a string such as `0190a1b2c3d4-0007-berlin`. Sorting these strings by code unit sorts the stamps.
+ * Returns a string such as `0190a1b2c3d4-0007-berlin`. Compared by UTF-16 code units, these strings have the
+ * same order as the stamps.
  * @throws PAYLOAD_INVALID if the stamp is malformed
  */
 export function encodeStamp(stamp: Stamp): string {

@@ -14,7 +14,10 @@ export class AnomalyExamples {
     if (count <= EXAMPLES_MAX) this.#anomalies.push({ type, ...describe() })
   }
 
-  /** Without anomalies, the verdict is `unknown` if a reason for it is given, and otherwise `valid`. */
+  /**
+   * Returns `invalid` if there are anomalies. Otherwise returns `unknown` if the caller passes a reason in
+   * `unknown`, and `valid` if not.
+   */
   conclude({
     unknown,
     remark,

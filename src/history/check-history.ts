@@ -30,7 +30,10 @@ import type { TransactionHistory } from './transactions/history.ts'
 import { LEVELS, type Level } from './transactions/levels.ts'
 import type { Verdict } from './verdict.ts'
 
-/** The names of all models. `set` checks linearizability or, if a level is given, transactions on sets. */
+/**
+ * The names of all models. The model `set` checks isolation if a level is given or the history contains
+ * transactions. Otherwise it checks linearizability.
+ */
 export const MODELS = [
   ...LINEARIZABLE_MODELS,
   ...TRANSACTION_MODELS.filter((name) => name !== 'set'),
@@ -41,9 +44,12 @@ export type ModelName = (typeof MODELS)[number]
 
 export interface CheckHistoryOptions {
   readonly model: ModelName | Model
-  /** The isolation level, for transactional models. With `set`, it selects the transactional check. */
+  /**
+   * The isolation level, for transactional models. If you pass a level with the model `set`, the history is
+   * checked as a history of transactions.
+   */
   readonly level?: Level
-  /** Default: detected from the content. */
+  /** The file format. By default, it is detected from the content. */
   readonly format?: Format
   /** Whether values are pairs `[key, value]`, as jepsen.independent writes them. Default: detected. */
   readonly independent?: boolean
@@ -67,9 +73,9 @@ export type HistorySource =
   | { readonly events: readonly HistoryEvent[] }
 
 /**
- * Parses a history and checks it against a model. `valid` is proved, `invalid` comes with an anomaly, and
- * `unknown` comes with a reason.
- * @throws HISTORY_MALFORMED with the line
+ * Parses a history and checks it against a model. The verdict is `valid` only if the check has proved it. An
+ * `invalid` verdict includes an anomaly, and an `unknown` verdict includes a reason.
+ * @throws HISTORY_MALFORMED with the number of the invalid line
  * @throws CONFIG_INVALID if the model, level and format are incompatible
  */
 export function checkHistory(source: HistorySource, options: CheckHistoryOptions): Verdict {
@@ -185,7 +191,10 @@ function withCaveats(
   return verdict
 }
 
-/** Other models reject these options. If they ignored them, users would assume that they had an effect. */
+/**
+ * Options that apply only to the listed models. Other models reject such an option, so that users do not
+ * wrongly assume that it has an effect.
+ */
 const MODEL_SPECIFIC_OPTIONS: readonly {
   readonly option: 'initial' | 'total' | 'negativeBalances' | 'allowDuplicates'
   readonly label: string
@@ -223,7 +232,7 @@ function formatOf(source: HistorySource, options: CheckHistoryOptions): Format |
   const { model, level } = options
   const transactional = transactionModel(model, level) !== undefined || model === 'set'
   if (guessed !== undefined && (transactional || !TRANSACTION_FORMATS.includes(guessed))) return guessed
-  // If the model needs operations, parse JSON of any shape as `jsonl`, so that the error has a line number.
+  // Treat any other text that looks like JSON as `jsonl`. That parser reports errors with a line number.
   if (/^\s*[{[]/.test(new TextDecoder().decode(head))) return 'jsonl'
   if (new TextDecoder().decode(head).trim() === '') throw malformedHistory(1, 'the history is empty')
   if (guessed === undefined) throw malformedHistory(1, 'cannot detect the format; specify it with --format')

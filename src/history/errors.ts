@@ -1,11 +1,16 @@
 import { HoldfastError } from '../core/errors.ts'
 
-/** `unit` states what `line` counts: lines from 1, or bytes or operations from 0. */
+/**
+ * Creates the error for an invalid history. `line` is the position of the problem, measured in `unit`. Lines
+ * are numbered from 1, and bytes and operations from 0.
+ */
 export function malformedHistory(line: number, problem: string, unit = 'line'): Error {
   return new HoldfastError('HISTORY_MALFORMED', { line, unit, problem })
 }
 
-/** Reports the event's line, or its index if the history does not come from a file. */
+/**
+ * Creates an error with the event's line number, or with its index if the history does not come from a file.
+ */
 export function malformedEvent(event: { readonly line?: number }, index: number, problem: string): Error {
   return malformedHistory(event.line ?? index, problem, event.line === undefined ? 'operation' : 'line')
 }

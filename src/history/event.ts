@@ -1,6 +1,9 @@
 import { type Check, show } from '../core/arguments.ts'
 
-/** Returns false for Jepsen's `nemesis` and `log`, whose events are in the history but are not operations. */
+/**
+ * Returns false for Jepsen's special processes `nemesis` (the fault injector) and `log`. Their events appear
+ * in the history, but they are not operations of a client.
+ */
 export function isClient(process: unknown): boolean {
   return typeof process !== 'string' || !/^:?(nemesis|log)$/.test(process)
 }
@@ -23,7 +26,7 @@ export interface HistoryEvent {
   readonly result?: unknown
   /** The consumer group of a delivery. */
   readonly group?: string
-  /** Line in the source, from 1. */
+  /** The line number in the history file, starting at 1. */
   readonly line?: number
 }
 

@@ -1,8 +1,8 @@
 /** An operation or transaction that is part of an anomaly. */
 export interface InvolvedOperation {
-  /** Its name in messages, such as `line 12`. */
+  /** The name of the operation in messages, such as `line 12`. */
   readonly name: string
-  /** The process or session that ran it. */
+  /** The process or session that ran the operation. */
   readonly session: string
   readonly status: 'ok' | 'fail' | 'info'
   /** A description such as `write 3`. A transaction has one entry per micro-operation. */
@@ -17,7 +17,10 @@ export interface ExplainedStep {
   /** The two transactions, as indices into the anomaly's `operations`. */
   readonly from: number
   readonly to: number
-  /** A data dependency, session order (`so`), real time (`rt`), or an order that an axiom forces (`co`). */
+  /**
+   * The reason why `from` precedes `to`: a data dependency (`ww`, `wr`, `rw`), session order (`so`), real
+   * time (`rt`), or a commit order that the isolation level requires (`co`).
+   */
   readonly kind: 'ww' | 'wr' | 'rw' | 'so' | 'rt' | 'co'
   readonly key?: string
   readonly value?: string
@@ -44,8 +47,9 @@ export interface LongestPrefix {
 }
 
 /**
- * The conclusion of a check. `valid` is proved. `invalid` comes with at least one anomaly. `unknown` comes
- * with a `reason`: time or memory ran out, or the history does not contain enough information.
+ * The conclusion of a check. The verdict is `valid` only if the check has proved it. `invalid` comes with at
+ * least one anomaly. `unknown` comes with a `reason`: time or memory ran out, or the history does not contain
+ * enough information.
  */
 export interface Conclusion<A> {
   readonly verdict: 'valid' | 'invalid' | 'unknown'

@@ -19,9 +19,12 @@ export interface EtcdCounterClient {
 }
 
 const EtcdCounterOptions = v.object({
-  /** The key is `KEY/INSTANCE`. Default `holdfast/ids`. */
+  /** The prefix of the etcd key. The full key is `<prefix>/<instance number>`. Default `holdfast/ids`. */
   key: v.optional(storedName(), 'holdfast/ids'),
-  /** The lowest number to reserve, for example after a restore or a move from another counter. */
+  /**
+   * The counter never reserves a number below this value. Set it after you restore a backup or switch from
+   * another counter.
+   */
   notBelow: v.optional(sequenceNumber, 0n),
 })
 export type EtcdCounterOptions = v.InferInput<typeof EtcdCounterOptions>
@@ -29,8 +32,9 @@ export type EtcdCounterOptions = v.InferInput<typeof EtcdCounterOptions>
 const ATTEMPTS_MAX = 100
 
 /**
- * A counter per instance in etcd, advanced by compare-and-put. A block is durable on a majority of the nodes
- * before it is used. If the response to a put is lost, the block stays unused.
+ * Keeps one counter per instance number in etcd, and advances it with compare-and-put. Each reservation of a
+ * block of numbers is durable on a majority of the nodes before the numbers are used. If the response to a
+ * put is lost, the block stays unused.
  * @throws CONFIG_INVALID
  */
 export function etcdCounter(client: EtcdCounterClient, options: EtcdCounterOptions = {}): SequenceSource {

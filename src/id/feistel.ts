@@ -4,12 +4,12 @@ import { checkId, ID_MAX, permutationKey } from './layout.ts'
 import type { Permutation } from './permutation.ts'
 
 const FeistelKeys = v.object({
-  /** 1 to 2^64 - 1. */
+  /** The secret key, from 1 to 2^64 - 1. */
   key: v.pipe(
     permutationKey,
     v.check((key) => key !== 0n, 'must not be 0: every round key would be 0'),
   ),
-  /** 2 to 32. Default 6. */
+  /** The number of Feistel rounds, from 2 to 32. Default 6. */
   rounds: v.optional(count(2, 32), 6),
 })
 export type FeistelKeys = v.InferInput<typeof FeistelKeys>
@@ -18,7 +18,7 @@ const PUBLIC: FeistelKeys = { key: 0xdeadbeefcafebaben }
 
 /**
  * A Feistel network over two halves of 32 bits: consecutive ids look unrelated. This is not encryption,
- * because the round function is a fast mixer without cryptanalysis.
+ * because the round function is designed for speed and its security has not been analyzed.
  *
  * Without keys, or with `'public'`, it uses the key of Python's permid64.
  * @throws CONFIG_INVALID for keys out of range
@@ -31,7 +31,7 @@ export function feistel(keys?: FeistelKeys | 'public'): Permutation {
   const one = new Uint32Array(2)
   const asBigint = (high: number, low: number): bigint => (BigInt(high >>> 0) << 32n) | BigInt(low >>> 0)
 
-  /** `encode` uses this loop too, so that single ids and batches cannot differ. */
+  /** `encode` uses this loop too, so that it always produces the same ids as `fill`. */
   const fill = (out: Uint32Array, at: number, count: number, high: number, low: number): void => {
     let rawHigh = high | 0
     let rawLow = low | 0

@@ -9,12 +9,13 @@ import { invalidState, readCounterFile, recordPath, writeCounterFile } from './f
 import { checkFits, type OpenSource, type SequenceSource } from './source.ts'
 
 /**
- * A counter in a local file. The file is compatible with Python's permid64 in both directions.
+ * A counter in a local file. Holdfast and Python's permid64 can read each other's files.
  *
- * A block is synced to disk before its numbers are used, so neither kill -9 nor a power failure repeats an
- * id. A second generator on the file is refused, also in another process or container. A state that is behind
- * the reserved numbers (truncated, removed or restored) is refused. The folder may be a link, but the file
- * must not be one. Network file systems and Windows are not supported: use `storeCounter` there.
+ * Each reservation is synced to disk before its numbers are used, so ids do not repeat after kill -9 or a
+ * power failure. Only one generator can open the file, even across processes and containers. Opening also
+ * fails if the counter has gone backwards because the file was truncated, removed or restored. The folder can
+ * be a symbolic link, but the file cannot. On network file systems and on Windows, use `storeCounter`
+ * instead.
  */
 export function fileCounter(path: string): SequenceSource {
   checkArguments('fileCounter', isPath(path))
@@ -44,7 +45,8 @@ async function openFile(path: string): Promise<OpenSource> {
     throw error
   }
   /**
-   * After a failed write the content of the file is unknown, so reservations fail until it is opened again.
+   * The error of a failed write. The content of the file is then unknown, so all reservations fail until the
+   * file is opened again.
    */
   let failed: unknown
   return {

@@ -29,7 +29,8 @@ const SLOT_BYTES = 512
 
 /**
  * Returns the first number that is not reserved, or 0 if the file does not exist.
- * @throws ID_STATE_INVALID if the state is not a number, or is behind the record
+ * @throws ID_STATE_INVALID if the file does not contain a number, or its number is lower than the copy in
+ *   `FILE.reserved`
  */
 export function readCounterFile(path: string): bigint {
   const text = readOrEmpty(path)
@@ -99,10 +100,12 @@ function checksum(digits: string): string {
 }
 
 /**
- * Advances the state durably: syncs a new file, renames it over the old one, and syncs the folder. Then
- * updates the record in place. The record has two slots that are written in turn, so one slot survives a torn
- * write. Because the record is written last, it is never ahead of the state.
- * @throws ID_STATE_INVALID: the stored state is unknown, and the block must not be used
+ * Stores the number durably: syncs a new file, renames it to replace the state file, and syncs the folder.
+ * Then updates the copy of the number in `FILE.reserved`. That file has two slots that are written
+ * alternately, so one slot stays valid if a write is interrupted. The copy is written last, so it is never
+ * greater than the number in the state file.
+ * @throws ID_STATE_INVALID if a write fails. The stored number is then unknown, and the new numbers must not
+ *   be used
  */
 export function writeCounterFile(path: string, next: bigint): void {
   try {
@@ -147,7 +150,10 @@ function openRecord(path: string): { file: number; created: boolean } {
   }
 }
 
-/** Creates the file exclusively, which never follows a link. Removes an existing file of that name first. */
+/**
+ * Creates the file with O_EXCL, so that a symbolic link is never followed. Removes an existing file of that
+ * name first.
+ */
 function createExclusive(path: string): number {
   try {
     return openSync(path, 'wx', 0o644)
@@ -159,8 +165,8 @@ function createExclusive(path: string): number {
 }
 
 /**
- * Checks the open file instead of its name, which can be replaced. Without O_NONBLOCK, opening a pipe would
- * wait.
+ * Opens a regular file. The type is checked after opening, because another process could replace the file
+ * between an earlier check and the open. O_NONBLOCK prevents the call from blocking on a named pipe.
  */
 function openRegular(path: string, access: number): number {
   const file = openSync(path, access | constants.O_NOFOLLOW | constants.O_NONBLOCK)

@@ -12,15 +12,16 @@ declare const brand: unique symbol
 export type TypedId<Prefix extends string> = `${Prefix}_${string}` & { readonly [brand]: Prefix }
 
 const IdTypeOptions = v.object({
-  /** Default base62. */
+  /** The encoding of the text after the prefix. Default `base62`. */
   text: v.optional(oneOf('base62', 'crockford32'), 'base62'),
-  /** Default false. */
+  /** Whether to append a check digit that detects typing errors. Default false. */
   checkDigit: v.optional(flag, false),
 })
 export type IdTypeOptions = v.InferInput<typeof IdTypeOptions>
 
 /**
- * Converts ids to and from text with a prefix. It is also a Standard Schema for topics and request bodies.
+ * Converts ids to and from text with a prefix. It is also a Standard Schema, so it can validate ids in topics
+ * and request bodies.
  */
 export interface IdType<Prefix extends string> extends StandardSchemaV1<unknown, TypedId<Prefix>> {
   readonly prefix: Prefix

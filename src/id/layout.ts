@@ -4,9 +4,9 @@ import { valueThat } from '../core/option-schemas.ts'
 
 /** The parts of a decoded id: its generator, and its position in that generator's sequence. */
 export interface IdParts {
-  /** 0 to 65,535. */
+  /** The number of the generator, from 0 to 65,535. */
   readonly instance: number
-  /** 0 to 2^48 - 1. */
+  /** The position in the generator's sequence, from 0 to 2^48 - 1. */
   readonly sequence: bigint
 }
 
@@ -14,7 +14,7 @@ export const INSTANCE_MAX = 0xffff
 export const SEQUENCE_MAX = 2n ** 48n - 1n
 export const ID_MAX = 2n ** 64n - 1n
 
-/** Keys are secret, so the message does not repeat the value. */
+/** Validates a permutation key. Keys are secret, so the error message does not include the value. */
 export const permutationKey = v.custom<bigint>(
   (value) => isId('key', value) === true,
   'must be a bigint from 0 to 2^64 - 1',

@@ -14,9 +14,11 @@ import { INSTANCE_MAX } from './layout.ts'
 /** An instance number that this process holds under a lease. */
 export interface HeldInstance {
   readonly instance: number
-  /** Fires before another process can acquire the number. */
+  /** Aborts when the lease ends, before another process can acquire the instance number. */
   readonly signal: AbortSignal
-  /** Reads the clock, so the result is correct even if timers are late. */
+  /**
+   * Returns whether the lease is still valid. It reads the clock, so it is correct even if timers fire late.
+   */
   isHeld(): boolean
   release(): Promise<void>
 }
@@ -27,7 +29,7 @@ export interface InstanceSource {
 }
 
 const LeasedInstanceOptions = v.object({
-  /** Generators of one scope get different numbers. Default `ids`. */
+  /** Generators with the same scope get different instance numbers. Default `ids`. */
   scope: v.optional(storedName(150), 'ids'),
   /** The numbers range from 0 to `count - 1`. Default 1,024. */
   count: v.optional(count(1, INSTANCE_MAX + 1), 1024),

@@ -4,12 +4,12 @@ import { checkId, ID_MAX, permutationKey } from './layout.ts'
 import type { Permutation } from './permutation.ts'
 
 const MultiplicativeKeys = v.object({
-  /** Odd, 1 to 2^64 - 1. */
+  /** An odd number from 1 to 2^64 - 1. */
   multiplier: v.pipe(
     permutationKey,
     v.check((key) => key % 2n === 1n, 'must be odd, or it has no inverse'),
   ),
-  /** 0 to 2^64 - 1. */
+  /** The number that is added after the multiplication, from 0 to 2^64 - 1. */
   offset: permutationKey,
 })
 export type MultiplicativeKeys = v.InferInput<typeof MultiplicativeKeys>
@@ -20,8 +20,8 @@ const PUBLIC: MultiplicativeKeys = { multiplier: 0x9e3779b185ebca87n, offset: 0x
  * `id = multiplier * raw + offset` modulo 2^64. The fastest and weakest permutation: the difference of two
  * consecutive ids reveals the multiplier.
  *
- * Without keys it uses the constants of Python's permid64, and the generator warns. `'public'` omits the
- * warning.
+ * If you pass no keys, it uses the public constants of Python's permid64, and the generator logs a warning.
+ * Pass `'public'` to use these constants without the warning.
  * @throws CONFIG_INVALID for an even multiplier, which has no inverse, and for keys out of range
  */
 export function multiplicative(keys?: MultiplicativeKeys | 'public'): Permutation {
@@ -44,7 +44,8 @@ export function multiplicative(keys?: MultiplicativeKeys | 'public'): Permutatio
     },
     fill(out, at, count, high, low) {
       const first = encode((BigInt(high) << 32n) | BigInt(low))
-      // Consecutive ids differ by the multiplier, so each id costs one 64-bit addition in two 32-bit halves.
+      // Consecutive ids differ by the multiplier, so each id needs only one addition. The 64-bit addition is
+      // done on two 32-bit halves.
       let idLow = Number(first & 0xffffffffn)
       let idHigh = Number(first >> 32n)
       for (let i = at, end = at + 2 * count; i < end; i += 2) {

@@ -11,21 +11,33 @@ import { type OpenSource, RESERVE_MAX, type SequenceSource } from './source.ts'
 
 const PermutedIdsOptions = v.object({
   /**
-   * A number from 0 to 65,535 that no other generator with the same permutation has, or
-   * `leasedInstance(store)`.
+   * The number of this generator, from 0 to 65,535. Generators with the same permutation need different
+   * numbers. Pass `leasedInstance(store)` to get a free number automatically.
    */
   instance: valueThat<number | InstanceSource>(
     `a whole number from 0 to ${INSTANCE_MAX} or a leased instance`,
     (value) =>
       isInstance('instance', value) === true || typeof (value as InstanceSource)?.acquire === 'function',
   ),
-  /** `fileCounter`, `storeCounter`, `redisCounter` or `etcdCounter`. */
+  /**
+   * The counter that supplies sequence numbers: `fileCounter`, `storeCounter`, `redisCounter` or
+   * `etcdCounter`.
+   */
   source: objectWith<SequenceSource>('a counter, such as fileCounter(path),', 'open'),
-  /** Default `multiplicative()`, with a warning that its keys are public. */
+  /**
+   * Converts sequence numbers to ids. The default is `multiplicative()`, which warns that its keys are
+   * public.
+   */
   permutation: v.optional(objectWith<Permutation>('a permutation', 'fill'), () => multiplicative()),
-  /** How many numbers are reserved at a time. A crash skips at most two blocks. Default 4,096. */
+  /**
+   * How many numbers are reserved at a time, as one block. After a crash, at most two blocks remain unused.
+   * Default 4,096.
+   */
   blockSize: v.optional(count(1, RESERVE_MAX), 4096),
-  /** True (the default) reserves the next block while the last quarter of a block is used. */
+  /**
+   * Whether to reserve the next block early, when less than a quarter of the current block is left. Default
+   * true.
+   */
   prefetch: v.optional(flag, true),
   /** Receives warnings. Default: the console, and `process.emitWarning` for the warning about public keys. */
   log,
@@ -55,13 +67,19 @@ export interface PermutedIds extends AsyncDisposable {
   /** @throws CONFIG_INVALID when `id` is not an unsigned 64-bit integer */
   decode(id: bigint): IdParts
 
-  /** Returns the id for `parts`. Use it to publish a database sequence as an id. @throws CONFIG_INVALID */
+  /**
+   * Returns the id for `parts`. Use it to turn a number from a database sequence into a public id.
+   * @throws CONFIG_INVALID
+   */
   encode(parts: IdParts): bigint
 
   /** Fires when the lease on the instance number is lost or the generator is closed. */
   readonly signal: AbortSignal
 
-  /** Releases the file and the lease. Unused reserved numbers become a gap. Idempotent. */
+  /**
+   * Releases the file and the lease. The remaining reserved numbers are never used. It is safe to call this
+   * method more than once.
+   */
   close(): Promise<void>
 }
 
@@ -69,11 +87,11 @@ export interface PermutedIds extends AsyncDisposable {
  * Generates ids from a persistent counter and a permutation. The ids need no clock, and do not reveal how
  * many ids were issued.
  *
- * Ids are unique if the source keeps its reservations, and if generators with the same instance and
+ * Ids are unique if the source never loses a reservation, and if generators with the same instance and
  * permutation use the same source. The source is opened when the first id is requested.
  *
- * As primary keys, the ids scatter inserts like random ids. Prefer the sequence as the key, and `encode` it
- * in your API.
+ * If you use these ids as primary keys, inserts are scattered over the index, as with random ids. It is
+ * better to use the sequence number as the key, and to `encode` it in your API.
  * @throws CONFIG_INVALID with all problems of the options
  */
 export function permutedIds(options: PermutedIdsOptions): PermutedIds {
@@ -182,7 +200,10 @@ class Generator implements PermutedIds {
     throw this.#stop.signal.reason
   }
 
-  /** Reads the clock too, because a suspended process resumes before its timers fire. */
+  /**
+   * Throws if the generator has stopped or its lease has expired. The signal alone is not enough, because a
+   * process that was suspended can run this code before its timers fire.
+   */
   #checkHeld(): void {
     if (this.#opened?.held?.isHeld() === false) this.#lose(this.#opened.held.signal.reason)
     if (this.#stop.signal.aborted) this.#throwStopped()
@@ -204,7 +225,9 @@ class Generator implements PermutedIds {
     return true
   }
 
-  /** Writes up to `count` ids of the current block, starting at index `at`. Returns their number. */
+  /**
+   * Writes up to `count` ids of the current block, starting at index `at`. Returns how many ids were written.
+   */
   #take(halves: Uint32Array, at: number, count: number): number {
     const block = this.#block
     const taken = Math.min(count, block.left)
@@ -225,7 +248,7 @@ class Generator implements PermutedIds {
     return taken
   }
 
-  /** Concurrent callers share one reservation. */
+  /** Reserves the next block of numbers. Concurrent callers wait for the same reservation. */
   #reserve(atLeast = 1): Promise<void> {
     this.#reserving ??= this.#reserveBlock(
       Math.min(RESERVE_MAX, Math.max(this.#options.blockSize, atLeast)),

@@ -11,9 +11,12 @@ export interface RedisCounterClient {
 }
 
 const RedisCounterOptions = v.object({
-  /** The key is `KEY:{INSTANCE}`. Default `holdfast:ids`. */
+  /** The prefix of the Redis key. The full key is `<prefix>:{<instance number>}`. Default `holdfast:ids`. */
   key: v.optional(storedName(), 'holdfast:ids'),
-  /** The lowest number to reserve, for example after a restore or a move from another counter. */
+  /**
+   * The counter never reserves a number below this value. Set it after you restore a backup or switch from
+   * another counter.
+   */
   notBelow: v.optional(sequenceNumber, 0n),
 })
 export type RedisCounterOptions = v.InferInput<typeof RedisCounterOptions>
@@ -32,7 +35,7 @@ redis.call('set', KEYS[1], string.format('%.0f', next + tonumber(ARGV[1])))
 return string.format('%.0f', next)`
 
 /**
- * A counter per instance in Redis.
+ * Keeps one counter per instance number in Redis.
  *
  * Numbers are unique only if Redis loses no write. That requires `appendonly yes` with `appendfsync always`,
  * a `maxmemory-policy` without eviction, and no failover to a lagging replica. Otherwise use the store, etcd

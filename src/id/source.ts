@@ -15,8 +15,8 @@ export interface SequenceSource {
 
 export interface OpenSource {
   /**
-   * Durably reserves `count` consecutive numbers and returns the first. After an error the numbers may be
-   * reserved, but they are never used.
+   * Durably reserves `count` consecutive numbers and returns the first. If the call fails, the counter may
+   * have advanced anyway. Those numbers are then never used.
    * @throws ID_EXHAUSTED
    */
   reserve(count: number): Promise<number>

@@ -11,14 +11,18 @@ import { checkFits, type SequenceSource } from './source.ts'
 const StoreCounterOptions = v.object({
   /** The name of the counter. Default `ids`. */
   name: v.optional(storedName(), 'ids'),
-  /** The lowest number to reserve, for example after a restore or a move from another counter. */
+  /**
+   * The counter never reserves a number below this value. Set it after you restore a backup or switch from
+   * another counter.
+   */
   notBelow: v.optional(sequenceNumber, 0n),
 })
 export type StoreCounterOptions = v.InferInput<typeof StoreCounterOptions>
 
 /**
- * A counter per instance in the table `id_counter`, with one short transaction per block. Generators may
- * share it, even with one instance number, because each block is reserved once.
+ * Keeps one counter per instance number in the table `id_counter`. Each block of numbers is reserved in one
+ * short transaction. Several generators can use the same counter and the same instance number, because no
+ * block is reserved twice.
  *
  * If the reply to COMMIT is lost, the block stays unused. After a restore from a backup, pass `notBelow`.
  * @throws CONFIG_INVALID

@@ -20,7 +20,7 @@ export interface IdText {
   decodeChecked(text: string): bigint
 }
 
-/** Digits only. Use it in JSON, where numbers above 2^53 are rounded. */
+/** Encodes an id as a string of decimal digits. Use it in JSON, because parsers round numbers above 2^53. */
 export const decimal: IdText = {
   name: 'decimal',
   encode(id) {
@@ -65,8 +65,8 @@ const CROCKFORD = '0123456789ABCDEFGHJKMNPQRSTVWXYZ'
 
 /**
  * 13 characters of Crockford's base 32, in upper case. Decoding also accepts lower case, I and L for 1, O for
- * 0, and hyphens, but only ASCII. The check digit (14 characters, modulo 37) detects one wrong character or
- * two swapped neighbours.
+ * 0, and hyphens. It rejects non-ASCII characters. The optional check digit (the id modulo 37) is a 14th
+ * character, and detects one wrong character or two swapped neighbours.
  * @see https://www.crockford.com/base32.html
  */
 export const crockford32: IdText = fixedLengthEncoding({
@@ -75,8 +75,8 @@ export const crockford32: IdText = fixedLengthEncoding({
   length: 13,
   normalize: (text) =>
     text
-      // Only ASCII: `toUpperCase` also converts letters such as U+017F and U+0131 into letters of the
-      // alphabet.
+      // Convert only ASCII letters. `toUpperCase` would also turn invalid characters such as U+017F and
+      // U+0131 into the valid letters S and I.
       .replace(/[a-z]+/g, (letters) => letters.toUpperCase())
       .replace(/(?<=.)-(?=[^-])/g, '')
       .replace(/[IL]/g, '1')
@@ -168,7 +168,8 @@ export interface ReadId {
 
 /**
  * Reads an id as decimal, base62 (11 characters, 12 with check digit) or Crockford (13 or 14), with an
- * optional prefix such as `ORD_`. The length selects the form. Ambiguous text is refused.
+ * optional prefix such as `ORD_`. Unless `form` is given, the encoding is detected from the length, and text
+ * that fits several encodings is rejected.
  * @throws PAYLOAD_INVALID
  */
 export function readId(given: string, form?: ReadId['text']): ReadId {

@@ -8,17 +8,23 @@ import { isMergeable, type MergePolicy } from './policy.ts'
 // biome-ignore lint/suspicious/noExplicitAny: the default must accept collections of every value type
 export interface CollectionOptions<T = any> {
   readonly merge: MergePolicy<T>
-  /** Validates local and received values. Not for a `Mergeable`, which checks its own states. */
+  /** Validates local and received values. Do not set this for a `Mergeable`, which checks its own states. */
   readonly schema?: StandardSchemaV1<unknown, T>
   /**
-   * Whether to `refuse` a write with an outdated context or to keep it as a `sibling`. Default: `sibling` for
-   * `multi-value` and a `Mergeable`, otherwise `refuse`. Such a write is always refused if the record was
-   * deleted.
+   * Decides what happens if the record has changed since the writer read it. `refuse` rejects the write, and
+   * `sibling` stores it as a concurrent version. The default is `sibling` for `multi-value` and for a
+   * `Mergeable`, and otherwise `refuse`. If the record was deleted, such a write is always rejected.
    */
   readonly onStale?: 'refuse' | 'sibling'
-  /** Whether conflicts are logged. Default: true, except for a `Mergeable`, which keeps both sides. */
+  /**
+   * Whether conflicts are logged. Default: true, except for a `Mergeable`, because its merge includes all
+   * concurrent writes.
+   */
   readonly logConflicts?: boolean
-  /** A stale write is refused if the record has this many concurrent versions. Default 16. */
+  /**
+   * A write that is based on an outdated read is refused if the record already has this many concurrent
+   * versions. Default 16.
+   */
   readonly siblingsMax?: number
 }
 

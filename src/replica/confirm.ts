@@ -15,9 +15,9 @@ import type { ResolvedReplica } from './replica-options.ts'
 import type { Change } from './write.ts'
 
 const ConfirmOptions = v.object({
-  /** The number of members that must have the change, including this one. */
+  /** The number of members that must have the change, including this replica. */
   writtenBy: count(1, Number.MAX_SAFE_INTEGER),
-  /** Default 5,000. */
+  /** How long to wait for the other members. Default 5,000. */
   timeoutMs: v.optional(durationMs(), 5_000),
   signal: v.optional(abortSignal),
 })
@@ -80,7 +80,10 @@ export async function waitForMembers(
 const POLL_MIN_MS = 4
 const POLL_MAX_MS = 100
 
-/** Returns whether this store still has the change. If a failover lost it, later pulls did not copy it. */
+/**
+ * Returns whether this store still has the change. A failover can lose the change, and a member that pulled
+ * after the failover has then not received it.
+ */
 async function isStillStored(store: Store, change: Change): Promise<boolean> {
   return hasReceived(store, change, (await loadRecord(store, change)) ?? recordState.empty, change.context)
 }

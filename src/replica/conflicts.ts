@@ -12,21 +12,21 @@ import type { Collection } from './collection.ts'
 import { encodeRecordValue, nameOfPolicy, type Reading, readRecord } from './policy.ts'
 import type { RecordId, RecordState } from './record-state.ts'
 
-/** One side of a conflict, as it was written. */
+/** One of the concurrent versions in a conflict, as it was written. */
 export interface ConflictSide {
   readonly replica: string
   readonly count: number
-  /** An encoded stamp. */
+  /** The time of the write, in the format of `encodeStamp`. */
   readonly at: string
   readonly deleted: boolean
   readonly value?: unknown
 }
 
-/** The policy's decision between the sides. */
+/** The result of applying the merge policy to the conflicting versions. */
 export type ConflictDecision =
   | { readonly kind: 'value'; readonly value: unknown }
   | { readonly kind: 'deleted' }
-  /** `multi-value`: all versions remain until a write replaces them. */
+  /** With the policy `multi-value`, all versions remain until a write replaces them. */
   | { readonly kind: 'siblings'; readonly values: readonly unknown[] }
   /** Your merge function threw. */
   | { readonly kind: 'failed'; readonly message: string }
@@ -91,7 +91,7 @@ export async function logConflict(tx: Transaction, conflict: Omit<Conflict, 'atM
 const ConflictFilter = v.object({
   collection: v.optional(text),
   key: v.optional(text),
-  /** Default 100. */
+  /** The maximum number of conflicts to return. Default 100. */
   limit: v.optional(count(1, 1_000_000), 100),
 })
 export type ConflictFilter = v.InferInput<typeof ConflictFilter>

@@ -29,7 +29,8 @@ export function decodeContext(record: RecordId, text: string): VersionVector {
 }
 
 /**
- * Compares the caller's context `past` with the stored context. `floors` has the highest pruned counts.
+ * Compares the writes that the caller has seen (`past`) with the writes that this store has (`local`).
+ * `floors` holds each member's highest write count in the records that this store has pruned.
  *
  * - `covers`: the caller has seen every stored write.
  * - `stale`: the caller has missed a write.
@@ -50,8 +51,9 @@ export function classifyContext(
 }
 
 /**
- * Returns whether the caller has seen all stored writes. For a pruned record, only an empty context counts,
- * because the store cannot tell whether any other context includes the deletion.
+ * Returns whether the caller has seen all stored writes. If the record has no row, the result is true only if
+ * `past` is empty. The record may have been deleted and pruned, and the store cannot tell whether the caller
+ * has seen that deletion.
  */
 export function covers(past: VersionVector, local: VersionVector): boolean {
   const order = compareVectors(past, local)

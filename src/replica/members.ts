@@ -11,9 +11,15 @@ export interface PeerStatus {
   readonly replica: ReplicaId
   /** The time since the last contact. */
   readonly heardAgoMs: number | null
-  /** The age of our last complete pull. This store has every write that the peer had at that time. */
+  /**
+   * The time since this store's last complete pull from the peer. This store has every write that the peer
+   * had at that time.
+   */
   readonly pulledAgoMs: number | null
-  /** The age of the peer's last complete pull. The peer has every write that this store had at that time. */
+  /**
+   * The time since the peer's last complete pull from this store. The peer has every write that this store
+   * had at that time.
+   */
   readonly hasOursAgoMs: number | null
 }
 
@@ -22,7 +28,8 @@ type Instant = (typeof INSTANTS)[number]
 
 /**
  * Checks that this store is the replica `id`, and stores the id on first use. Returns true if the id was
- * already stored. After false, the caller must check again next time, because the insert may be rolled back.
+ * already stored. If it returns false, the caller must check again in its next transaction, because the
+ * insert may be rolled back.
  * @throws CONFIG_INVALID if the store is another replica
  */
 export async function identify(tx: Transaction, id: ReplicaId): Promise<boolean> {
@@ -30,7 +37,7 @@ export async function identify(tx: Transaction, id: ReplicaId): Promise<boolean>
   if (found !== undefined) return assertSelf(found, id)
   const { dialect } = tx.store
   const table = tx.store.table('replica_member')
-  // If two processes store different ids concurrently, the partial unique index accepts one.
+  // If two processes store different ids concurrently, the partial unique index lets only one insert succeed.
   await tx.execute(
     dialect.insertSelect(table, ['replica', 'is_self'], sql`select ${id}, 1 where 1 = 1`, {
       onConflict: 'ignore',
@@ -61,7 +68,7 @@ function assertSelf(found: string | undefined, id: ReplicaId): true {
   })
 }
 
-/** Returns the floor of each member: its highest count in any record that this store has pruned. */
+/** Returns each member's highest write count in the records that this store has pruned (`count_floor`). */
 export async function readFloors(on: Store | Transaction): Promise<VersionVector> {
   const store = 'store' in on ? on.store : on
   const rows = await on.query<{ replica: string; count_floor: unknown }>(
@@ -70,7 +77,10 @@ export async function readFloors(on: Store | Transaction): Promise<VersionVector
   return new Map(rows.map((row) => [row.replica, Number(row.count_floor)]))
 }
 
-/** Raises the floors to the counts in `pruned`. The caller deletes those records in the same transaction. */
+/**
+ * Raises each member's `count_floor` to its count in `pruned`, the merged version vector of the pruned
+ * records. The caller deletes those records in the same transaction.
+ */
 export async function raiseFloors(tx: Transaction, pruned: VersionVector): Promise<void> {
   const table = tx.store.table('replica_member')
   for (const [replica, count] of [...pruned].sort(([a], [b]) => (a < b ? -1 : 1))) {
@@ -83,8 +93,8 @@ export async function raiseFloors(tx: Transaction, pruned: VersionVector): Promi
 }
 
 /**
- * Stores the time of a contact or pull (default: now, on the store's clock). A later stored time is kept,
- * unless it is in the future.
+ * Stores the time of a contact or pull (default: now, on the store's clock). Does not overwrite a later time,
+ * unless that time is in the future.
  */
 export async function recordPeerTime(
   on: Store | Transaction,
@@ -102,7 +112,10 @@ export async function recordPeerTime(
   )
 }
 
-/** Clears times that are in the future. When the clock reached them, they would look like a recent pull. */
+/**
+ * Clears stored times that are in the future. Otherwise, once the clock reaches such a time, it would wrongly
+ * look as if a pull had just happened.
+ */
 export async function deleteFutureInstants(store: Store): Promise<void> {
   for (const column of INSTANTS.map((instant) => sql.ident(instant))) {
     await store.execute(
@@ -139,8 +152,9 @@ export async function readStoreNow(store: Store): Promise<number> {
 }
 
 /**
- * Returns a number that the next count of this replica must exceed, so that no dot is reused. The stored
- * floor covers pruned records. The store's time in microseconds covers writes lost in a failover or restore.
+ * Returns a number that the next write count of this replica must exceed, so that no count is used twice. It
+ * is the larger of two values. `count_floor` protects the counts of pruned records. The store's time in
+ * microseconds protects the counts of writes that were lost in a failover or restore.
  */
 export async function readCountFloor(tx: Transaction, replica: ReplicaId): Promise<number> {
   const { store } = tx

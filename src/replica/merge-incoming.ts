@@ -13,9 +13,15 @@ import { logNewConflict } from './write.ts'
 interface IncomingState {
   readonly record: RecordId
   readonly state: RecordState
-  /** A message older than `ageMaxMs` does not create a record, because the record may have been pruned. */
+  /**
+   * A message older than `ageMaxMs` does not create a record, because the record may have been deleted and
+   * pruned since the message was sent.
+   */
   readonly oldest?: { readonly at: Stamp; readonly ageMaxMs: number }
-  /** A pulled deletion does not create a row, because this store may have pruned it. */
+  /**
+   * True if the state comes from a pull. A deleted record then does not get a new row, because this store may
+   * already have pruned that row.
+   */
   readonly pulled?: boolean
 }
 
@@ -89,7 +95,10 @@ async function checkVersions(
   }
 }
 
-/** Reports if the peer has writes of this replica that are missing here, as after a restore from a backup. */
+/**
+ * Calls `onLostWrites` if the peer has writes that this replica made but no longer has. This can happen after
+ * a restore from a backup.
+ */
 async function detectLostWrites(
   { options, onLostWrites }: MergeSettings,
   tx: Transaction,

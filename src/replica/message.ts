@@ -3,7 +3,7 @@ import { isName } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { type RecordId, type RecordState, recordState } from './record-state.ts'
 
-/** A message between members, sent on the topic of their set. A `pulse` is a heartbeat. */
+/** A message between members, sent on the topic of their replica set. A `pulse` is a heartbeat. */
 type ReplicaMessage =
   | ({
       readonly kind: 'change'
@@ -41,7 +41,10 @@ export function encodeReplicaMessage(message: ReplicaMessage): object {
   }
 }
 
-/** Ignores unknown fields, because a newer version may add fields. @throws PAYLOAD_INVALID */
+/**
+ * Decodes a message. Ignores unknown fields, because a newer Holdfast version may add fields.
+ * @throws PAYLOAD_INVALID
+ */
 export function decodeReplicaMessage(json: unknown): ReplicaMessage {
   const message = Object(json) as Record<string, unknown>
   if (message.v !== 1) throw malformed('$.v', 'must be 1, the only supported protocol version')

@@ -32,7 +32,10 @@ export type PeerQuestion = {
   readonly from: ReplicaId
 } & PeerQuestionBody
 
-/** One checksum per bucket, in the form `<number of records>:<sum of their digests>`. */
+/**
+ * One checksum per bucket (a group of records, chosen by hash), in the form
+ * `<number of records>:<sum of their digests>`.
+ */
 export type BucketSums = readonly string[]
 
 interface SumsAnswer {

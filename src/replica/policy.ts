@@ -28,7 +28,10 @@ export type MergePolicy<T = any> = 'last-writer-wins' | 'multi-value' | Mergeabl
 /** The result of applying the merge policy to a record's versions. */
 export interface Reading<T = unknown> {
   readonly exists: boolean
-  /** Undefined if the record does not exist, or if `multi-value` has several values. */
+  /**
+   * The merged value. Undefined if the record does not exist, or if a `multi-value` record has several
+   * values.
+   */
   readonly value: T | undefined
   /** The concurrent values. Only `multi-value` can have several. */
   readonly values: readonly T[]
@@ -43,7 +46,8 @@ export function nameOfPolicy(policy: MergePolicy): string {
 }
 
 /**
- * Applies the merge policy to the siblings. Replicas with the same siblings get the same result.
+ * Applies the merge policy to the concurrent versions of a record. Replicas that have the same versions get
+ * the same result.
  * @throws REPLICA_MERGE_FAILED if a custom merge function throws
  * @throws PAYLOAD_INVALID if a `Mergeable` cannot decode a stored value
  */
@@ -81,7 +85,8 @@ function versionsOf<T>(state: RecordState, policy: MergePolicy<T>): RecordVersio
 }
 
 /**
- * Returns the version with the highest stamp. If stamps are equal (a reused replica id), the last dot wins.
+ * Returns the version with the highest stamp. Stamps can be equal if a replica id was reused. The version
+ * that comes last in the list then wins.
  */
 function latest<T>(versions: readonly RecordVersion<T>[]): RecordVersion<T> | undefined {
   let last: RecordVersion<T> | undefined

@@ -1,5 +1,5 @@
 /**
- * Pruning of tombstones, the rows that remain of deleted records.
+ * Pruning of tombstones, the rows that mark deleted records.
  *
  * If a tombstone were pruned too early, a late message or a pull from an outdated member would restore the
  * record. A tombstone therefore stays until every member has pulled it, and all earlier messages are older
@@ -23,7 +23,10 @@ interface Pruned {
   readonly acks: number
 }
 
-/** A safety margin. It must exceed the longest transaction and the allowed clock drift between members. */
+/**
+ * Deleted records are kept for this additional time, as a safety margin. It must exceed the longest
+ * transaction and the allowed clock drift between members.
+ */
 export const PRUNE_MARGIN_MS = 600_000
 const ACK_KEPT_MS = 86_400_000
 const BATCH = 500
@@ -69,8 +72,9 @@ export async function prune(
 }
 
 /**
- * Deletes the rows and raises the floors in one transaction. A concurrent writer either waits, finds no row
- * and reads the new floor, or locks the row first, in which case this batch skips it.
+ * Deletes a batch of tombstones and raises `count_floor` in the same transaction. If this transaction locks a
+ * row first, a concurrent writer waits and then reads the new `count_floor`. If the writer locks the row
+ * first, this batch skips the row.
  */
 async function pruneBatch(tx: Transaction, beforeMs: number): Promise<number> {
   const { store } = tx

@@ -39,12 +39,13 @@ import { readSums } from './serve-pull.ts'
 
 export interface PullReport {
   readonly peer: ReplicaId
-  /** The number of buckets whose checksums differed. */
+  /** The number of buckets (groups of records) whose checksums differed between the two stores. */
   readonly differing: number
   /** The number of records that this pull has changed. */
   readonly merged: number
   /**
-   * The number of records with an invalid value or a stamp too far ahead. Above 0, the pull is incomplete.
+   * The number of records that were rejected because of an invalid value or a timestamp too far in the
+   * future. If this number is not 0, the pull is incomplete.
    */
   readonly refused: number
 }
@@ -66,7 +67,7 @@ type Ask = (question: PeerQuestionBody) => Promise<unknown>
 export async function pull(settings: PullSettings): Promise<PullReport> {
   const { store, peer } = settings
   const ask = createAsk(settings)
-  // The pull includes everything that the peer committed before this instant.
+  // The pull includes everything that the peer committed before `ours.atMs`.
   const ours = await readSums(store)
   const theirs = decodeSums(await ask({ ask: 'sums' }))
   if (theirs.replica !== peer) {

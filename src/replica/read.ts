@@ -13,9 +13,12 @@ import { loadRecord } from './record-rows.ts'
 import { type RecordId, type RecordState, recordState } from './record-state.ts'
 
 const ReadOptions = v.object({
-  /** The context of an earlier read or write at any replica. The result is at least as new. */
+  /**
+   * The context of an earlier read or write at any replica. The result includes all writes that this context
+   * includes.
+   */
   atLeast: v.optional(text),
-  /** How long to wait for `atLeast`. Default 0. */
+  /** How long to wait until the writes in `atLeast` have reached this replica. Default 0. */
   waitMs: v.optional(durationMs({ min: 0 }), 0),
   signal: v.optional(abortSignal),
 })

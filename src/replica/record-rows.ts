@@ -29,8 +29,8 @@ export async function loadRecord(
  *
  * The row stays locked until COMMIT, so each writer sees the result of the previous writer. If two writers
  * create a record concurrently, one insert has no effect, and that writer reads the row and calls `change`
- * again. Above read committed, the database aborts that writer's transaction instead, and the store retries
- * it. SQLite has only one writer at a time.
+ * again. At isolation levels stronger than read committed, the database aborts that writer's transaction
+ * instead, and the store retries it. SQLite has only one writer at a time.
  */
 export async function changeRecord(
   tx: Transaction,

@@ -42,11 +42,13 @@ export interface RecordId {
 interface RecordWrite {
   readonly replica: ReplicaId
   readonly nowMs: number
-  /** The writer's context. Default: the context of the record. */
+  /** The writes that the writer has seen. Default: all writes that the stored record includes. */
   readonly past?: VersionVector | undefined
-  /** Undefined for a deletion. */
+  /** The value to write, or undefined to delete the record. */
   readonly value: { readonly json: unknown } | undefined
-  /** The new count will exceed this number, so that the dot of a pruned or lost write is not reused. */
+  /**
+   * The count of the new write will exceed this number, so that it differs from all pruned or lost writes.
+   */
   readonly countFloor: number
   /** How far a stamp may be ahead of `nowMs` before other members refuse it. Default: no limit. */
   readonly driftMaxMs?: number
@@ -71,7 +73,7 @@ export function writeRecord(state: RecordState, write: RecordWrite): RecordState
   return recordState.write(aboveFloor(state, replica, countFloor), replica, version, past)
 }
 
-/** Raises the count of `replica` in the context to `floor`, so that the next dot exceeds `floor`. */
+/** Raises the count of `replica` in the context to `floor`, so that its next write gets a higher count. */
 function aboveFloor(state: RecordState, replica: ReplicaId, floor: number): RecordState {
   if ((state.context.get(replica) ?? 0) >= floor) return state
   return { ...state, context: new Map(state.context).set(replica, floor) }
@@ -123,7 +125,8 @@ export function digestOf(
 }
 
 /**
- * Returns a short hash of the record id. It is the key of change messages, and ties a context to its record.
+ * Returns a short hash of the record id. Change messages use it as their key. An encoded context contains it
+ * too, so that the context cannot be used for another record.
  */
 export function hashRecordId({ collection, key }: RecordId): string {
   return createHash('sha256')

@@ -15,9 +15,12 @@ export interface ReplicaOptions<C extends Collections> {
    */
   readonly members: readonly ReplicaId[]
   readonly collections: C
-  /** Separates sets of replicas on one broker. At most 40 characters. Default `default`. */
+  /**
+   * The name of this set of replicas. Sets that share a broker need different names. At most 40 characters.
+   * Default `default`.
+   */
   readonly set?: string
-  /** The largest value, in bytes as JSON. Default 64 KiB; at most 1 MiB. */
+  /** The maximum size of a value in bytes, encoded as JSON. Default 64 KiB; at most 1 MiB. */
   readonly valueLimitBytes?: number
   /** How far the stamp of a received write may be ahead of this machine's clock. Default 60,000. */
   readonly driftMaxMs?: number

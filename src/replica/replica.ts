@@ -39,7 +39,8 @@ export interface Replica<C extends Collections = any> {
 
   /**
    * Writes a record and publishes the change, both in the caller's transaction. Replaces the versions in
-   * `context` (default: all stored versions). The value of a `Mergeable` is merged with them.
+   * `context` (default: all stored versions). If the collection uses a `Mergeable`, the value is merged with
+   * the stored versions instead.
    * @throws REPLICA_STALE_CONTEXT, REPLICA_BEHIND, REPLICA_SIBLINGS, PAYLOAD_INVALID: nothing was written
    */
   put<Name extends keyof C & string>(
@@ -84,15 +85,16 @@ export interface Replica<C extends Collections = any> {
   ): Promise<FoundRecord<ValueOf<C, Name>>>
 
   /**
-   * Waits until enough members are known to have the change. Call it after COMMIT. Without `confirm: true` in
-   * the write, it waits for their next pulls.
-   * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`: the write is not undone, and may still reach the others
+   * Waits until enough members are known to have the change. Call it after COMMIT. If the write did not set
+   * `confirm: true`, the members confirm the change only with their next pull.
+   * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`: the write is not undone, and may still reach the other
+   *   members
    */
   confirmed(change: Change, options: ConfirmOptions): Promise<readonly ReplicaId[]>
 
   /**
-   * Merges one message of a member in the caller's transaction. Idempotent. `start` calls it for the broker's
-   * messages.
+   * Merges a message from another member, in the caller's transaction. Merging a message twice is harmless.
+   * After `start`, the replica calls this method for each message from the broker.
    * @throws PAYLOAD_INVALID, CLOCK_DRIFT: nothing was merged
    */
   receive(tx: Transaction, payload: unknown, options?: ReceiveOptions): Promise<Merged | undefined>
@@ -141,7 +143,7 @@ class StoreReplica implements Replica {
     this.members = options.members
     this.outbox = createOutbox(store, {
       name: outboxName(options.set),
-      // A message contains all siblings of a record and their context.
+      // The limit is larger than one value, because a message contains all concurrent versions of a record.
       payloadLimitBytes: 32 * options.valueLimitBytes + 1_048_576,
     })
   }
@@ -174,7 +176,8 @@ class StoreReplica implements Replica {
     checkArguments('replica.update', isFunction('the change', change))
     const decide: ComputeValue = async (local) => {
       const { value = isMergeable(merge) ? merge.empty : undefined, values } = readRecord(local, merge)
-      // The write would replace values that `change` has not seen.
+      // `change` receives only one value. If there are several, the write would replace values that `change`
+      // has not seen.
       if (values.length > 1)
         throw new HoldfastError('REPLICA_SIBLINGS', { collection: name, siblings: values.length })
       const next = await change(value as never)

@@ -58,7 +58,8 @@ export function startReplica(
 
 class RunningReplica implements Running {
   /**
-   * Waits for the relay and the consumer. It does not wait for peers, because a replica works without peers.
+   * Resolves when the relay and the consumer are ready. It does not wait for peers, because a replica works
+   * without peers.
    */
   readonly ready: Promise<void>
   readonly #part: Background
@@ -191,7 +192,7 @@ class RunningReplica implements Running {
     const { concurrency, ttlMs, peers, messageAgeMaxMs } = this.#given
     const { store } = this.#parts
     const log = withInfoAsDebug(this.#parts.log)
-    // Without links to peers no deleted record is pruned, so a message of any age can be merged.
+    // If no peers are configured, deleted records are never pruned, so a message of any age can be merged.
     const ageMaxMs = Object.keys(peers).length > 0 ? messageAgeMaxMs : undefined
     const relay = this.#replica.outbox.relay({ broker, ttlMs, log })
     const inbox = createInbox(store, { windowMs: INBOX_WINDOW_MS, payloadLimitBytes: 268_435_456 })
@@ -229,7 +230,8 @@ function periodic(name: string, everyMs: number, work: (signal: AbortSignal) => 
 }
 
 /**
- * Runs `part` until `life` stops, and lets it drain until `life` aborts. Rethrows the error if `part` fails.
+ * Runs `part` until `life.stopping` fires. `part` can then finish its current work until `life.aborting`
+ * fires. Rethrows the error if `part` fails.
  */
 async function runWithin(life: Life, part: Background): Promise<void> {
   void aborted(life.aborting).then(() => part.stop({ drainMs: 0 }))

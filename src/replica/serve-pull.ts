@@ -10,7 +10,7 @@ import type { ResolvedReplica } from './replica-options.ts'
 
 /** The maximum number of records in one page of vectors. */
 const PAGE = 1_000
-/** A `states` response ends with the first record that takes it over this size. */
+/** Once a `states` response exceeds this size, no further records are added to it. */
 const STATES_BYTES = 4_194_304
 
 /**

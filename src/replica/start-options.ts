@@ -43,11 +43,14 @@ const ReplicaStartOptions = v.object({
   messageAgeMaxMs: v.optional(ageMs, 86_400_000),
   /** How long conflicts are kept. Default: 30 days. */
   conflictsKeptMs: v.optional(ageMs, 2_592_000_000),
-  /** Default 60,000. */
+  /** How often old tombstones, conflicts and acknowledgements are deleted. Default 60,000. */
   pruneEveryMs: v.optional(durationMs(), 60_000),
   /** How many messages are merged concurrently. Default 16. */
   concurrency: v.optional(count(1, 10_000), 16),
-  /** How long a crashed process keeps its partitions. Default 10,000. */
+  /**
+   * The lease duration of the relay and the consumer. If a process crashes, another process can take over its
+   * work after this time. Default 10,000.
+   */
   ttlMs: v.optional(durationMs(), 10_000),
   /** Default: the logger of the replica. */
   log: v.optional(log.wrapped),

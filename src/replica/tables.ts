@@ -15,8 +15,8 @@ import type { TableSet } from '../store/migrations.ts'
  * - `pulled_at_ms`: the start of our last complete pull from the member
  * - `has_ours_at_ms`: when the member read our checksums in its last complete pull
  *
- * `replica_conflict` is the conflict log. `id` is a hash of the record id and dots, which prevents
- * duplicates.
+ * `replica_conflict` is the conflict log. `id` is a hash of the ids of the record and of the conflicting
+ * writes, so a conflict is stored only once.
  *
  * `replica_ack` lists the members that have merged a change that was written with `confirm: true`.
  */

@@ -31,7 +31,7 @@ export const WriteOptions = v.object({
    * Asks the members to acknowledge the change, so that `confirmed` need not wait for a pull. Default false.
    */
   confirm: v.optional(flag),
-  /** Overrides the option of the collection. */
+  /** Overrides the collection's `onStale` option for this write. */
   onStale: v.optional(oneOf('refuse', 'sibling')),
 })
 export type WriteOptions = v.InferInput<typeof WriteOptions>
@@ -50,7 +50,8 @@ interface ReplicaWriter {
 }
 
 /**
- * Computes the new value from the locked state. Returns `{ value: undefined }` to delete, undefined to skip.
+ * Computes the new value from the state of the locked record. Returns `{ value: undefined }` to delete the
+ * record, or undefined to leave it unchanged.
  */
 export type ComputeValue = (
   local: RecordState,
@@ -124,9 +125,9 @@ export async function write(
 }
 
 /**
- * Returns the writer's context after the write. A vector cannot include a write without the earlier writes of
- * the same replica. A writer that has missed one of them keeps its old context, and must read to see its own
- * write.
+ * Returns the version vector of the writes that the writer has seen, normally including the new write.
+ * However, a vector that includes a write also includes all earlier writes of the same replica. If the writer
+ * has missed such an earlier write, it therefore gets its old vector back, and must read the record again.
  */
 function seenAfter(
   after: RecordState,
@@ -182,7 +183,10 @@ async function checkWriterContext(
   return past
 }
 
-/** Returns whether the record was deleted after the writer read it. Such a write would undo the deletion. */
+/**
+ * Returns whether the record was deleted after the writer read it. Writing a value would then undo the
+ * deletion.
+ */
 function missesDeletion(past: VersionVector, local: RecordState, { merge }: Collection): boolean {
   if (past.size === 0 || covers(past, local.context)) return false
   return merge === 'last-writer-wins' ? !readRecord(local, merge).exists : isTombstone(local)

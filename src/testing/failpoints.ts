@@ -16,7 +16,7 @@ import { count, type EntriesOf, resolveOptions } from '../core/option-schemas.ts
 export type FailpointAction = 'kill' | 'stop' | 'throw' | 'pause' | ((name: string) => void | Promise<void>)
 
 export interface ArmOptions {
-  /** The number of hits to ignore before the action first runs. Default 0. */
+  /** How many times the code passes the failpoint before the action first runs. Default 0. */
   readonly skip?: number
   /** The maximum number of times that the action runs. Unlimited by default. */
   readonly times?: number
@@ -29,11 +29,11 @@ const Options = v.object({
 
 export interface ArmedFailpoint {
   readonly name: string
-  /** How often the code has reached the failpoint, including skipped hits. */
+  /** How often the code has reached the failpoint, including the times when the action did not run. */
   readonly hits: number
   /** Resolves when the action first runs, unless the action kills the process. */
   readonly reached: Promise<void>
-  /** Resumes all paused callers. Later hits no longer run the action. */
+  /** Resumes all paused callers. The action does not run again when the code next reaches the failpoint. */
   resume(): void
   disarm(): void
 }
@@ -132,13 +132,16 @@ export const failpoints = {
     return point
   },
 
-  /** Starts counting the hits of all failpoints, whether or not they are armed. */
+  /** Starts counting how often the code reaches each failpoint, including failpoints without an action. */
   record(): void {
     recorded = new Map()
     updateHook()
   },
 
-  /** Returns the number of hits per failpoint since `record`, ordered by first hit. */
+  /**
+   * Returns how often each failpoint was reached since `record`, in the order in which they were first
+   * reached.
+   */
   hits(): ReadonlyMap<string, number> {
     return new Map(recorded)
   },

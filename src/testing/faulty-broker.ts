@@ -45,7 +45,7 @@ export interface FaultyBrokerOptions {
   readonly lose?: number
   /** The seed for the random faults. Default 1. */
   readonly seed?: number
-  /** Overrides `seed`. */
+  /** A source of random numbers. If it is set, `seed` is ignored. */
   readonly random?: () => number
   readonly clock?: Clock
   /** Called for each injected fault. */
@@ -133,7 +133,10 @@ export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Brok
     [Symbol.asyncDispose]: () => broker.close(),
   }
 
-  /** Loses confirmations. After one is lost, later messages with the same key must be `unknown` too. */
+  /**
+   * Simulates lost confirmations by changing random results to `unknown`. All later messages in the batch
+   * that have the same key then become `unknown` too.
+   */
   function loseAnswers(batch: readonly Message[], results: readonly PublishResult[]): PublishResult[] {
     const unknownKeys = new Set<string>()
     return results.map((result, i) => {

@@ -25,7 +25,7 @@ export interface BrokenLaw {
  * Checks the merge laws for every state, pair and triple. Returns the first violation, or undefined.
  *
  * Takes O(n³) merges for n states. All states must come from the same execution. The laws need not hold for
- * states that can never coexist, such as two states that have different values for the same dot.
+ * states that can never coexist, such as two states that have different values for the same write id.
  */
 export function brokenMergeLaw<S>(kind: Mergeable<S>, states: readonly S[]): BrokenLaw | undefined {
   checkArguments(
@@ -115,10 +115,12 @@ const RunParameters = v.object({
 })
 
 /**
- * Uses fast-check to test the merge laws of a type on random runs of three replicas. To provoke ties, half of
- * the operations are applied at two replicas. Throws with the smallest run that violates a law.
+ * Uses fast-check to test the merge laws of a type on random runs of three replicas. To produce equal values
+ * at different replicas, half of the operations are applied at two replicas. Throws with the smallest run
+ * that violates a law.
  *
- * @param options.operations a fast-check arbitrary. Use few distinct values, so that operations conflict.
+ * @param options.operations a fast-check generator (arbitrary) of operations. Use few distinct values, so
+ *   that operations conflict.
  */
 export function assertMergeLaws<S, Op>(
   fc: FastCheckLike,

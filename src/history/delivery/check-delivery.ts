@@ -12,7 +12,7 @@ import type { Anomaly, InvolvedOperation, Verdict } from '../verdict.ts'
 export interface CheckDeliveryOptions {
   /** Allows a message to be delivered more than once (at-least-once delivery). Default false. */
   readonly allowDuplicates?: boolean
-  /** Accepted as in the other checks, but never called, because this check does not search. */
+  /** This check is fast and never calls this function. The option exists only to match the other checks. */
   readonly expired?: () => boolean
 }
 
@@ -27,7 +27,7 @@ interface Message {
   readonly key: string | undefined
   status: 'ok' | 'info' | 'fail'
   readonly sentAt: number
-  /** The position of the response, or `Infinity` without a response. */
+  /** The position in the history at which the publish succeeded, or `Infinity` if no success was recorded. */
   completedAt: number
   readonly sent: HistoryEvent
 }
@@ -47,7 +47,8 @@ interface Delivery {
  *   received B first. Only first deliveries count.
  * - `phantom`: the message was delivered, but its publish is missing, failed or started later.
  *
- * An `info` delivery may have happened. If a message has only such deliveries, the verdict is `unknown`.
+ * A delivery of type `info` has an unknown outcome. If a message has only such deliveries, the verdict is
+ * `unknown`.
  * @throws HISTORY_MALFORMED if an event has no id, or two messages have the same id
  */
 export function checkDelivery(events: readonly HistoryEvent[], options: CheckDeliveryOptions = {}): Verdict {
@@ -197,7 +198,10 @@ function indexEvents(events: readonly HistoryEvent[]): {
   return { messages, groups, operations }
 }
 
-/** Returns pairs of messages with the same key that were first delivered in reverse publish order. */
+/**
+ * Returns the pairs of messages that have the same key and were delivered in the wrong order. Only the first
+ * delivery of each message counts.
+ */
 function reordered(
   messages: ReadonlyMap<string, Message>,
   confirmed: ReadonlyMap<string, readonly Delivery[]>,
@@ -213,7 +217,8 @@ function reordered(
   }
   const pairs: [string, string][] = []
   for (const entries of byKey.values()) {
-    // A message is reordered if its publish completed before an already delivered message was sent.
+    // Message A is out of order if it was delivered after message B, although the publish of A completed
+    // before the publish of B started.
     entries.sort((a, b) => a.at - b.at)
     let latest = entries[0] as (typeof entries)[number]
     for (const entry of entries) {

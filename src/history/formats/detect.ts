@@ -7,7 +7,7 @@ export type Format = (typeof FORMATS)[number]
  * Porcupine's key-value logs are EDN in which each map has `:key` and `:f` is get, put or append.
  */
 export function detectFormat(head: Uint8Array): Format | undefined {
-  // Cobra: a letter, an 8-byte number, and the next record's letter.
+  // A Cobra log starts with the letter S and an 8-byte number, followed by the letter of the next record.
   if (head[0] === 0x53 && 'SWRC'.includes(String.fromCharCode(head[9] ?? 0x53))) {
     if (head.length >= 9 && head.subarray(0, 9).includes(0)) return 'cobra'
   }

@@ -21,7 +21,8 @@ export function parseEdnHistory(text: string): HistoryEvent[] {
     const { f } = value as { f?: unknown }
     const name = typeof f === 'string' ? f.replace(/^.*\/(?=.)/, '') : f
     const event = eventOf({ ...value, ...(f === undefined ? {} : { f: name }) }, line)
-    // ##Inf and ##NaN are harmless in nemesis events and error details, because those are never compared.
+    // Allow ##Inf and ##NaN in events of the fault injector and in error details, because the check never
+    // compares those values.
     if (incomparable !== undefined && isClient(event.process) && !comparable(event)) throw incomparable
     return event
   })

@@ -1,10 +1,16 @@
 import { malformedHistory } from '../errors.ts'
 
-/** An EDN form and its first line. Keywords and symbols become strings, without the colon. */
+/**
+ * A parsed EDN value (a form) and the line on which it starts. Keywords and symbols become strings, without
+ * the colon.
+ */
 interface EdnForm {
   readonly value: unknown
   readonly line: number
-  /** Set if the form contains ##Inf or ##NaN. The caller throws it if the value must be compared. */
+  /**
+   * An error that is set if the form contains ##Inf or ##NaN. The caller throws this error if the check needs
+   * to compare the value.
+   */
   readonly incomparable?: Error
 }
 

@@ -41,7 +41,7 @@ const LINE = /^INFO\s+jepsen\.util\s+-\s+(\S+)\s+:(invoke|ok|fail|info)\s+:(\S+)
 function eventOfLine(content: string, line: number): HistoryEvent | undefined {
   const match = LINE.exec(content)
   if (match === null) {
-    // Other loggers and the nemesis write into the same file.
+    // Other loggers and Jepsen's fault injector (the nemesis) write into the same file.
     if (/^(INFO|WARN|DEBUG)\b/.test(content) && !/jepsen\.util\s+-\s+\d/.test(content)) return undefined
     throw malformedHistory(
       line,

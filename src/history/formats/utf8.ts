@@ -16,7 +16,10 @@ export function decodeUtf8(bytes: Uint8Array, line = 1): string {
   }
 }
 
-/** In UTF-8, the newline byte is never part of another character, so each line can be decoded separately. */
+/**
+ * Counts the lines before the first invalid line. Each line can be decoded separately, because in UTF-8 the
+ * newline byte is never part of another character.
+ */
 function linesBeforeFault(bytes: Uint8Array): number {
   for (let [from, lines] = [0, 0]; ; lines++) {
     const end = bytes.indexOf(NEWLINE, from)

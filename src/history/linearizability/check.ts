@@ -25,7 +25,7 @@ export interface CheckLinearizableOptions {
   readonly initial?: unknown
   /** Returns true when time is up. The verdict is then `unknown`, unless an anomaly was already found. */
   readonly expired?: () => boolean
-  /** Limits the configurations that the search keeps in memory. Default 4 million, about 100 MB. */
+  /** The maximum number of search states (configurations) in memory. Default 4 million, about 100 MB. */
   readonly configurationsMax?: number
   /** The word before a position in messages, as in `line 12` or `operation 12`. Default `line`. */
   readonly unit?: string
@@ -48,7 +48,10 @@ const Options = v.object({
 } satisfies EntriesOf<CheckLinearizableOptions>)
 
 const ANOMALIES_MAX = 16
-/** A lower limit for searches that only locate the longest linearizable prefix of an invalid history. */
+/**
+ * The maximum number of search states if the history is already known to be invalid. It is smaller than
+ * usual, because the search then only looks for the longest linearizable prefix.
+ */
 const PREFIX_CONFIGURATIONS_MAX = 100_000
 
 /**
@@ -238,8 +241,9 @@ function checkPart(
 }
 
 /**
- * Returns the operation that ends the longest linearizable prefix. This can be later than `stuck`, because
- * the search already used the results of operations in flight. A prefix does not contain those results yet.
+ * Returns the first operation whose response makes the history non-linearizable. It can come after `stuck`,
+ * the operation at which the search failed. The reason is that the search also used the results of operations
+ * that were still running, and a prefix of the history does not contain those results.
  */
 function findPrefixEnd(
   operations: readonly Operation[],

@@ -1,15 +1,16 @@
 // biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 import type { OptionalUses } from './optional-uses.ts'
 
-/** The offsets of the fields in a row. The mask takes all remaining words. */
+/** The offsets of the fields in a row. The bit mask starts at `MASK` and fills the rest of the row. */
 export const STATE = 0
 export const USE = 1
 export const MASK = 2
 
 /**
- * A set of configurations. A configuration has a model state, the optional operations that it has used, and
- * a bit mask of the operations in flight that have taken effect. If two configurations differ only in that
- * one has used additional optional operations, that configuration is redundant.
+ * A set of search states, called configurations. Each consists of a model state, a bit mask of the running
+ * operations that have taken effect, and the optional operations that have taken effect. An operation is
+ * optional if it got no response. Configuration A is redundant if it equals configuration B, except that A
+ * has applied additional optional operations.
  *
  * Row `i` starts at `data[i * stride]`. A redundant row has the state -1.
  */
@@ -44,7 +45,10 @@ export class Configurations {
     return at
   }
 
-  /** Adds the drafted row, unless an existing row makes it redundant. Returns whether it was added. */
+  /**
+   * Adds the row that `draft` reserved, unless an existing row makes it redundant. Returns whether it was
+   * added.
+   */
   add(): boolean {
     const { data, stride } = this
     const at = this.length * stride

@@ -9,7 +9,10 @@ import type { FastFailure } from './unique-register.ts'
 
 const INVOLVED_MAX = 24
 
-/** Builds the anomaly for a failed fast check, with the longest linearizable prefix if it is found. */
+/**
+ * Builds the anomaly for a violation that a specialized algorithm found. Includes the longest linearizable
+ * prefix of the history if that prefix can be determined.
+ */
 export function explainFault(
   operations: readonly Operation[],
   { explanation, operations: involved }: FastFailure,
@@ -51,7 +54,7 @@ export function explainStuck(
   }: {
     /** The possible states of the object at the operation's response. Empty if they are unknown. */
     readonly states: readonly unknown[]
-    /** Whether the longest linearizable prefix is known to end just before that response. */
+    /** Whether the longest linearizable prefix is known to end just before the operation's response. */
     readonly endsPrefix: boolean
     readonly unit: string
   },

@@ -39,7 +39,8 @@ export function checkGrowOnlySet(operations: readonly Operation[]): FastCheckRes
   reads.sort(
     (a, b) => a.elements.size - b.elements.size || operations[a.at]!.invokedAt - operations[b.at]!.invokedAt,
   )
-  // Reads of the r-th distinct content get place 2r + 1. The adds that they see first get place 2r.
+  // `place` is the rank of each operation in the required order. All reads that return the r-th smallest set
+  // get rank 2r + 1. The adds of the elements that are new in that set get rank 2r.
   const place = new Int32Array(operations.length).fill(-1)
   let r = -1
   let before: ReadonlySet<string> | undefined
@@ -71,10 +72,10 @@ export function checkGrowOnlySet(operations: readonly Operation[]): FastCheckRes
   return checkRealTime(operations, place)
 }
 
-/** Finds an operation that completed before an operation with an earlier place started. */
+/** Finds two operations whose real-time order contradicts the required order, which `place` contains. */
 function checkRealTime(operations: readonly Operation[], place: Int32Array): FastFailure | null {
   const sorted = [...operations.keys()].filter((i) => place[i]! >= 0).sort((a, b) => place[a]! - place[b]!)
-  let latest = -1 // the operation that started last among all earlier places
+  let latest = -1 // of the operations that must precede the current one, the last to start
   let next = 0
   for (const i of sorted) {
     for (; place[sorted[next]!]! < place[i]!; next++) {

@@ -5,7 +5,7 @@ const WORK_MAX = 20_000_000
 
 /**
  * Returns the index of the first operation whose response makes the history non-linearizable. Returns
- * undefined if `holds` cannot decide a prefix, or if the work limit is reached.
+ * undefined if `holds` cannot tell whether a prefix is linearizable, or if the work limit is reached.
  *
  * Every prefix of a linearizable history is linearizable, so a binary search works. The result is usually the
  * last response among the `involved` operations, so the search starts there and moves backwards
@@ -42,7 +42,10 @@ export function endOfLongestPrefix(
   return responses[bad]?.index
 }
 
-/** Returns the history up to position `until`. Operations in flight at that point lose their response. */
+/**
+ * Returns the history up to position `until`. Operations that were still running at that point are returned
+ * without their response.
+ */
 function prefixOf(operations: readonly Operation[], until: number): Operation[] {
   const prefix: Operation[] = []
   for (const operation of operations) {

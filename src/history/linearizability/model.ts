@@ -26,13 +26,14 @@ export interface Model<State = unknown> {
   /** Equal states must have equal hashes. Without `equal`, different states must have different hashes. */
   hash?(state: State): string | number
   /**
-   * Splits the history into independent objects. Operations with equal return values belong to one object.
-   * Default: the operation's `key`.
+   * Splits the history into independent objects. Two operations belong to the same object if this function
+   * returns equal values for them. Default: the operation's `key`.
    */
   partition?(operation: ModelOperation & { readonly key: unknown }): unknown
   /**
-   * Splits multi-step operations, such as `drain`, into copies that have `partOf` and `after`. `unit` is the
-   * word before a position in error messages. Default: each operation is one step.
+   * Splits multi-step operations, such as `drain`, into steps. Each step is a copy of the operation with the
+   * additional fields `partOf` and `after`. `unit` is the word before a position in error messages. Default:
+   * each operation is one step.
    */
   steps?(operations: readonly Operation[], unit: string): readonly Operation[]
   /**
@@ -43,8 +44,9 @@ export interface Model<State = unknown> {
   /** The allowed operation names. Default: all names are allowed. */
   readonly operations?: readonly string[]
   /**
-   * Returns true if the operation, with its result, never changes the state. This makes the search much
-   * faster, but a wrong `true` can cause a wrong verdict. Default: false for all operations.
+   * Returns true if this operation cannot have changed the state, such as a read or a failed compare-and-set.
+   * This makes the search much faster, but a wrong `true` can cause a wrong verdict. Default: false for all
+   * operations.
    */
   readOnly?(operation: ModelOperation): boolean
   /** Set to true if the effect of an operation depends on its process, as with locks. Default false. */

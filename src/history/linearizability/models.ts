@@ -24,7 +24,10 @@ export function register(initial: unknown = null): Model {
   }
 }
 
-/** A register that also has `cas` with `[expected, new]`. The result `false` means that it did not match. */
+/**
+ * A register that also has `cas` with `[expected, new]`. The result `false` means that the register did not
+ * hold the expected value.
+ */
 export function casRegister(initial: unknown = null): Model {
   return {
     name: 'cas-register',
@@ -112,7 +115,10 @@ export const queue: Model<readonly unknown[]> = {
 interface Bag {
   /** The serialized values, sorted. */
   readonly items: readonly string[]
-  /** The number of items that dequeues without a response have removed. It is unknown which items. */
+  /**
+   * The number of items that were removed by dequeues that got no response. The model does not know which
+   * items they removed.
+   */
   readonly taken: number
 }
 

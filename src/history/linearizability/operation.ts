@@ -17,10 +17,15 @@ export interface Operation {
   /** False if the outcome is unknown: the operation may take effect at any later time, or never. */
   readonly known: boolean
   readonly key: unknown
-  /** Positions in the history; `completedAt` is `Infinity` unless `known`. */
+  /**
+   * The positions of the invocation and the response in the history. If the outcome is unknown, `completedAt`
+   * is `Infinity`.
+   */
   readonly invokedAt: number
   readonly completedAt: number
-  /** Lines in the source, or positions in the array. */
+  /**
+   * The line numbers of the invocation and the response, or their indices if the history is not from a file.
+   */
   readonly invokedLine: number
   readonly completedLine: number
   /** For a step of a multi-step operation: `partOf` is that operation, and `after` is the previous step. */
@@ -31,9 +36,9 @@ export interface Operation {
 const Options = v.object({ independent: v.optional(flag, false) })
 
 /**
- * Pairs invocations with their responses, following Jepsen's rules. A `fail` did not happen and is dropped.
- * After `info` or without a response, the operation stays in flight until the end. A response without a
- * `value` inherits the value of its invocation. Events of `nemesis` and `log` are skipped.
+ * Pairs invocations with their responses, following Jepsen's rules. An operation that ends with `fail` had no
+ * effect and is dropped. After `info` or without a response, the operation stays in flight until the end. A
+ * response without a `value` inherits the value of its invocation. Events of `nemesis` and `log` are skipped.
  *
  * With `independent`, values are pairs `[key, value]`, as jepsen.independent writes them.
  * @throws HISTORY_MALFORMED if a process has two operations in flight, or a response has no invocation

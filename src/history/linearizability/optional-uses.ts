@@ -1,7 +1,8 @@
 /**
- * An operation without a response is *optional*, because it need not take effect. A *use* counts how many
- * optional operations of each class a configuration has applied. Equal uses get the same id, and id 0 means
- * that none was applied.
+ * Tracks which optional operations the search has applied. An operation is *optional* if it got no response,
+ * because it may never have taken effect. Identical operations form a *class*. A *use* is a list with the
+ * number of applied operations of each class. Equal lists get the same id, and id 0 means that no operation
+ * was applied.
  */
 export class OptionalUses {
   readonly #counts: Uint32Array[]
@@ -21,7 +22,7 @@ export class OptionalUses {
     return (this.#counts[use] as Uint32Array)[operation] as number
   }
 
-  /** Returns the id of the use that has one more operation of the given class. */
+  /** Takes the list of counts with the id `use`, adds 1 for `operation`, and returns the id of the result. */
   plus(use: number, operation: number): number {
     const at = use * this.#classes + operation
     const known = this.#next.get(at)
@@ -39,7 +40,10 @@ export class OptionalUses {
     return number
   }
 
-  /** Returns whether no count of `a` exceeds that of `b`, so that `a` keeps all options that `b` has. */
+  /**
+   * Returns whether each count in `a` is at most the same count in `b`. If so, every optional operation that
+   * is still available after `b` is also available after `a`.
+   */
   within(a: number, b: number): boolean {
     if (a === b || a === 0) return true
     if (b === 0) return false

@@ -6,8 +6,9 @@ import type { Operation } from './operation.ts'
  * empty. The steps share the drain's time interval and take effect in order. Other operations may run between
  * them. See `docs/design/0019-draining-a-queue.md`.
  *
- * A drain without a response becomes one optional dequeue for each value that may remain in the queue. Only
- * the earliest such drain is expanded, because it can remove every value that a later drain could remove.
+ * A drain without a response is replaced with dequeues that also have no response, one for each value that
+ * could still be in the queue. Only the earliest such drain is expanded, because it can remove every value
+ * that a later drain could remove.
  * @throws HISTORY_MALFORMED if the result of a drain is not a list of values
  */
 export function stepsOfDrains(operations: readonly Operation[], unit: string): readonly Operation[] {

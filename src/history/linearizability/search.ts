@@ -4,8 +4,9 @@
  *
  * The search passes through the history once and keeps every possible *configuration*: a model state, plus
  * the set of operations in flight that have already taken effect. At each response, it applies operations in
- * flight until the responding operation has taken effect, and drops the configurations in which it cannot.
- * If none remains, the history is not linearizable. Only the current configurations are kept in memory.
+ * flight until the responding operation has taken effect, and drops the configurations in which that is
+ * impossible. If none remains, the history is not linearizable. Only the current configurations are kept in
+ * memory.
  *
  * Three reductions shrink the search without losing a valid order:
  * - A read in flight takes effect as soon as the state matches its result. A write of the current value must
@@ -37,7 +38,7 @@ export type SearchResult =
 interface SearchLimits {
   /** Returns true when time is up. */
   readonly expired?: (() => boolean) | undefined
-  /** Limits the configurations in memory. Default 4 million. */
+  /** The maximum number of search states (configurations) in memory. Default 4 million. */
   readonly configurationsMax?: number | undefined
 }
 
@@ -77,13 +78,16 @@ class LinearizationSearch {
   readonly #limits: SearchLimits
   readonly #configurationsMax: number
 
-  /** The operations in flight, ordered by completion time. Optional operations are not included. */
+  /**
+   * The operations in flight, ordered by completion time. Operations that never get a response are not
+   * included.
+   */
   readonly #inFlight: number[] = []
-  /** How many operations of each optional class have been invoked. */
+  /** For each group of identical operations that get no response: how many have been invoked so far. */
   readonly #available: Uint32Array
   /** 1 for each operation that has completed. */
   readonly #ended: Uint8Array
-  /** Marks the classes that were tried in one expansion. */
+  /** Marks the groups of identical operations that the current call of `#expand` has already tried. */
   readonly #tried: Int32Array
   #expansion = 0
   #current: Configurations
@@ -204,7 +208,8 @@ class LinearizationSearch {
       const kind = this.#classOf[operation]!
       // Skip reads: every read that matches this state has already been applied.
       if (this.#readOnly[kind] === 1 || this.#mustWait(operation, current.data, from)) continue
-      // Try only one operation per class. Steps are always tried, because later steps wait for them.
+      // If several operations are identical, try only the first. A step of a multi-step operation is always
+      // tried, because the following steps depend on it.
       if (this.#tried[kind] === mark && (this.#previousStep?.[operation] ?? NO_STEP) === NO_STEP) continue
       this.#tried[kind] = mark
       const after = this.#states.step(state, kind)
@@ -230,7 +235,10 @@ class LinearizationSearch {
     }
   }
 
-  /** Returns whether the operation is a step whose previous step has not taken effect in row `at`. */
+  /**
+   * Returns true if `operation` is a step of a multi-step operation, and the previous step has not taken
+   * effect in the search state at offset `at`.
+   */
   #mustWait(operation: number, data: Int32Array, at: number): boolean {
     if (this.#previousStep === undefined) return false
     const before = this.#previousStep[operation]!
@@ -239,7 +247,7 @@ class LinearizationSearch {
     return (data[at + MASK + (slot >> 5)]! & (1 << (slot & 31))) === 0
   }
 
-  /** Marks every read in flight whose result matches the state as applied. */
+  /** Marks each running read as applied if its result matches `state`. */
   #applyReads(at: number, state: number): void {
     const { data } = this.#current
     for (const operation of this.#inFlight) {

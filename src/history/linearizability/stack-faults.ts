@@ -19,7 +19,8 @@ interface StackValue {
  * - a pop returned "empty" while a value was certainly on the stack.
  *
  * The list is incomplete, so undefined does not prove that the history is linearizable. A pop without a
- * response may have removed any value that no other pop returned. Such a value is never certainly present.
+ * response may have removed any value that no other pop returned. The check therefore does not assume that
+ * such a value is still on the stack.
  */
 export function stackFault(operations: readonly Operation[]): FastFailure | undefined {
   const numbers = new ValueIds(operations.length)
@@ -98,10 +99,11 @@ function findFalseEmpty(
 }
 
 /**
- * Finds values a and b such that a was pushed before b, and b stayed on the stack during the whole pop of a.
+ * Finds two values `a` and `b` such that `a` was pushed before `b`, but `a` was popped while `b` was still on
+ * the stack.
  *
  * Visits the pops in order of invocation. A Fenwick tree holds the values whose push has completed by then.
- * It returns the value that stays longest among the values that were pushed after a.
+ * Among the values that were pushed after `a`, the tree finds the value that stays on the stack longest.
  */
 function poppedFromBelow(
   operations: readonly Operation[],

@@ -5,13 +5,16 @@ import type { Model, ModelOperation } from './model.ts'
 export const REFUSED = -1
 
 const UNKNOWN = -2
-/** Up to this many operation classes, transitions are cached in one array per state. Above it, in a map. */
+/**
+ * If there are at most this many distinct operations, state transitions are cached in one array per state.
+ * Otherwise they are cached in a map.
+ */
 const ROW_MAX = 512
 const STATES_MAX = 50_000
 
 /**
  * Assigns ids to model states, so that equal states have equal ids. Caches transitions, so that the model is
- * called only once for each state and operation class.
+ * called only once for each combination of a state and a distinct operation.
  */
 export class States {
   readonly #model: Model
@@ -35,7 +38,9 @@ export class States {
     return this.#states[number]
   }
 
-  /** Returns the id of the state after an operation of the given class, or `REFUSED`. */
+  /**
+   * Returns the id of the state after the operation, or `REFUSED` if the operation's result is impossible.
+   */
   step(state: number, operation: number): number {
     if (this.#classes.length <= ROW_MAX) {
       const row = this.#rows[state] as Int32Array

@@ -7,7 +7,10 @@ import type { Operation } from './operation.ts'
 interface Classes {
   readonly classes: readonly ModelOperation[]
   readonly classOf: Int32Array
-  /** The classes without a response. `optionalOf` has each operation's index in this list, or -1. */
+  /**
+   * The classes (groups of identical operations) whose operations got no response. `optionalOf` maps each
+   * operation to the index of its class in this list, or to -1 if the operation got a response.
+   */
   readonly optionalClasses: readonly number[]
   readonly optionalOf: Int32Array
 }
@@ -46,7 +49,10 @@ export interface Timeline {
   /** The events in history order: `i` is the invocation of operation `i`, and `~i` is its response. */
   readonly events: Int32Array
   readonly completedAt: Float64Array
-  /** Each operation's bit in a configuration mask, or -1 without a response. Free slots are reused. */
+  /**
+   * For each operation: its bit in the search's bit mask, or -1 if the operation got no response. A bit is
+   * reused after its operation has completed.
+   */
   readonly slotOf: Int32Array
   readonly slots: number
 }

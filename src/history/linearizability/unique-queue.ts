@@ -160,8 +160,9 @@ function checkDrainOrder(
 }
 
 /**
- * Assigns the values that must have left the queue to dequeues without a response, earliest deadline first.
- * Returns false if there are too few such dequeues, which means that the history is not linearizable.
+ * Some values must have left the queue although no dequeue returned them. Assigns each such value to a
+ * dequeue that got no response, starting with the value that had to leave first. Returns false if there are
+ * too few such dequeues, which means that the history is not linearizable.
  */
 function assignLostDequeues(
   operations: readonly Operation[],
@@ -176,8 +177,8 @@ function assignLostDequeues(
     readonly ordered: boolean
   },
 ): boolean {
-  // A value that was enqueued before `from` must have left by `until`, because by then a later value had been
-  // dequeued or the queue had been empty.
+  // A value that was enqueued before `from` must have left the queue by `until`, because by then a later
+  // value had been dequeued or the queue had been empty.
   const deadlines: { from: number; until: number }[] = empties.map(({ from, until }) => ({ from, until }))
   const left: { value: number; from: number; until: number }[] = []
   for (let v = 0; v < values.count; v++) {
@@ -207,7 +208,10 @@ function assignLostDequeues(
   return true
 }
 
-/** Finds values a and b such that a was enqueued before b, but a was dequeued after b or never. */
+/**
+ * Finds two values `a` and `b` such that `a` was enqueued first, but `b` was dequeued while `a` was still in
+ * the queue.
+ */
 function outOfOrder(operations: readonly Operation[], values: Values): FastCheckResult {
   const { count, enqueueOf, dequeueOf, enqueueStart, enqueueEnd, dequeueStart, dequeueEnd } = values
   const byAnswer = sortedValues(count, enqueueEnd, (v) => enqueueEnd[v] !== Number.POSITIVE_INFINITY)

@@ -31,7 +31,8 @@ export function checkUniqueRegister(
   const count = operations.length
   const numbers = new ValueIds(count)
   const writeOf = new Int32Array(count + 1).fill(-1)
-  // Cluster 0 belongs to the initial value, which counts as written before all operations.
+  // A cluster is a write together with the reads of its value. Cluster 0 is for the initial value, which is
+  // treated as if it was written before all operations.
   numbers.add(initial ?? null, 0)
   let clusters = 1
   for (let i = 0; i < count; i++) {
@@ -85,13 +86,16 @@ export function checkUniqueRegister(
   return findZoneConflict(operations, { writeOf, low, high, lowOf, highOf, read }, initial)
 }
 
-/** The zones, in columns that are indexed by cluster. */
+/**
+ * For each written value: the time interval (zone) between the earliest response and the latest invocation of
+ * the operations that wrote or read it. Each array has one entry per value.
+ */
 interface Zones {
   readonly writeOf: Int32Array
-  /** The position of the earliest response. `lowOf` has its operation. */
+  /** The position of the earliest response. `lowOf` is the index of the operation that got this response. */
   readonly low: Float64Array
   readonly lowOf: Int32Array
-  /** The position of the latest invocation. `highOf` has its operation. */
+  /** The position of the latest invocation. `highOf` is the index of the invoked operation. */
   readonly high: Float64Array
   readonly highOf: Int32Array
   /** 1 if the value was read. */
@@ -105,7 +109,8 @@ function findZoneConflict(
 ): FastFailure | null {
   const { writeOf, low, high, lowOf, highOf, read } = zones
   const clusters = low.length
-  // Sort the zones by their start. Skip unread writes without a response, which need not have happened.
+  // Sort the time intervals by their start. Skip a write if it got no response and its value was never read,
+  // because it may not have happened.
   let zoneCount = 0
   const order = new Int32Array(clusters)
   const begin = new Float64Array(clusters)
@@ -115,7 +120,7 @@ function findZoneConflict(
     order[zoneCount++] = c
   }
   const sorted = sortedBy(order.subarray(0, zoneCount), begin.subarray(0, zoneCount))
-  let forward = -1 // the latest forward zone so far
+  let forward = -1 // the latest interval so far during which the register must hold one value
   for (const c of sorted) {
     if (low[c]! < high[c]!) {
       if (forward >= 0 && low[c]! < high[forward]!) return overlap(forward, c)

@@ -10,7 +10,10 @@ export interface RecordedResult {
 
 export type Callback = (error: unknown, result: RecordedResult | undefined) => void
 
-/** One call of `query`. `before` and `after` are statements that a Holdfast store pipelines with it. */
+/**
+ * One call of `query`. `before` and `after` are statements such as BEGIN and COMMIT that a Holdfast store
+ * sends together with the query.
+ */
 export interface SentQuery {
   readonly kind: StatementKind
   readonly text: string
@@ -18,7 +21,10 @@ export interface SentQuery {
   readonly after: StatementKind | undefined
 }
 
-/** Returns undefined for queries that deliver their results in another way, such as cursors. */
+/**
+ * Describes the argument of `query`. Returns undefined for a query that uses neither a promise nor a callback
+ * for its result, such as a cursor.
+ */
 export function describeQuery(query: unknown): SentQuery | undefined {
   if (typeof query === 'string')
     return { kind: statementKindOf(query), text: query, before: undefined, after: undefined }

@@ -37,7 +37,10 @@ export interface Recording {
   events(): HistoryEvent[]
   /** Returns the history so far as JSON lines, for `holdfast check`. */
   toJsonLines(): string
-  /** Counts statements missing from the history: deletes, and writes that did not return key and version. */
+  /**
+   * The number of statements that could not be recorded. These are deletes, and writes that did not return
+   * the key column and the version column.
+   */
   readonly unrecordedWrites: number
   /** Stops recording and restores the pool. The recorded history remains available. */
   stop(): void
@@ -173,7 +176,8 @@ class Recorder {
     const open = this.#open.get(client)
     if (open === undefined) return
     if (error !== undefined) {
-      // Errors from the server have a severity. Otherwise the connection broke, and the outcome is unknown.
+      // Errors from the server have a severity. An error without a severity means that the connection broke,
+      // and the outcome is unknown.
       const refused = typeof (error as { severity?: unknown }).severity === 'string'
       if (!refused) this.#end(client, 'info')
       // After a failed statement, the server skips a COMMIT that was sent in the same pipeline.

@@ -14,7 +14,8 @@ export function statementKindOf(text: string): StatementKind {
     .slice(start, start + 60)
     .toLowerCase()
     .split(/[\s;]+/, 3)
-  // COMMIT PREPARED and ROLLBACK PREPARED end a transaction that no connection has open.
+  // COMMIT PREPARED and ROLLBACK PREPARED end a transaction that was prepared earlier, not the current
+  // transaction of this connection.
   if (words[1] === 'prepared') return 'statement'
   switch (words[0]) {
     case 'begin':

@@ -122,7 +122,10 @@ function labelOf({ kind, key, value }: ExplainedStep): string {
 /** Labels are placed off-center on their arrows, so that the labels of opposite arrows do not overlap. */
 const LABEL_AT = 0.34
 
-/** Connects two boxes. Within one column, the arrow curves to the right. `n` shifts it to avoid overlaps. */
+/**
+ * Returns an arrow between two boxes. If both are in one column, the arrow curves to the right. The arrow's
+ * index `n` shifts it slightly, so that arrows do not overlap.
+ */
 function arrow(from: Box, to: Box, n: number): { path: string; x: number; y: number } {
   const shift = (n % 3) * 12 - 6
   const y1 = from.y + from.height / 2 + shift

@@ -7,7 +7,10 @@ const TOP = 16
 const LABEL_MAX = 26
 const NAME_MAX = 14
 const MARGIN = 8
-/** Wider drawings start scrolled to the right, because the failing operation is at the right end. */
+/**
+ * If a drawing is wider than this many pixels, the page initially shows its right end, because the failing
+ * operation is there.
+ */
 export const WIDE = 700
 /** The estimated width of one character in the widest font, the bold font of process names. */
 const CHARACTER = 6.8

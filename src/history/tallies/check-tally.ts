@@ -10,7 +10,10 @@ import { setFull } from './set-full.ts'
 import { totalQueue } from './total-queue.ts'
 import { uniqueIds } from './unique-ids.ts'
 
-/** These models compare inputs with outputs without a search, like Jepsen's checkers of these names. */
+/**
+ * These models only compare inputs with outputs, and do not search for an order of the operations. They work
+ * like Jepsen's checkers with the same names.
+ */
 export const TALLY_MODELS = ['total-queue', 'set-full', 'unique-ids', 'causal-reverse'] as const
 export type TallyModel = (typeof TALLY_MODELS)[number]
 
@@ -28,7 +31,7 @@ export interface Tally {
 }
 
 interface TallyResult {
-  /** The reason why the verdict is `unknown`, unless an anomaly was reported. */
+  /** The reason why the check could not decide. It is ignored if an anomaly was reported. */
   readonly unknown?: string
   /** Extra information that does not change the verdict. */
   readonly remark?: string

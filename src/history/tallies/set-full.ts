@@ -7,7 +7,10 @@ import type { Tally } from './check-tally.ts'
 
 interface Element {
   readonly add: Operation
-  /** The position of the first response, to an add or a read, that proves that the element is in the set. */
+  /**
+   * The earliest position in the history at which the element is known to be in the set, because its add
+   * completed or a read returned it.
+   */
   knownAt: number
   /** The most recently started read that contained the element. */
   lastSeen: Operation | undefined

@@ -14,7 +14,8 @@ interface Value {
  * Checks that every successfully enqueued value is dequeued, and that no other value appears. Order and
  * duplicates do not matter. The history must end with an empty queue, because remaining values count as lost.
  *
- * A dequeue without a response may have removed one value. A drain without a response may have removed all.
+ * A dequeue without a response may have removed one value. A drain without a response may have removed all
+ * values.
  */
 export const totalQueue: Tally = {
   name: 'total-queue',

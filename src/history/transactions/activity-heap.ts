@@ -1,4 +1,7 @@
-/** A max-heap of the solver's variables, ordered by activity. */
+/**
+ * A max-heap of the solver's variables, ordered by activity. A variable's activity measures how often it took
+ * part in recent conflicts.
+ */
 export class ActivityHeap {
   readonly #activity: Float64Array
   readonly #heap: number[] = []

@@ -19,10 +19,13 @@ export interface Alternatives {
   /** The fixed edges, grouped by source node. They must be acyclic. */
   readonly start: Int32Array
   readonly to: Int32Array
-  /** A topological order of the fixed edges. It also guides the first decisions. */
+  /**
+   * A topological order of the fixed edges. The solver first tries the alternatives that agree with this
+   * order.
+   */
   readonly order: Int32Array
   readonly pairs: number
-  /** Calls `emit` for every edge that a literal adds. */
+  /** Calls `emit` for every edge of one alternative. `literal` is the number of that alternative. */
   edgesOf(literal: number, emit: (from: number, to: number) => void): void
   /** Returns nodes `[a, b]`. If `a` currently precedes `b`, the solver prefers the first alternative. */
   hint(pair: number): readonly [number, number]
@@ -59,7 +62,8 @@ export function chooseAcyclic(problem: Alternatives): Choice {
       }
       if (conflicts === problem.conflictsMax)
         return { kind: 'unknown', reason: `more than ${conflicts} conflicts` }
-      // After backtracking, a cycle may involve only earlier decision levels. Analyze it at its own level.
+      // After backtracking, a cycle may consist only of edges from earlier decisions. Go back to the latest
+      // of those decisions before analyzing the conflict.
       solver.undoTo(level)
       solver.learn(conflict)
       if (solver.learnedLiterals > LEARNED_LITERALS_MAX)
@@ -92,7 +96,10 @@ class Solver {
   /** The assigned literals in order. The first `#propagated` literals have been propagated. */
   readonly #trail: number[] = []
   #propagated = 0
-  /** For each trail entry: the mark that undoes its edges, or -1 if they are not inserted yet. */
+  /**
+   * For each literal in `#trail`: the argument for `#order.undoTo` that removes the literal's edges, or -1 if
+   * the edges are not inserted yet.
+   */
   readonly #trailEdges: number[] = []
   readonly #levelStart: number[] = []
   readonly #watches: number[][][]
@@ -113,7 +120,10 @@ class Solver {
     for (let v = 0; v < pairs; v++) this.#heap.push(v)
   }
 
-  /** Assigns the most active unassigned variable. Returns false if all variables are assigned. */
+  /**
+   * Assigns a value to the unassigned variable that took part most often in recent conflicts. Returns false
+   * if all variables are assigned.
+   */
   decide(): boolean {
     let v = this.#heap.pop()
     while (v !== -1 && this.#value[v] !== 0) v = this.#heap.pop()
@@ -145,7 +155,10 @@ class Solver {
     return undefined
   }
 
-  /** Learns a clause from the conflict, backjumps, and assigns the literal that the clause implies. */
+  /**
+   * Learns a clause from the conflict, undoes the decisions that the clause makes obsolete, and assigns the
+   * literal that the clause implies.
+   */
   learn(conflict: readonly number[]): void {
     const clause = this.#analyze(conflict)
     let target = 0
@@ -229,7 +242,10 @@ class Solver {
     return undefined
   }
 
-  /** Moves the clause's second watch to a literal that is not false. Returns whether it found one. */
+  /**
+   * Replaces the clause's second watched literal with a literal that is not false. Returns false if the
+   * clause has no such literal.
+   */
   #moveWatch(clause: number[]): boolean {
     for (let k = 2; k < clause.length; k++) {
       const literal = clause[k]!
@@ -242,7 +258,10 @@ class Solver {
     return false
   }
 
-  /** Returns the clause of the first unique implication point, with its asserting literal first. */
+  /**
+   * Returns the clause to learn from a conflict, by the standard method "first unique implication point". The
+   * first literal of the clause is the literal that must become true after backtracking.
+   */
   #analyze(conflict: readonly number[]): number[] {
     const seen = this.#seen
     const learned: number[] = [-1]

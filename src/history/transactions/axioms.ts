@@ -23,12 +23,16 @@ import type { DirectViolation, Reads } from './reads.ts'
 export interface AxiomInput {
   readonly history: TransactionHistory
   readonly reads: Reads
-  /** Receives the forced orders. */
+  /**
+   * The check adds an edge to this list whenever the level requires one transaction to commit before another.
+   */
   readonly edges: Edges
   readonly sessionOrder: boolean
   /** The anomaly type of the entries in `findings`. */
   readonly type: string
-  /** Receives the stale reads of the initial state. */
+  /**
+   * The check adds a violation to this list if a transaction read the initial state but had to see a write.
+   */
   readonly findings: DirectViolation[]
 }
 
@@ -56,7 +60,8 @@ export function forceReadCommitted(input: AxiomInput): void {
 export function forceReadAtomic(input: AxiomInput): void {
   const { history: h, reads, sessionOrder } = input
   const index = new ReadIndex(input)
-  // `slots` numbers the pairs (key, session), and `lastWriter` has the latest writer for each pair.
+  // `slots` assigns an index to each pair (key, session), and `lastWriter` has the latest writer for each
+  // pair.
   const slots = new PairTable()
   const lastWriter: number[] = []
   for (let reader = 0; reader < h.transactions; reader++) {
@@ -80,7 +85,7 @@ export function forceReadAtomic(input: AxiomInput): void {
   }
 }
 
-/** Indexes the external reads of one transaction at a time by key. */
+/** An index from keys to the reads of one transaction. Reads of the transaction's own writes are left out. */
 class ReadIndex {
   readonly #input: AxiomInput
   readonly #writes: PairTable
@@ -98,7 +103,10 @@ class ReadIndex {
     this.#previousRead = new Int32Array(h.kind.length)
   }
 
-  /** Indexes a transaction and returns its number of external reads. Load transactions in ascending order. */
+  /**
+   * Adds the reads of a transaction to the index, and returns how many were added. Load transactions in
+   * ascending order.
+   */
   load(reader: number): number {
     const { history: h, reads } = this.#input
     this.#end = h.first[reader + 1]!
@@ -113,7 +121,7 @@ class ReadIndex {
     return this.#count
   }
 
-  /** Applies the axiom to each read from `firstRead` onwards whose key `writer` wrote. */
+  /** Calls `force` for each read of a key that `writer` wrote. Skips the reads before `firstRead`. */
   forceVisible(writer: number, firstRead: number): void {
     const input = this.#input
     const { history: h, reads } = input
@@ -136,9 +144,9 @@ class ReadIndex {
 }
 
 /**
- * Computes visibility with vector clocks, so time and memory grow with transactions times sessions.
- * `happensBefore` must be acyclic and contain exactly the session-order and wr edges.
- * Returns a reason if the history is too large.
+ * Adds the edges that causal consistency requires. It uses vector clocks, so time and memory are
+ * O(transactions × sessions). `happensBefore` must be acyclic and contain exactly the session-order and wr
+ * edges. Returns a reason if the history is too large.
  */
 export function forceCausal(input: AxiomInput, happensBefore: Outgoing): string | undefined {
   const { history: h, reads } = input
@@ -149,7 +157,8 @@ export function forceCausal(input: AxiomInput, happensBefore: Outgoing): string 
     return `the vector clocks for ${width} sessions and ${h.transactions} transactions exceed the memory limit of the causal check`
   }
   const { slots, slotsOfKey, writerPositions } = indexWriters(input, lanes)
-  // Row t has, for each lane, the position of the last transaction that happens before t.
+  // Row t is the vector clock of transaction t. For each lane (usually a session), it holds the position of
+  // the last transaction that happens before t.
   const clock = new Int32Array(width * h.transactions).fill(-1)
   for (const t of topologicalOrder(happensBefore)) {
     if (laneOf[t]! < 0) continue
@@ -163,7 +172,7 @@ export function forceCausal(input: AxiomInput, happensBefore: Outgoing): string 
         const seenBySource = source >= 0 ? clock[reads.transactionOf[source]! * width + lane]! : -1
         if (seenByReader <= seenBySource) continue
         const lastVisible = lastAtMost(writerPositions[slot]!, seenByReader)
-        // A writer that already happens before the source needs no extra edge.
+        // No edge is needed if the writer already happens before the transaction whose value was read.
         if (lastVisible > seenBySource) force(input, members[lane]![lastVisible]!, read)
       }
     }
@@ -181,9 +190,9 @@ export function forceCausal(input: AxiomInput, happensBefore: Outgoing): string 
 
 /** A lane is a sequence of transactions that has one entry in each vector clock. Usually it is a session. */
 interface ClockLanes {
-  /** The lane of each transaction, or -1 if the transaction did not commit. */
+  /** The lane (index in the vector clocks) of each transaction, or -1 if the transaction did not commit. */
   readonly laneOf: Int32Array
-  /** The position of each transaction in its lane. */
+  /** The position of each transaction in its lane, which is usually its session. */
   readonly position: Int32Array
   readonly members: readonly (readonly number[])[]
 }
@@ -197,7 +206,8 @@ function assignLanes({ history: h, reads, sessionOrder }: AxiomInput): ClockLane
     if (reads.committed[t] === 0) continue
     const session = h.session[t]!
     let lane = laneOfSession[session]!
-    // A transaction without a response may commit after its session has continued, so it needs its own lane.
+    // A transaction without a response may commit after its session has continued, so it needs its own entry
+    // in the vector clocks.
     if (h.status[t] !== OK || lane === -1 || !sessionOrder) {
       lane = members.push([]) - 1
       if (h.status[t] === OK) laneOfSession[session] = lane
@@ -208,7 +218,10 @@ function assignLanes({ history: h, reads, sessionOrder }: AxiomInput): ClockLane
   return { laneOf, position, members }
 }
 
-/** Assigns a slot to each pair (key, lane), and lists the positions of its writers in ascending order. */
+/**
+ * For each key and each lane (usually a session), lists the positions of the transactions that wrote the key,
+ * in ascending order.
+ */
 function indexWriters({ history: h, reads }: AxiomInput, { laneOf, position }: ClockLanes) {
   const slots = new PairTable()
   const writerPositions: number[][] = []
@@ -237,7 +250,10 @@ function lastAtMost(sorted: number[], limit: number): number {
   return low === 0 ? -1 : sorted[low - 1]!
 }
 
-/** Orders `writer` before the source of `read`. The writer wrote the same key and is visible to the read. */
+/**
+ * Records that `writer` must commit before the transaction whose value `read` returned. Call it only if
+ * `writer` wrote the same key and is visible to the read.
+ */
 function force(input: AxiomInput, writer: number, read: number): void {
   const { history: h, reads, edges, type, findings } = input
   const reader = reads.transactionOf[read]!

@@ -39,16 +39,21 @@ export interface IsolationOptions {
   readonly level: Level
   /** Returns true when time is up. It is called often and must be cheap. Default: no time limit. */
   readonly expired?: (() => boolean) | undefined
-  /** Whether session order counts. By default, the level and the history's definition decide. */
+  /**
+   * Whether the transactions of a session must take effect in their order. The default depends on the level
+   * and on the history's `definition`.
+   */
   readonly sessionOrder?: boolean | undefined
 }
 
 /**
- * `valid` is a proof: a version order without forbidden anomalies was recorded or found. `invalid` means that
- * every possible version order has an anomaly. Otherwise the verdict is `unknown`, with a reason.
+ * Checks a history against an isolation level. `valid` means that a version order without forbidden anomalies
+ * was recorded or found. `invalid` means that every possible version order has an anomaly. Otherwise the
+ * verdict is `unknown`, with a reason.
  *
- * The cost is linear up to read atomic, and transactions times sessions for causal. Stronger levels are
- * linear if the version order was recorded, and need a search otherwise.
+ * The check takes linear time for read atomic and weaker levels, and O(transactions × sessions) for causal
+ * consistency. For stronger levels, it takes linear time if the version order was recorded. Otherwise it must
+ * search for an order.
  */
 export function checkIsolationLevel(h: TransactionHistory, options: IsolationOptions): TransactionVerdict {
   const { level, expired = () => false } = options
@@ -106,11 +111,14 @@ interface LevelCheck {
   readonly anomalies: TransactionAnomaly[]
 }
 
-/** Used for levels that ignore rw edges, and if no key is open. */
+/** Returns no readers. Used if the level ignores rw edges, or if the version order of every key is known. */
 const NO_READERS = (): Int32Array => new Int32Array(0)
 const HAPPENS_BEFORE = (1 << SO) | (1 << WR)
 
-/** Returns the reason if a history without anomalies lacks the information to prove the level. */
+/**
+ * A history without anomalies can still lack the information to prove the level. Returns a message that
+ * explains what is missing, or undefined.
+ */
 function missingEvidence({ history, reads, rules }: LevelCheck, level: Level): string | undefined {
   if (reads.ambiguous > 0)
     return `${reads.ambiguous} reads saw a value that several transactions wrote, so the writer is unknown`
@@ -139,7 +147,10 @@ function axiomViolationType({ method }: LevelRules): string {
   return method === 'read-atomic' ? 'fractured-read' : 'causal-violation'
 }
 
-/** Reports cycles of any class among the edges of the given kinds. Returns whether a cycle exists. */
+/**
+ * Reports cycles of any anomaly type that consist of edges of the given kinds. Returns whether a cycle
+ * exists.
+ */
 function reportAnyCycles(check: LevelCheck, kinds: number): boolean {
   const found = smallestComponents(check.graph, kinds)
   for (const component of found) {
@@ -157,7 +168,7 @@ function axiomCycleType(steps: readonly CycleEdge[], rules: LevelRules): string 
   return has(SO) ? 'G1c-process' : 'G1c'
 }
 
-/** Reports the cycles whose class the level forbids. */
+/** Reports the cycles that the isolation level forbids. */
 function reportForbiddenCycles(check: LevelCheck): void {
   const { history, rules, graph, anomalies } = check
   const found = smallestComponents(graph, relevantKinds(rules))

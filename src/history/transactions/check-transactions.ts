@@ -24,7 +24,10 @@ export interface CheckTransactionsInput extends BankOptions {
   readonly level?: Level
   /** Returns true when time is up. The verdict is then `unknown`, unless it is already decided. */
   readonly expired?: () => boolean
-  /** Whether session order counts. By default, the level and the format decide. */
+  /**
+   * Whether the transactions of a session must take effect in their order. The default depends on the level
+   * and on the file format.
+   */
   readonly sessionOrder?: boolean
 }
 
@@ -39,7 +42,8 @@ const Options = v.object({
 
 /**
  * Checks a history of transactions. The input is the result of a parser, or operations in Jepsen's format.
- * Guarantee: `valid` is proved, `invalid` comes with an anomaly, and `unknown` comes with a reason.
+ * The verdict is `valid` only if the check has proved it. An `invalid` verdict includes an anomaly, and an
+ * `unknown` verdict includes a reason.
  */
 export function checkTransactions(
   input: TransactionHistory | Iterable<OperationLike>,
@@ -144,7 +148,10 @@ function toPublicAnomaly(
 
 const SHOWN_MAX = 24
 
-/** Formats the micro-operations of a transaction. For a large transaction, shows only the cycle's keys. */
+/**
+ * Formats the micro-operations of a transaction. For a large transaction, shows only the operations on keys
+ * that occur in the cycle.
+ */
 function showOperations(
   h: TransactionHistory,
   t: number,

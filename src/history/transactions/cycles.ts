@@ -1,7 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 /**
  * Finds short cycles to show to the user. Strongly connected components decide whether a cycle exists. The
- * searches in this file only explain the verdict, so they may stop at a limit without making it wrong.
+ * searches in this file only explain the verdict, so the verdict stays correct if a search stops at a limit.
  */
 import { ALL_KINDS, CO, components, type DependencyGraph, outgoing, RT, RW, SO, WR, WW } from './graph.ts'
 import { IntVector } from './int-vector.ts'
@@ -26,20 +26,20 @@ interface GraphComponent {
   readonly edgeNumbers: readonly number[]
 }
 
-/** At most this many components are explained. */
+/** The report shows cycles from at most this many strongly connected components. */
 const COMPONENTS_MAX = 8
 /** After this many starting edges, the search returns the best cycle found so far. */
 const STARTS_MAX = 500
-/** Limits the visited states per class and component, because components can be very large. */
+/** The maximum number of states that one search for a cycle visits. The graph can be very large. */
 const VISITS_MAX = 5_000_000
 
 interface CycleClass {
   readonly name: string
   /** A cycle begins with an edge of this kind. */
   readonly startKind: number
-  /** Bit mask of the kinds that the remaining edges may have. */
+  /** A bit mask of the edge kinds that are allowed after the first edge of the cycle. */
   readonly rest: number
-  /** Whether the remaining edges must include an rw edge. */
+  /** Whether the edges after the first edge must include an rw edge. */
   readonly moreRw: boolean
   readonly adjacentAllowed: boolean
 }
@@ -72,9 +72,9 @@ export function smallestComponents({ edges, nodes }: DependencyGraph, kinds: num
 }
 
 /**
- * Returns the shortest cycle of each wanted class in a component, most severe class first. The names come
- * from Adya and from Elle. The suffix `-process` or `-realtime` means that the cycle needs a session-order
- * or real-time edge.
+ * Returns the shortest cycle in a component for each anomaly type in `wanted`, starting with the most severe
+ * type. The names come from Adya and from Elle. The suffix `-process` or `-realtime` means that the cycle
+ * needs a session-order or real-time edge.
  */
 export function cyclesIn(
   dependencies: DependencyGraph,
@@ -111,7 +111,7 @@ function hasAdjacentRw(steps: readonly CycleEdge[]): boolean {
   return steps.some((step, i) => step.kind === RW && steps[(i + 1) % steps.length]?.kind === RW)
 }
 
-/** Returns the shortest cycle of any class in a component. */
+/** Returns the shortest cycle in a strongly connected component, whatever its anomaly type. */
 export function shortestCycle(
   dependencies: DependencyGraph,
   component: GraphComponent,
@@ -135,7 +135,10 @@ interface LocalGraph {
   readonly kinds: number
 }
 
-/** Extracts and renumbers a component. Key nodes are replaced with the rw edges that they represent. */
+/**
+ * Copies a component into a separate graph, with nodes numbered from 0. The extra nodes that `openKeyEdges`
+ * added are replaced with the rw edges that they represent.
+ */
 function extractComponent({ edges, keyNodesFrom }: DependencyGraph, component: GraphComponent): LocalGraph {
   const number = new Map<number, number>()
   const nodes: number[] = []
@@ -214,7 +217,9 @@ function hasCycle(graph: LocalGraph, kinds: number): boolean {
   return components({ nodes: size, start, to: to.subarray(0, filled) }).length > 0
 }
 
-/** Returns the shortest cycle of a class. `extra` is a bit mask of further kinds that the cycle may use. */
+/**
+ * Returns the shortest cycle that matches `shape`. `extra` is a bit mask of additional allowed edge kinds.
+ */
 function shortest(graph: LocalGraph, shape: CycleClass, extra: number): CycleEdge[] | undefined {
   const size = graph.nodes.length
   const allowed = shape.rest | extra
@@ -241,8 +246,8 @@ function shortest(graph: LocalGraph, shape: CycleClass, extra: number): CycleEdg
 }
 
 /**
- * A breadth-first search from the end of an edge back to its start. A search state is `4 * node`, plus 1 if
- * the last edge was rw, plus 2 if any edge after the starting edge was rw.
+ * A breadth-first search from the end of an edge back to its start. A search state is encoded as `4 * node`,
+ * plus 1 if the last edge was rw, plus 2 if any edge after the starting edge was rw.
  */
 class CycleSearch {
   visitsLeft = VISITS_MAX

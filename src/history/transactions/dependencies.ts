@@ -56,7 +56,10 @@ export function realTimeEdges(
   return completed.length
 }
 
-/** Returns whether the history has start and completion times, or too few transactions to need them. */
+/**
+ * Returns true if the history records start and completion times. Also returns true if fewer than two
+ * transactions committed, because times do not matter then.
+ */
 export function hasRealTimes(h: TransactionHistory, committed: Uint8Array): boolean {
   let count = 0
   let sent = false
@@ -95,7 +98,7 @@ export function dataEdges(h: TransactionHistory, reads: Reads, versions: Version
   }
 }
 
-/** Returns the write that replaced an intermediate version: its transaction's last write of the key. */
+/** For a write that its own transaction later overwrote, returns that transaction's last write of the key. */
 function replacementOf(h: TransactionHistory, reads: Reads, write: number): number {
   const t = reads.transactionOf[write]!
   if (reads.committed[t] === 0) return -1
@@ -106,9 +109,10 @@ function replacementOf(h: TransactionHistory, reads: Reads, write: number): numb
 }
 
 /**
- * Adds the edges that hold in every order of the open keys. A chain that is known to be first precedes all
- * other chains, and so do the readers of its last version. If no chain is known to be first, the readers of
- * the initial state precede all chains.
+ * Adds edges for the keys whose version order is only partly known. These edges hold in every possible order.
+ * Such a key has several chains, which are sequences of consecutive versions. If one chain is known to be
+ * first, its last writer and the readers of its last version precede all other chains. Otherwise the readers
+ * of the initial state precede all chains.
  *
  * To keep the number of edges linear, a key may get an extra node, numbered from `base`. Returns the number
  * of these key nodes.

@@ -15,17 +15,25 @@ export interface ImpossibleOrder {
 interface FailedSearch {
   readonly conflicting: readonly ChainPair[]
   readonly pruned: readonly ChainPair[]
-  /** A sentence about the size of the search. It is shown if no small core is found. */
+  /**
+   * A sentence about the size of the search. It is shown if the conflict cannot be reduced to a few pairs of
+   * versions.
+   */
   readonly summary: string
 }
 
-/** Cases are listed only for a core with at most this many pairs. */
+/**
+ * The explanation lists each possible order only if at most this many pairs of versions cause the conflict.
+ */
 const CORE_EXPLAINED_MAX = 8
-/** If no core is found, the explanation names at most this many pairs. */
+/** If the conflict cannot be reduced to a few pairs of versions, the explanation names at most this many. */
 const INVOLVED_PAIRS_MAX = 32
 const CHAIN_MAX = 32
 
-/** Explains why every version order has a cycle, using a small unsolvable set of pairs (a core). */
+/**
+ * Explains why every version order has a cycle. The explanation uses a *core*: a few pairs of versions that
+ * cause a cycle however they are ordered.
+ */
 export function explainImpossibleOrder(polygraph: Polygraph, search: FailedSearch): ImpossibleOrder {
   const { input } = polygraph
   const candidates = [...search.conflicting, ...search.pruned.toReversed()]
@@ -73,7 +81,10 @@ function casesOf(polygraph: Polygraph, pairs: readonly ChainPair[]): ImpossibleO
   return (cases ?? []).map(({ chosen, cycle }) => ({ cycle, when: chosen.map(showLiteral).join(' and ') }))
 }
 
-/** Returns the writers of a chain. For a long chain, returns only the first and the last writer. */
+/**
+ * Returns the transactions that wrote the versions from `head` to `tail`. If there are many versions, returns
+ * only the first and the last writer.
+ */
 function writersOf({ reads, versions }: PolygraphInput, head: number, tail: number): number[] {
   const writes: number[] = []
   for (let op = head; op !== tail && op !== -1 && writes.length <= CHAIN_MAX; op = versions.next[op]!)
@@ -81,7 +92,10 @@ function writersOf({ reads, versions }: PolygraphInput, head: number, tail: numb
   return (writes.length > CHAIN_MAX ? [head, tail] : [...writes, tail]).map((op) => reads.transactionOf[op]!)
 }
 
-/** Returns the writers of the versions that were read in an rw step. The step depends on their writes. */
+/**
+ * For an rw edge, returns the transactions that wrote the versions that `from` read. The explanation needs
+ * them, because the edge depends on their writes.
+ */
 function writersReadIn({ history: h, reads }: PolygraphInput, { from, kind, via }: CycleEdge): number[] {
   if (kind !== RW || via < 0) return []
   const writers: number[] = []

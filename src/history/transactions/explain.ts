@@ -57,7 +57,7 @@ export function explainStep(h: TransactionHistory, reads: Reads, step: CycleEdge
   return { from, to, kind: name, text: '' }
 }
 
-/** A one-sentence description of each cycle class. */
+/** A one-sentence description of each type of cycle. */
 const MEANING: Readonly<Record<string, string>> = {
   G0: 'Write cycle: the writes of these transactions were interleaved',
   G1c: 'Circular information flow: each of these transactions read or replaced a write of the previous one',

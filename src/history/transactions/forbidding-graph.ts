@@ -11,8 +11,8 @@ export interface Graph {
 }
 
 /**
- * Returns a graph whose cycles are exactly the forbidden cycles, optionally from a subset of the edges.
- * For serializability, this is the dependency graph itself.
+ * Returns a graph whose cycles are exactly the forbidden cycles. If `edgeNumbers` is given, only those edges
+ * are used. For serializability, the result is the dependency graph itself.
  *
  * Snapshot isolation forbids only cycles without adjacent rw edges (Cerone and Gotsman, "Analysing Snapshot
  * Isolation", 2016). Each node u is therefore split in two: rw edges enter 2u + 1, and other edges enter 2u.
@@ -86,7 +86,10 @@ export function transitiveClosure(graph: Graph, order: Int32Array): (u: number, 
   return (u, v) => (rows[u * words + (v >>> 5)]! & (1 << (v & 31))) !== 0
 }
 
-/** Merges steps that pass through instant nodes or key nodes. The cycle must start at a transaction. */
+/**
+ * Removes the nodes that are not transactions from a cycle, and joins the edges around them. Those nodes
+ * represent points in time or keys. The cycle must start at a transaction.
+ */
 export function skipVirtualNodes(steps: readonly CycleEdge[], transactions: number): CycleEdge[] {
   const joined: CycleEdge[] = []
   let from = -1

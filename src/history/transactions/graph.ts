@@ -17,14 +17,17 @@ export const WR = 3
 export const RW = 4
 export const CO = 5
 export const EDGE_NAMES = ['so', 'rt', 'ww', 'wr', 'rw', 'co'] as const
-/** A set of kinds is a bit mask, in which each kind has the bit `1 << kind`. */
+/** A set of edge kinds is a bit mask, in which each kind has the bit `1 << kind`. */
 export const ALL_KINDS = 0xff
 
 export interface DependencyGraph {
   readonly edges: Edges
-  /** The number of nodes. Transactions come first, then instants of real time, then key nodes. */
+  /**
+   * The number of nodes. The transactions have the lowest numbers. They are followed by extra nodes for
+   * points in time, and then by extra nodes for keys.
+   */
   readonly nodes: number
-  /** The number of the first key node (see `openKeyEdges`). */
+  /** The number of the first node that represents a key (see `openKeyEdges`). */
   readonly keyNodesFrom: number
   /** True for snapshot isolation, which forbids only cycles without adjacent rw edges. */
   readonly snapshot: boolean
@@ -149,7 +152,10 @@ export function components(graph: { nodes: number; start: Int32Array; to: Int32A
   return found
 }
 
-/** Returns a topological order that prefers low `rank`. If the graph has a cycle, the order is incomplete. */
+/**
+ * Returns a topological order of the nodes. If several nodes can come next, the node with the lowest `rank`
+ * is chosen. If the graph has a cycle, the order is incomplete.
+ */
 export function topologicalOrder(
   graph: { nodes: number; start: Int32Array; to: Int32Array },
   rank?: ArrayLike<number>,

@@ -18,10 +18,10 @@ export const NOT_RECORDED = -2
 
 /**
  * Selects the definition of the isolation levels.
- * - `adya`: levels forbid dependency cycles. Session order counts only for `causal` and the strong and strict
- *   levels. Jepsen's tools use this definition.
- * - `axiomatic`: the axioms of Biswas and Enea. Session order counts from read committed upwards. Checkers of
- *   session histories use this definition.
+ * - `adya`: levels forbid dependency cycles. Session order is checked only for `causal` and the strong and
+ *   strict levels. Jepsen's tools use this definition.
+ * - `axiomatic`: the axioms of Biswas and Enea. Session order is checked for read committed and all stronger
+ *   levels. Checkers of session histories use this definition.
  */
 export type Definition = 'adya' | 'axiomatic'
 
@@ -34,7 +34,7 @@ export interface TransactionHistory {
   readonly transactions: number
   readonly definition: Definition
   readonly status: Uint8Array
-  /** Number of the session (client, process). */
+  /** For each transaction: the index of its session, which is also called a client or process. */
   readonly session: Int32Array
   readonly sessions: number
   /** Real-time positions of the invocation and the response, or -1 if they were not recorded. */
@@ -43,7 +43,10 @@ export interface TransactionHistory {
   readonly first: Int32Array
   readonly kind: Uint8Array
   readonly key: Int32Array
-  /** The id of the pair (key, value), `NIL` or `NOT_RECORDED`. For `READ_LIST`, the number of the list. */
+  /**
+   * For each read or write: the id of its (key, value) pair, or `NIL` or `NOT_RECORDED`. For a `READ_LIST`,
+   * it is the index of the list.
+   */
   readonly value: Int32Array
   /** The database's version number for each micro-operation, or NaN. Undefined if none was recorded. */
   readonly version: Float64Array | undefined
@@ -69,7 +72,7 @@ export interface BegunTransaction {
   readonly status: number
   readonly invokedAt?: number
   readonly completedAt?: number
-  /** Line or index in the source, for messages. */
+  /** The line number or index of the transaction in the input. It is shown in messages. */
   readonly at: number
 }
 

@@ -9,14 +9,18 @@ interface OrderedGraph {
 }
 
 /**
- * Maintains a topological order while labelled edges are added, and removed in reverse order (Pearce and
- * Kelly, "A Dynamic Topological Sort Algorithm", 2006). Removing an edge never invalidates the order.
+ * Maintains a topological order while labelled edges are added and removed (Pearce and Kelly, "A Dynamic
+ * Topological Sort Algorithm", 2006). The newest edges are removed first. Removing an edge never invalidates
+ * the order.
  */
 export class IncrementalOrder {
   readonly #graph: OrderedGraph
   readonly #position: Int32Array
   readonly #back: { readonly start: Int32Array; readonly to: Int32Array }
-  /** The added edges of each node. `#out` has pairs of target and label, and `#into` has sources. */
+  /**
+   * The added edges of each node. `#out` stores the target and the label of each outgoing edge. `#into`
+   * stores the source of each incoming edge.
+   */
   readonly #out: number[][]
   readonly #into: number[][]
   readonly #added: number[] = []

@@ -54,7 +54,10 @@ export class PairTable {
   #tokens = new Float64Array(1024)
   #slots = new Int32Array(4096).fill(-1)
   #slotted = 0
-  /** The first pair with each small integer value. It avoids hashing if each value occurs with one key. */
+  /**
+   * For each small integer value: the id of the first pair with that value. If each value occurs with only
+   * one key, this array makes hashing unnecessary.
+   */
   #direct = new Int32Array(1024).fill(-1)
   size = 0
 

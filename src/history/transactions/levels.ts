@@ -39,16 +39,22 @@ export function levelNamed(name: string): Level | undefined {
 export interface LevelRules {
   /** The forbidden anomalies that are not cycles. */
   readonly findings: readonly string[]
-  /** The forbidden classes of cycles (see `cycles.ts`). */
+  /** The forbidden types of cycles (see `cycles.ts`). */
   readonly cycles: readonly string[]
   /** Selects the algorithm: a cycle search (`dependencies`, `snapshot`) or the axiom of the named level. */
   readonly method: 'dependencies' | 'snapshot' | 'read-committed' | 'read-atomic' | 'causal'
-  /** Whether session order counts. With `by-definition`, it counts only for `axiomatic` histories. */
+  /**
+   * Whether the transactions of a session must take effect in their order. `by-definition` requires this only
+   * if the history's `definition` is `axiomatic`.
+   */
   readonly session: boolean | 'by-definition'
   readonly realTime: boolean
 }
 
-/** Forbidden at every level: values that were never written, duplicates, and reads that miss an own write. */
+/**
+ * Forbidden at every level: values that were never written, duplicates, and reads that miss an earlier write
+ * of the same transaction.
+ */
 const NEVER = ['garbage', 'duplicate', 'internal']
 const COMMITTED = [...NEVER, 'G1a', 'G1b', 'future-read', 'incompatible-order']
 const ATOMIC = [...COMMITTED, 'non-repeatable-read']

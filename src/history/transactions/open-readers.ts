@@ -3,10 +3,13 @@ import { NIL, type TransactionHistory } from './history.ts'
 import type { Reads } from './reads.ts'
 import type { Versions } from './versions.ts'
 
-/** Returns the transactions that read a version of an open key. Pass `NIL` for the initial state. */
+/**
+ * Returns the transactions that read the version that `write` created. Pass `NIL` for the initial state.
+ * Works only for keys whose version order is partly unknown.
+ */
 export type ReadersOf = (write: number, key: number) => Int32Array
 
-/** Indexes the readers of all open keys by the version that they read. */
+/** Builds an index from versions to their readers, for all keys whose version order is partly unknown. */
 export function readersOfOpenKeys(h: TransactionHistory, reads: Reads, versions: Versions): ReadersOf {
   const { source, transactionOf } = reads
   const ops = source.length

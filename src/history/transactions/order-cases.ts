@@ -2,7 +2,7 @@ import type { CycleEdge } from './cycles.ts'
 import { expandEdge, type Graph, skipVirtualNodes } from './forbidding-graph.ts'
 import type { DependencyGraph } from './graph.ts'
 
-/** An edge that an alternative would add. */
+/** An edge that would be added to the graph if two versions were put in a particular order. */
 export interface CandidateEdge {
   readonly u: number
   readonly v: number
@@ -10,9 +10,12 @@ export interface CandidateEdge {
   readonly via: number
 }
 
-/** An order of some of the pairs, and the forbidden cycle that this order closes. */
+/** One way to order some pairs of versions, and the forbidden cycle that results. */
 interface OrderCase {
-  /** Literals as in the solver: `2 p` is the first alternative of the p-th pair, `2 p + 1` the second. */
+  /**
+   * The chosen order of each pair. For pair p, `2 * p` is its first possible order and `2 * p + 1` its
+   * second.
+   */
   readonly chosen: readonly number[]
   readonly cycle: readonly CycleEdge[]
 }
@@ -23,7 +26,9 @@ interface CaseInput {
   readonly graph: Graph
   readonly transactions: number
   readonly pairs: number
-  /** Returns the edges that a literal adds. */
+  /**
+   * Returns the edges that result from one order of a pair. `literal` is encoded as in `OrderCase.chosen`.
+   */
   edgesOf(literal: number): readonly CandidateEdge[]
 }
 
@@ -31,9 +36,9 @@ interface CaseInput {
 const CASES_MAX = 16
 
 /**
- * Enumerates the orders of a few pairs and returns the shortest forbidden cycle of each order. To keep the
- * list short, a branch ends at its first cycle, and pairs that close a cycle immediately are tried first.
- * Returns undefined if there are too many cases.
+ * Enumerates the orders of a few pairs of versions and returns the shortest forbidden cycle of each order. To
+ * keep the list short, no further pairs are ordered once there is a cycle, and pairs that close a cycle
+ * immediately are tried first. Returns undefined if there are too many cases.
  */
 export function orderCases(input: CaseInput): readonly OrderCase[] | undefined {
   const cases: OrderCase[] = []
@@ -43,7 +48,7 @@ export function orderCases(input: CaseInput): readonly OrderCase[] | undefined {
     )
     const alternatives = open.map((p) => [2 * p, 2 * p + 1].map((literal) => tryLiteral(literal, extra)))
     const best = alternatives.toSorted((a, b) => countCycles(b) - countCycles(a))[0]
-    if (best === undefined) return false // acyclic: no contradiction
+    if (best === undefined) return false // all pairs are ordered, and there is no cycle
     for (const { literal, added, cycle } of best) {
       const now = [...chosen, literal]
       if (cycle !== undefined) cases.push({ chosen: now, cycle })
@@ -69,7 +74,9 @@ function countCycles(alternatives: readonly { readonly cycle: readonly CycleEdge
   return alternatives.filter(({ cycle }) => cycle !== undefined).length
 }
 
-/** Returns the shortest cycle that consists of `edge`, certain edges and `chosen` edges. */
+/**
+ * Returns the shortest cycle through `edge`. The cycle can use the edges of `graph` and the `chosen` edges.
+ */
 function shortestCycleThrough(
   edge: CandidateEdge,
   chosen: readonly CandidateEdge[],

@@ -1,6 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 /**
- * Searches for a version order of the open keys that leaves no forbidden cycle.
+ * Searches for a version order that causes no forbidden cycle. Only the *open* keys need this search, because
+ * their version order is partly unknown.
  *
  * An open key has several chains of versions (`versions.ts`). For each pair of chains, one chain must come
  * first, and either choice adds ww and rw edges. Choosing without closing a cycle is Papadimitriou's
@@ -8,8 +9,8 @@
  * come first:
  *
  * 1. Guess an order, from completion times or from a simulated run, and verify it in linear time.
- * 2. Prune: if one alternative of a pair closes a cycle with the certain edges, the other alternative is
- *    certain too. Repeat until no further pair is decided.
+ * 2. Prune: if one alternative of a pair closes a cycle with the known edges, the other alternative must be
+ *    true. Repeat until no further pair is decided.
  * 3. Pass the remaining pairs to the solver (`acyclic-solver.ts`).
  *
  * Invariant: the edges that remain in the graph hold in every valid order. The edges of a guess are removed
@@ -31,9 +32,11 @@ export type OrderSearchResult =
   | { readonly kind: 'unknown'; readonly reason: string }
 
 const PAIRS_MAX = 3_000_000
-/** Pruning is skipped if the transitive closure needs more memory than this. */
+/**
+ * If the transitive closure needs more memory than this, the search does not use it to infer version orders.
+ */
 const CLOSURE_BYTES_MAX = 1 << 28
-/** At most this many pruned pairs are kept for an explanation. */
+/** To explain a failure, the search remembers at most this many pairs of versions whose order it inferred. */
 const PRUNED_KEPT_MAX = 50_000
 const TIME_UP = { kind: 'unknown', reason: 'time was up while inferring the version order' } as const
 
@@ -47,7 +50,10 @@ class OrderSearch {
   readonly #input: PolygraphInput
   readonly #polygraph: Polygraph
   readonly #initialEdges: number
-  /** The undecided pairs, in columns: an index into `versions.open`, and the indices of two chains. */
+  /**
+   * The pairs of version chains whose order is still unknown. For each pair, `#pairKey` holds an index into
+   * `versions.open`, and `#pairA` and `#pairB` hold the indices of the two chains.
+   */
   readonly #pairKey = new IntVector()
   readonly #pairA = new IntVector()
   readonly #pairB = new IntVector()
@@ -72,7 +78,10 @@ class OrderSearch {
     return this.#impossible(choice.pairs.map(pairAt), choice.conflicts)
   }
 
-  /** Enumerates all pairs and keeps the pairs that pruning cannot decide. Returns a result to end early. */
+  /**
+   * Collects the pairs of version chains whose order cannot be inferred. Returns a result if the search must
+   * end now, and otherwise undefined.
+   */
   #collectPairs(): OrderSearchResult | undefined {
     const { versions, expired } = this.#input
     const { graph, order } = this.#polygraph
@@ -101,7 +110,10 @@ class OrderSearch {
     return undefined
   }
 
-  /** Repeats pruning, because the edges of decided pairs can decide further pairs. */
+  /**
+   * Infers the order of pairs until nothing changes. Each inferred order adds edges, which can determine the
+   * order of further pairs.
+   */
   #pruneUntilStable(): OrderSearchResult | undefined {
     const { expired } = this.#input
     const columns = [this.#pairKey, this.#pairA, this.#pairB]
@@ -128,7 +140,9 @@ class OrderSearch {
     return undefined
   }
 
-  /** If exactly one alternative closes a cycle, adds the edges of the other alternative. */
+  /**
+   * A pair has two possible orders. If exactly one of them causes a cycle, adds the edges of the other order.
+   */
   #prune(pair: ChainPair, reaches: Reachability): 'open' | 'decided' | 'impossible' {
     const { graph } = this.#input
     const firstFails = this.#closesCycle(pair, true, reaches)
@@ -162,7 +176,7 @@ class OrderSearch {
     return pairOf(this.#input.versions.open[this.#pairKey.at(p)]!, this.#pairA.at(p), this.#pairB.at(p))
   }
 
-  /** Guesses that the transactions committed in the topological order of the certain edges. */
+  /** Guesses that the transactions committed in the topological order of the edges that are known so far. */
   #tryTopologicalOrder(): boolean {
     const { graph, order } = this.#polygraph
     const { snapshot } = this.#input.graph
@@ -172,7 +186,10 @@ class OrderSearch {
     return this.#verifyGuess((t) => position[snapshot ? 2 * t : t]!)
   }
 
-  /** Tries a serial run first, because a serial run also satisfies snapshot isolation. */
+  /**
+   * Guesses the version order by simulating the transactions. Tries a serial run first, because a serial run
+   * also satisfies snapshot isolation.
+   */
   #trySimulatedRuns(): boolean {
     const { history, reads, versions, graph, expired } = this.#input
     const { edges, nodes } = graph
@@ -183,7 +200,10 @@ class OrderSearch {
     })
   }
 
-  /** Orders the chains of each key by commit position. Returns true if no forbidden cycle results. */
+  /**
+   * Orders the versions of each key by the guessed commit order of their writers. Returns true if no
+   * forbidden cycle results.
+   */
   #verifyGuess(positionOf: (transaction: number) => number): boolean {
     const { reads, versions, graph } = this.#input
     const certain = graph.edges.length
@@ -204,7 +224,10 @@ class OrderSearch {
     return acyclic
   }
 
-  /** Removes the inferred edges first, so that the explanation uses only facts from the history. */
+  /**
+   * Builds the `invalid` result. Removes the inferred edges first, so that the explanation uses only facts
+   * from the history.
+   */
   #impossible(conflicting: readonly ChainPair[], conflicts: number): OrderSearchResult {
     this.#input.graph.edges.truncate(this.#initialEdges)
     this.#polygraph.rebuild()

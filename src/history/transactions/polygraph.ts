@@ -11,13 +11,19 @@ export interface PolygraphInput {
   readonly history: TransactionHistory
   readonly reads: Reads
   readonly versions: Versions
-  /** The certain dependencies, which have no forbidden cycle. The search appends the edges that it infers. */
+  /**
+   * The dependencies that hold in every version order. They contain no forbidden cycle. The search appends
+   * the edges that it infers.
+   */
   readonly graph: DependencyGraph
   readonly readersOf: ReadersOf
   readonly expired: () => boolean
 }
 
-/** Two version chains of one key whose order is unknown, each given by its first and last write. */
+/**
+ * Two chains (sequences of consecutive versions) of one key. It is unknown which chain comes first. `head` is
+ * the first write of a chain, and `tail` is its last write.
+ */
 export interface ChainPair {
   readonly key: number
   readonly headA: number
@@ -28,10 +34,13 @@ export interface ChainPair {
 
 type EmitEdge = (from: number, to: number, kind: number, via: number) => void
 
-/** A graph of certain edges, plus two alternative sets of edges for each pair of version chains. */
+/**
+ * A graph of the known dependencies. In addition, each pair of version chains has two alternative sets of
+ * edges, one set for each order of the pair.
+ */
 export class Polygraph {
   readonly input: PolygraphInput
-  /** The `forbiddingGraph` of the certain edges and its topological order, as of the last `rebuild`. */
+  /** The `forbiddingGraph` of the known dependencies and its topological order, as of the last `rebuild`. */
   graph!: Graph
   order!: Int32Array
 
@@ -82,7 +91,10 @@ export class Polygraph {
   }
 }
 
-/** Estimates commit times from completion times, start times or, without either, positions in the session. */
+/**
+ * Estimates when each transaction committed. Uses its completion time if that was recorded, otherwise its
+ * start time, and otherwise its position in its session.
+ */
 export function commitRanks(h: TransactionHistory, nodes: number, doubled: boolean): Float64Array {
   const ranks = new Float64Array(nodes)
   const sessionLength = new Int32Array(h.sessions)

@@ -21,9 +21,12 @@ import {
   WRITE,
 } from './history.ts'
 
-/** In `source`: several transactions wrote the value that was read. */
+/** A marker in `source`. It means that several transactions wrote the value that was read. */
 const AMBIGUOUS = -3
-/** In `source`: the micro-operation is not a usable external read. */
+/**
+ * A marker in `source` for an operation that did not read from another transaction or from the initial state,
+ * or whose result cannot be used.
+ */
 const NOTHING = -4
 
 /** A violation that is visible without a cycle. `type` is its name in the literature or in Elle. */
@@ -34,16 +37,25 @@ export interface DirectViolation {
 }
 
 export interface Reads {
-  /** 1 for each `ok` transaction, and for each `info` transaction with a write that was read. */
+  /**
+   * 1 for each committed transaction. A transaction with an unknown outcome counts as committed if another
+   * transaction read one of its writes.
+   */
   readonly committed: Uint8Array
   readonly transactionOf: Int32Array
   /** For each micro-operation: the write that it read, or `NIL`, `AMBIGUOUS` or `NOTHING`. */
   readonly source: Int32Array
-  /** 1 for each installed write. */
+  /** 1 for each write that is the last write of its key in a committed transaction. */
   readonly installed: Uint8Array
-  /** For each key that holds a list: the installed writes, in the order of the longest list that was read. */
+  /**
+   * For each key that holds a list: the last append of each committed transaction, ordered as in the longest
+   * list that was read.
+   */
   readonly listOrder: ReadonlyMap<number, readonly number[]> | undefined
-  /** Adjacent appends of two transactions, in which the first is not its transaction's last append. */
+  /**
+   * Pairs of appends that show interleaved transactions. The two appends are adjacent in a list and come from
+   * different transactions, and the first transaction later appended to the same list again.
+   */
   readonly interleaved: readonly (readonly [number, number])[]
   readonly findings: readonly DirectViolation[]
   /** The number of reads whose writer is unknown, because several transactions wrote the value. */
@@ -51,7 +63,7 @@ export interface Reads {
 }
 
 const EXAMPLES_MAX = 8
-/** In `writeOf`: several writes have this value. */
+/** A marker in `writeOf`. It means that the value was written more than once. */
 const MANY = -2
 
 export function resolveReads(h: TransactionHistory): Reads {
@@ -67,7 +79,10 @@ class ReadResolver {
   readonly #findings: DirectViolation[] = []
   readonly #findingCounts = new Map<string, number>()
   #ambiguous = 0
-  /** For each key: its latest external read and its latest write so far. */
+  /**
+   * For each key: its latest read and its latest write so far. Reads of a transaction's own writes are
+   * ignored.
+   */
   readonly #lastRead: Int32Array
   readonly #lastWrite: Int32Array
   /** For each key: the longest list that was read, or -1. */
@@ -139,7 +154,10 @@ class ReadResolver {
     }
   }
 
-  /** Returns the write of the value, -1 or `MANY`. A version number can distinguish equal values. */
+  /**
+   * Returns the write whose value `read` returned, -1 if there is no such write, or `MANY` if there are
+   * several. Uses version numbers, if they were recorded, to choose between writes of the same value.
+   */
   #writeSeenBy(read: number): number {
     const h = this.#history
     const write = this.#writes.writeOf[h.value[read]!]!
@@ -155,7 +173,8 @@ class ReadResolver {
     const list = h.value[op]!
     const from = h.listFirst[list]!
     const resolved = this.#observeElements(t, op)
-    // The list must end with the transaction's own appends. The elements before them are the external read.
+    // The list must end with the transaction's own appends. The elements before them are what it read from
+    // other transactions.
     let externalEnd = h.listFirst[list + 1]!
     for (let own = op - 1; own >= h.first[t]!; own--) {
       if (h.kind[own] !== WRITE || h.key[own] !== key) continue
@@ -196,7 +215,10 @@ class ReadResolver {
     return resolved
   }
 
-  /** Checks that `read` may see `write`. An element in the middle of a list need not be a final write. */
+  /**
+   * Reports a violation if `read` is not allowed to see `write`. With `mustBeFinal`, the write must be its
+   * transaction's last write of the key. An element in the middle of a list does not have to be.
+   */
   #observe(t: number, read: number, write: number, mustBeFinal: boolean): void {
     const h = this.#history
     const writer = this.#writes.transactionOf[write]!
@@ -212,7 +234,10 @@ class ReadResolver {
       this.#report('future-read', [t], `read ${this.#show(write)} before writing it.`)
   }
 
-  /** Stores the source of an external read, and reports the read if it is non-repeatable. */
+  /**
+   * Records which write `read` saw. Reports a non-repeatable read if the same transaction saw a different
+   * write of the key before.
+   */
   #setSource(t: number, read: number, write: number): void {
     const h = this.#history
     const key = h.key[read]!
@@ -236,7 +261,8 @@ class ReadResolver {
       const longest = this.#longestList[h.key[op]!]!
       if (h.status[t] !== OK || h.kind[op] !== READ_LIST || longest === -1) continue
       const list = h.value[op]!
-      // A list with ambiguous elements is never chosen as the longest list, so it may be longer.
+      // `list` can be longer than `longest`, because a list is not chosen as `longest` if the writer of one
+      // of its elements is unknown.
       const length = Math.min(listLength(h, list), listLength(h, longest))
       const from = h.listFirst[list]!
       const longestFrom = h.listFirst[longest]!
@@ -288,7 +314,9 @@ class ReadResolver {
     }
   }
 
-  /** The explanation is the name of the last transaction in the list, followed by `text`. */
+  /**
+   * Records a violation. Its message starts with the name of the last of `transactions`, followed by `text`.
+   */
   #report(type: string, transactions: readonly number[], text: string): void {
     const count = this.#findingCounts.get(type) ?? 0
     if (count === EXAMPLES_MAX) return

@@ -4,7 +4,7 @@ import { searchLinearization } from '../linearizability/search.ts'
 import type { IsolationOptions, TransactionAnomaly, TransactionVerdict } from './check-isolation-level.ts'
 import { FAIL, NIL, NOT_RECORDED, OK, READ_LIST, type TransactionHistory, WRITE } from './history.ts'
 
-/** These limits make a hopeless search end with `unknown` after seconds instead of hours. */
+/** These limits make a search that is too large end with `unknown` after seconds instead of hours. */
 const CONFIGURATIONS_MAX = 20_000
 const EXPIRY_CHECKS_MAX = 2_000
 const KEYS_MAX = 256
@@ -15,8 +15,9 @@ const TRANSACTIONS_MAX = 50_000
  * a linearization. The search does not need to know the writer of a value, so it also handles values that
  * several transactions wrote.
  *
- * A linearization proves strict serializability, and therefore every level. Its absence refutes only
- * `strict-serializable`. In all other cases, the function returns `undecided`.
+ * A linearization proves strict serializability, and therefore every level. If no linearization exists, this
+ * proves only that `strict-serializable` is violated. For weaker levels, or if the search reaches a limit,
+ * the function returns the argument `undecided`.
  *
  * Groups of keys that no transaction connects are checked separately (Herlihy and Wing 1990, theorem 1).
  */
@@ -88,7 +89,10 @@ function connectedKeyGroups(h: TransactionHistory): Iterable<KeyGroup> {
   return objects.values()
 }
 
-/** Stores the transaction's number in `invokedLine`. Events with equal positions count as concurrent. */
+/**
+ * Converts a transaction to one operation. Stores the transaction's number in `invokedLine`. Events with
+ * equal positions count as concurrent.
+ */
 function operationOf(h: TransactionHistory, t: number): Operation {
   const known = h.status[t] === OK
   return {

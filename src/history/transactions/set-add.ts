@@ -19,8 +19,8 @@ const EXAMPLES_MAX = 8
  * element's addition, and a read that lacks it comes before. Additions commute, so no version order is
  * needed. The verdict is `unknown` if a read contains an element that several transactions added.
  *
- * Below snapshot isolation, the check finds only direct violations and cycles without rw edges. That does
- * not prove read atomic or causal, so these levels are valid only if snapshot isolation holds too.
+ * For levels weaker than snapshot isolation, the check finds only invalid reads and cycles without rw edges.
+ * That does not prove read atomic or causal, so these levels are valid only if snapshot isolation holds too.
  * The cost is the number of reads times the number of additions to the same key.
  */
 export function checkSets(h: TransactionHistory, options: IsolationOptions): TransactionVerdict {
@@ -65,7 +65,7 @@ export function checkSets(h: TransactionHistory, options: IsolationOptions): Tra
   return { verdict: 'valid', anomalies }
 }
 
-/** Derives edges and direct violations from the reads of sets. */
+/** Derives dependency edges from the reads of sets, and finds the violations that are not cycles. */
 class SetDependencies {
   readonly anomalies: TransactionAnomaly[] = []
   readonly edges = new Edges()
@@ -76,7 +76,7 @@ class SetDependencies {
   readonly #transactionOf: Int32Array
   /** For each element: the micro-operation that added it, or -1. */
   readonly #additionOf: Int32Array
-  /** All additions of each element that several transactions added. */
+  /** For each element that several transactions added: the operations that added it. */
   readonly #repeated = new Map<number, readonly number[]>()
   /** For each key: the additions of committed transactions. */
   readonly #additions: number[][]
@@ -147,7 +147,10 @@ class SetDependencies {
     }
   }
 
-  /** Marks `t` as committed, and also each transaction with an unknown outcome whose addition `t` read. */
+  /**
+   * Marks transaction `t` as committed. If `t` read an element from a transaction with an unknown outcome,
+   * marks that transaction as committed too.
+   */
   #markCommitted(t: number): void {
     const h = this.#history
     this.committed[t] = 1
@@ -162,7 +165,9 @@ class SetDependencies {
     }
   }
 
-  /** The explanation is the name of the last transaction in the list, followed by `text`. */
+  /**
+   * Records an anomaly. Its message starts with the name of the last of `transactions`, followed by `text`.
+   */
   #report(type: string, transactions: readonly number[], text: string): void {
     if (!this.#rules.findings.includes(type)) return
     if (this.anomalies.filter((anomaly) => anomaly.type === type).length >= EXAMPLES_MAX) return

@@ -1,12 +1,12 @@
 // biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 /**
  * Guesses a version order by replaying the transactions on a simulated database, in session order and
- * real-time order. A hot key has too many pairs of versions for the solver, but a replay often succeeds in
- * one pass.
+ * real-time order. A frequently written key has too many pairs of versions for the solver, but a replay often
+ * succeeds in one pass.
  *
  * A transaction can run if the versions that it read are current, and if it replaces no version that another
- * transaction still has to read. If several transactions can run, the search tries them by rank and
- * backtracks at a dead end (Wing and Gong, 1993, with Lowe's memoization).
+ * transaction still has to read. If several transactions can run, the search tries them in order of estimated
+ * commit time and backtracks at a dead end (Wing and Gong, 1993, with Lowe's memoization).
  *
  * The caller must verify the result. A failed replay proves nothing, because the level may ignore sessions
  * and real time. The cost is linear if few transactions were concurrent.
@@ -23,7 +23,7 @@ interface SimulatedRunInput {
   readonly versions: Versions
   /** The dependencies that hold in every version order. */
   readonly edges: Edges
-  /** The number of nodes, including instant nodes and key nodes. */
+  /** The number of nodes, including the extra nodes that represent points in time and keys. */
   readonly nodes: number
   /** If true, transactions run on snapshots and the first committer wins. If false, they run serially. */
   readonly snapshots: boolean
@@ -63,8 +63,9 @@ class Simulation {
   readonly #to: Int32Array
   readonly #before: Int32Array
   /**
-   * The versions of open keys that each transaction reads and writes. A version is identified by its write.
-   * The initial version of a key is `ops + key`, where `ops` is the number of micro-operations.
+   * The versions that each transaction reads and writes, for the keys whose version order is partly unknown.
+   * A version is identified by its write. The initial version of a key is `ops + key`, where `ops` is the
+   * number of micro-operations.
    */
   readonly #readsOf: readonly (readonly number[])[]
   readonly #writesOf: readonly (readonly number[])[]
@@ -195,7 +196,10 @@ class Simulation {
     return moments
   }
 
-  /** Returns one safe event if possible, otherwise all runnable events by rank. Empty at a dead end. */
+  /**
+   * Returns the events that can run next, sorted by estimated commit time. If one of them cannot block any
+   * other event, returns only that event. Returns an empty list if the run cannot be completed.
+   */
   #options(): number[] {
     const options: number[] = []
     for (const event of this.#ready) {
@@ -216,7 +220,10 @@ class Simulation {
     return options.sort((a, b) => rank[a % this.#nodes]! - rank[b % this.#nodes]! || a - b)
   }
 
-  /** Returns whether the event may write the key or, at the start of a snapshot, claim the key. */
+  /**
+   * Returns whether the event is allowed to write the key now. If the event starts a snapshot transaction,
+   * returns whether it can reserve the key for a later write.
+   */
   #isFree(key: number, event: number): boolean {
     const t = event % this.#nodes
     const claim = this.#claimedBy[key]!
@@ -284,7 +291,10 @@ class Simulation {
     this.#claimedBy[key] = claim
   }
 
-  /** Toggles a number in the state hash. A collision can make the guess fail, but never a verdict wrong. */
+  /**
+   * Adds a number to the hash of the state, or removes it again (XOR). A hash collision can make the
+   * simulation fail, but it cannot cause a wrong verdict.
+   */
   #toggleHash(n: number): void {
     this.#hash ^= scrambled(n)
     this.#hash2 ^= scrambled(n ^ 0x5bd1e995)

@@ -3,15 +3,18 @@ import { type Alternatives, chooseAcyclic } from './acyclic-solver.ts'
 /** Limits the number of solver runs and their total size. Each run costs at least one step per node. */
 const SEARCHES_MAX = 400
 const NODES_SEARCHED_MAX = 20_000_000
-/** A subset that is undecided after this many conflicts is treated as solvable. */
+/**
+ * If the solver has no result after this many conflicts, the tested subset of pairs is treated as solvable.
+ */
 const CONFLICTS_MAX = 5_000
 
 /**
- * Shrinks an unsolvable set of pairs by delta debugging (Zeller and Hildebrandt 2002). It removes pairs,
- * large blocks first, as long as the rest stays unsolvable. `candidates` lists the most likely causes first.
+ * Takes pairs of versions that cannot be ordered without a cycle, and shrinks this unsolvable set by delta
+ * debugging (Zeller and Hildebrandt 2002). It removes pairs, large blocks first, as long as the rest stays
+ * unsolvable. `candidates` lists the most likely causes first.
  *
  * The result is always unsolvable. It is also minimal, unless a limit or the timeout ended the shrinking.
- * Returns undefined if not even the whole of `candidates` could be proved unsolvable.
+ * Returns undefined if the solver cannot prove that the complete list of `candidates` is unsolvable.
  */
 export function smallestCore(
   problem: Alternatives,

@@ -7,7 +7,7 @@ import type { DirectViolation, Reads } from './reads.ts'
  * versions. A key with several chains is *open*, because the order between its chains is unknown.
  */
 export interface Versions {
-  /** For each installed write: the next version in its chain, or -1. */
+  /** For each committed version: the version that directly follows it, or -1 if none is known. */
   readonly next: Int32Array
   /** For each key: the version that replaced the initial state, or -1 if it is unknown or does not exist. */
   readonly initial: Int32Array
@@ -17,7 +17,9 @@ export interface Versions {
 
 export interface OpenKey {
   readonly key: number
-  /** The first write of each chain. `tails` has the last write. */
+  /**
+   * The first write of each chain (a sequence of consecutive versions). `tails` holds the last write of each.
+   */
   readonly heads: readonly number[]
   readonly tails: readonly number[]
   /** True if chain 0 is known to follow the initial state directly, before all other chains. */
@@ -26,7 +28,7 @@ export interface OpenKey {
 
 interface Chains {
   readonly next: Int32Array
-  /** For each installed write: the previous version, `AFTER_INITIAL`, or -1 if none is known. */
+  /** For each committed version: the previous version, `AFTER_INITIAL`, or -1 if none is known. */
   readonly previous: Int32Array
   readonly initial: Int32Array
   /** 1 for each key whose complete version order was recorded. */
@@ -85,8 +87,9 @@ export function orderVersions(h: TransactionHistory, reads: Reads, infer: boolea
 }
 
 /**
- * From snapshot isolation upwards, a transaction that reads a version and writes the same key must create
- * the very next version. Links such writes, and reports a lost update if two of them follow one version.
+ * Under snapshot isolation and stronger levels, a transaction that reads a version and writes the same key
+ * must create the very next version. This function records that order. It reports a lost update if two
+ * transactions read the same version and both write the key.
  */
 function inferFromReads(h: TransactionHistory, reads: Reads, chains: Chains): void {
   const { installed, transactionOf, source } = reads
@@ -126,7 +129,8 @@ function inferFromReads(h: TransactionHistory, reads: Reads, chains: Chains): vo
         previous[write] = AFTER_INITIAL
         continue
       }
-      // Do not close a chain into a loop. The dependency graph reports this case as a cycle of wr edges.
+      // Skip this link if it would make the version order circular. The dependency graph reports this case as
+      // a cycle of wr edges.
       if (tailOf(next, write) === seen) continue
       next[seen] = write
       previous[write] = seen
@@ -150,7 +154,10 @@ function groupByKey(h: TransactionHistory, installed: Uint8Array): { start: Int3
   return { start, op }
 }
 
-/** Sorts writes by version number. Returns undefined if a number is missing, or reported as a duplicate. */
+/**
+ * Sorts writes by version number. Returns undefined if a write has no number, or if two writes have the same
+ * number. The second case is also reported as a violation.
+ */
 function byVersionNumber(
   h: TransactionHistory,
   reads: Reads,

@@ -28,7 +28,7 @@ export interface RecordRequest {
 export interface RecordAnswer {
   readonly status: number
   readonly headers: Readonly<Record<string, string>>
-  /** JSON. Empty for HEAD and with status 204 or 304. */
+  /** The response body as JSON. It is empty for a HEAD request, and for status 204 or 304. */
   readonly body: string
 }
 
@@ -38,7 +38,10 @@ const RecordEndpoint = v.object({
   collection: storedName(100),
   /** How long a request waits for a version that its client has seen at another replica. Default 2,000. */
   waitMs: v.optional(durationMs({ min: 0 }), 2_000),
-  /** Lets writes without `If-Match` replace any version. Default false: they get status 428. */
+  /**
+   * Whether a write without `If-Match` can replace any version. Default false, so that such a write gets
+   * status 428.
+   */
   allowBlind: v.optional(flag, false),
 })
 export type RecordEndpoint = v.InferInput<typeof RecordEndpoint>
@@ -105,7 +108,7 @@ function isCached(ifNoneMatch: string | undefined, found: FoundRecord): boolean 
   try {
     return matches(parseIfMatch(ifNoneMatch), found)
   } catch {
-    return false // a full response is correct whatever the malformed header meant
+    return false // ignore a malformed header, because a full response is always correct
   }
 }
 
@@ -119,7 +122,8 @@ async function write(endpoint: Endpoint, request: RecordRequest): Promise<Record
   if (ifMatch.kind === 'absent' && ifNoneMatch.kind !== 'any' && !allowBlind)
     return json(428, { error: 'IF_MATCH_REQUIRED' })
   const value = method === 'PUT' ? readBody(request) : undefined
-  // A single tag is the context of the write. A list does not say which version the client has seen.
+  // If `If-Match` has one ETag, that ETag identifies the version that the client has seen. With several
+  // ETags, that version is unknown.
   const context = ifMatch.kind === 'tags' && ifMatch.tags.length === 1 ? ifMatch.tags[0]?.value : undefined
   // Wait before the transaction starts, so that no lock is held during the wait.
   if (context !== undefined) await replica.get(store, collection, key, { atLeast: context, waitMs })
@@ -128,7 +132,8 @@ async function write(endpoint: Endpoint, request: RecordRequest): Promise<Record
     const found: FoundRecord = await replica.get(tx, collection, key)
     if ((mustMatch && !matches(ifMatch, found)) || matches(ifNoneMatch, found))
       throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection })
-    // The read did not lock the record. If a condition depends on it, the write must find the same state.
+    // The read above did not lock the record. If a precondition was checked against that read, refuse the
+    // write if the record has changed since then.
     const onStale = mustMatch || ifNoneMatch.kind !== 'absent' ? ('refuse' as const) : undefined
     const options = { context: context ?? found.context, onStale }
     if (method === 'PUT') return replica.put(tx, collection, key, value as never, options)

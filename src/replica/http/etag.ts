@@ -6,7 +6,7 @@ import type { FoundRecord } from '../read.ts'
 /** The state of the record that a client has seen. */
 type ContextCondition =
   | { readonly kind: 'absent' }
-  /** `*`: any version, but the record must exist. */
+  /** The header is `*`. It matches any version, but the record must exist. */
   | { readonly kind: 'any' }
   | { readonly kind: 'context'; readonly context: string }
 

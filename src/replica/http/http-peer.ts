@@ -7,7 +7,7 @@ import type { PeerLink } from '../peer-link.ts'
 const HttpPeerOptions = v.object({
   /** The address at which the peer's application calls `answerPeerRequest`. */
   url: valueThat<string>('an absolute URL', (value) => isUrl('url', value) === true),
-  /** Sent with each request, for your authentication. */
+  /** Headers to send with each request, for example for authentication. */
   headers: v.optional(
     valueThat<Readonly<Record<string, string>>>('an object', (value) => isObject('headers', value) === true),
   ),

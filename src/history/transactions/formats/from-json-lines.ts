@@ -36,7 +36,10 @@ function* operationsIn(chunks: Iterable<Uint8Array>): Generator<OperationLike> {
   }
 }
 
-/** Splits bytes before decoding. In UTF-8, the newline byte is never part of another character. */
+/**
+ * Splits the bytes into lines without decoding them. This is safe, because in UTF-8 the newline byte is never
+ * part of another character.
+ */
 function* linesOf(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
   let rest = new Uint8Array(0)
   for (const chunk of chunks) {

@@ -10,11 +10,11 @@ export interface OperationLike {
   readonly process?: unknown
   readonly f?: unknown
   readonly value?: unknown
-  /** Line in the source, for messages. Without it, messages contain the position in the array. */
+  /** The line number in the history file. If it is missing, messages show the operation's index instead. */
   readonly line?: number
 }
 
-/** The process of operations that do not name one. Each of them is a separate session. */
+/** The placeholder for a missing `process` field. Each operation without a process is a separate session. */
 export const NO_PROCESS = 'none'
 
 const MICRO_OP_MODELS = ['list-append', 'rw-register', 'set'] as const

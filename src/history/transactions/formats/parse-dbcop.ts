@@ -12,8 +12,9 @@ import type { Datum } from '../intern.ts'
  *   event can also be `["r", variable, version]`;
  * - text: `[x:=1 y==2] [z==?]!`, in which `!` means "not committed" and dashes separate sessions.
  *
- * A read without a version saw the initial state. So did a read of 0, unless 0 was written to that variable.
- * @throws HISTORY_MALFORMED with the line (text), the byte (binary) or the path (JSON).
+ * A read without a version saw the initial state. A read of 0 also saw the initial state, unless 0 was
+ * written to that variable.
+ * @throws HISTORY_MALFORMED with the position of the problem: a line number, a byte offset or a JSON path
  */
 export function parseDbcop(bytes: Uint8Array): TransactionHistory {
   checkArguments('parseDbcop', isBytes('bytes', bytes))

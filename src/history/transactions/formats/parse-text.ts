@@ -9,7 +9,8 @@ import { FAIL, OK, type TransactionHistory, TransactionHistoryBuilder } from '..
  * equals signs ends a session.
  *
  * Plume, PolySI and IsoVista: each line is `r(key,value,session,transaction)` or `w(...)`. Transaction -1
- * marks rolled-back writes. `null` is the initial state. So is 0, unless 0 was written to that key.
+ * marks rolled-back writes. `null` is the initial state. The value 0 also means the initial state, unless 0
+ * was written to that key.
  *
  * Empty lines and lines that begin with `#` or `//` are skipped.
  * @throws HISTORY_MALFORMED with the line
