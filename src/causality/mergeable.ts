@@ -52,7 +52,7 @@ export function withStateChecks<S, Kind extends Mergeable<S>>(
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `${kind.kind}.${name}`,
         problems: [
-          `the state must come from .empty or from a method of the same kind, got ${show(given[wrong])}`,
+          `the state must come from .empty or from a method of this data type, got ${show(given[wrong])}`,
         ],
       })
     }

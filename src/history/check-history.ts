@@ -121,7 +121,7 @@ function check(
   const problems = MODEL_SPECIFIC_OPTIONS.flatMap(({ option, label, models }) =>
     (options[option] ?? false) === false || models.includes(model)
       ? []
-      : [`${label} is for ${models.join(', ')}, not for ${nameOf(model)}`],
+      : [`${label} is not supported by the model ${nameOf(model)}, only by: ${models.join(', ')}`],
   )
   checkArguments('check', ...problems)
   const transactional = transactionModel(model, level)

@@ -72,7 +72,7 @@ async function findFree(
     if (lease !== undefined) return instance
   }
   throw new HoldfastError('ID_IN_USE', {
-    reason: `all ${count} instance numbers of ${scope} are held; raise count, or wait until a generator stops`,
+    reason: `all ${count} instance numbers of ${scope} are in use; increase the count option, or wait until a generator stops`,
   })
 }
 

@@ -7,7 +7,7 @@ const MultiplicativeKeys = v.object({
   /** An odd number from 1 to 2^64 - 1. */
   multiplier: v.pipe(
     permutationKey,
-    v.check((key) => key % 2n === 1n, 'must be odd, or it has no inverse'),
+    v.check((key) => key % 2n === 1n, 'must be odd, because an even multiplier produces duplicate ids'),
   ),
   /** The number that is added after the multiplication, from 0 to 2^64 - 1. */
   offset: permutationKey,

@@ -101,7 +101,7 @@ export function permutedIds(options: PermutedIdsOptions): PermutedIds {
     'permutedIds',
     typeof instance === 'number' ||
       source.shared !== false ||
-      'a leased instance needs a counter that all machines share, because its next holder continues the sequence',
+      'a leased instance needs a counter that all machines share, because the next process that leases the instance number must continue the same sequence',
   )
   if (permutation.warnPublicKeys) warnOfPublicKeys(permutation, options.log)
   return new Generator(resolved)
@@ -278,7 +278,7 @@ class Generator implements PermutedIds {
     let first = await source.reserve(count)
     if (first < this.#reservedEnd) {
       this.#options.log.warn(
-        'the id counter went back in time; other generators of this instance may repeat ids unless they have notBelow',
+        'the id counter went backwards; other generators with this instance number could repeat ids unless you set the option notBelow on their counters',
         { instance, found: first, reserved: this.#reservedEnd },
       )
     }

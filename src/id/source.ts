@@ -16,7 +16,7 @@ export interface SequenceSource {
 export interface OpenSource {
   /**
    * Durably reserves `count` consecutive numbers and returns the first. If the call fails, the counter may
-   * have advanced anyway. Those numbers are then never used.
+   * have advanced anyway. The skipped numbers are then never used.
    * @throws ID_EXHAUSTED
    */
   reserve(count: number): Promise<number>

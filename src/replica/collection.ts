@@ -70,7 +70,7 @@ export const CollectionOptions = v.pipe(
       logConflicts: v.optional(flag),
       siblingsMax: v.optional(count(1, 1_000), 16),
     } satisfies EntriesOf<CollectionOptions>,
-    'must be an object with merge',
+    'must be an object with a merge option',
   ),
   v.check(
     ({ merge, schema }) => schema === undefined || !isMergeable(merge),

@@ -172,7 +172,7 @@ async function mergeStates(
     } catch (error) {
       if (!isRefusal(error)) throw error
       refused++
-      settings.log.warn('could not merge a record of a peer', {
+      settings.log.warn('could not merge a record that was pulled from a peer', {
         peer: settings.peer,
         collection: one.collection,
         error,

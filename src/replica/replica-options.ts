@@ -65,7 +65,7 @@ function schemaOf(id: ReplicaId, names: readonly string[]) {
       v.check(() => names.length > 0, 'must not be empty'),
       v.check(
         () => names.every((name) => name !== '__proto__' && v.is(storedName(100), name)),
-        'must have names of 1 to 100 characters without NUL and unpaired surrogates, other than __proto__',
+        'must have names of 1 to 100 characters; a name cannot be __proto__ or contain NUL or unpaired surrogates',
       ),
     ),
     set: v.optional(storedName(40), 'default'),

@@ -72,7 +72,8 @@ export function resolveStartOptions(
     'replica.start',
     options.broker !== undefined || peers.length > 0 || 'pass a broker, links to peers, or both',
     ...peers.flatMap(([peer, link]) => [
-      (peer !== id && members.includes(peer)) || `peers contains "${peer}", which is not another member`,
+      (peer !== id && members.includes(peer)) ||
+        `peers contains "${peer}", but a peer must be listed in members and cannot be this replica`,
       hasMethods(`peers["${peer}"]`, link, 'a PeerLink', 'ask'),
     ]),
   )

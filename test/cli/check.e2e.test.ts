@@ -160,19 +160,25 @@ it.each([
   [[good], /--model is missing/],
   [[good, '--model', 'nix'], /--model cannot be "nix"/],
   [[good, '--model', 'register', '--level', 'causal'], /level causal is for transactional models/],
-  [[good, '--model', 'register', '--total', '5'], /a total is for bank, not for register/],
+  [
+    [good, '--model', 'register', '--total', '5'],
+    /a total is not supported by the model register, only by: bank/,
+  ],
   [
     [good, '--model', 'rw-register', '--allow-duplicates'],
-    /allowing duplicates is for delivery, not for rw-/,
+    /allowing duplicates is not supported by the model rw-.*, only by: delivery/,
   ],
   [[good, '--model', './none.mjs'], /none\.mjs cannot be read/],
   [[good, '--model', './check.json'], /check\.json exports no model|check\.json cannot be loaded/],
   [[good, '--model', 'register', '--timeout', 'soon'], /--timeout must be a number/],
   [
     [good, '--model', 'set', '--initial', '0'],
-    /an initial value is for register, cas-register, multi-register, kv/,
+    /an initial value is not supported by the model .*, only by: register, cas-register, multi-register, kv/,
   ],
-  [[good, '--model', 'rw-register', '--initial', '0'], /an initial value is for .*, not for rw-register/],
+  [
+    [good, '--model', 'rw-register', '--initial', '0'],
+    /an initial value is not supported by the model rw-register/,
+  ],
   [[good, '--model', 'register', '--initial', 'x y'], /--initial must be JSON/],
   [[good, '--model', 'rw-register', '--level', 'PL-4'], /--level cannot be "PL-4"/],
   [[good, '--model', 'rw-register', '--level', 'constructor'], /--level cannot be "constructor"/],
@@ -252,7 +258,7 @@ it('lets --initial null override the format, and rejects --initial for a custom 
     code: 64,
     out: '',
     err: expect.stringMatching(
-      /an initial value is for register, cas-register, multi-register, kv, not for .*any\.mjs/,
+      /an initial value is not supported by the model .*any\.mjs, only by: register, cas-register, multi-register, kv/,
     ),
   })
 })

@@ -67,7 +67,7 @@ export function checkDelivery(events: readonly HistoryEvent[], options: CheckDel
   }
   let unknown: string | undefined
   if (messages.size === 0) unknown = 'no message was published'
-  else if (uncertain > 0) unknown = `${uncertain} messages have only deliveries with an unknown outcome`
+  else if (uncertain > 0) unknown = `it is unknown whether ${uncertain} messages were delivered`
   const { verdict, ...details } = examples.conclude({ unknown })
   return { verdict, model: 'delivery', operations, ...details, seconds: (performance.now() - started) / 1000 }
 }

@@ -49,7 +49,7 @@ export function checkGrowOnlySet(operations: readonly Operation[]): FastCheckRes
     for (const element of before ?? []) {
       if (elements.has(element)) continue
       return {
-        explanation: `This read saw ${element} but missed an element that another read saw without ${element}. The set only grows, so neither read can come first.`,
+        explanation: `This read saw ${element} and another read did not, but the other read saw an element that this read missed. The set only grows, so neither read can come first.`,
         operations: [beforeAt, at, addOf.get(element)].filter((i) => i !== undefined),
       }
     }

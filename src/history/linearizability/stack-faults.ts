@@ -12,7 +12,7 @@ interface StackValue {
 
 /**
  * Finds violations of a stack that involve at most two values (after Henzinger, Sezgin and Vafeiadis, CONCUR
- * 2013). All but the first require that each value is pushed once:
+ * 2013). All checks in this list except the first require that each value is pushed once:
  * - a value was popped but never pushed;
  * - a value was popped before its push, or twice;
  * - a value was popped while another value was certainly above it;

@@ -7,10 +7,13 @@ import { sortedBy, ValueIds } from './unique-values.ts'
 /** The values of a queue, in columns that are indexed by value id. Times are positions in the history. */
 interface Values {
   readonly count: number
-  /** Indices of operations. `dequeueOf` is -1 if the value was never dequeued. */
+  /**
+   * The indices of the operations that enqueued and dequeued each value. `dequeueOf` is -1 if the value was
+   * never dequeued.
+   */
   readonly enqueueOf: Int32Array
   readonly dequeueOf: Int32Array
-  /** The interval of each enqueue. Its end is infinite if it has no response. */
+  /** The interval of each enqueue. The end is infinite if the enqueue got no response. */
   readonly enqueueStart: Float64Array
   readonly enqueueEnd: Float64Array
   /** The interval of each dequeue. Both bounds are infinite if the value was never dequeued. */

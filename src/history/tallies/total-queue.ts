@@ -87,7 +87,9 @@ function shown({ enqueued, dequeued }: Value): string {
   const [first] = enqueued
   if (first !== undefined) return formatHistoryValue(first.input)
   const [out] = dequeued as [Operation]
-  return out.f === 'drain' ? `A value of ${formatHistoryValue(out.output)}` : formatHistoryValue(out.output)
+  return out.f === 'drain'
+    ? `One of the values in ${formatHistoryValue(out.output)}`
+    : formatHistoryValue(out.output)
 }
 
 function drained({ output, completedLine }: Operation, unit: string): readonly unknown[] {

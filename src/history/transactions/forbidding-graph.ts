@@ -87,7 +87,7 @@ export function transitiveClosure(graph: Graph, order: Int32Array): (u: number, 
 }
 
 /**
- * Removes the nodes that are not transactions from a cycle, and joins the edges around them. Those nodes
+ * Removes the nodes that are not transactions from a cycle, and joins the edges around them. Such nodes
  * represent points in time or keys. The cycle must start at a transaction.
  */
 export function skipVirtualNodes(steps: readonly CycleEdge[], transactions: number): CycleEdge[] {

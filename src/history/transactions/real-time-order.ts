@@ -168,6 +168,6 @@ function noOrder(h: TransactionHistory, operations: readonly Operation[], stuck:
   return {
     type: 'no-serial-order',
     transactions: [t, ...near.map((o) => o.invokedLine).reverse()],
-    explanation: `${h.showTransaction(t)} does not fit into any serial order that respects real time, whichever writes it read. The transactions that completed before it do have such an order.`,
+    explanation: `${h.showTransaction(t)} does not fit into any serial order that respects real time, no matter which transactions wrote the values that it read. The transactions that completed before it do have such an order.`,
   }
 }

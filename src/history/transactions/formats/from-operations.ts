@@ -168,7 +168,9 @@ function addMicroOp(
   }
   const wanted = WRITE_NAMES[model]
   if (f !== wanted && !(f === 'write' && wanted === 'w')) {
-    throw fail(`micro-operation ${show(micro[0])} does not belong to ${model}, which has r and ${wanted}`)
+    throw fail(
+      `micro-operation ${show(micro[0])} does not belong to ${model}, which allows only "r" and "${wanted}"`,
+    )
   }
   const written = plain(value)
   if (written === null || written === undefined) throw fail(`a write has no value: ${show(micro)}`)

@@ -57,7 +57,7 @@ export function parseCobra(logs: readonly CobraLog[]): TransactionHistory {
       const start = at
       const record = String.fromCharCode(bytes[at++] as number)
       if (record === 'S') {
-        if (current !== undefined) fail(start, 'a transaction begins inside another')
+        if (current !== undefined) fail(start, 'a transaction begins before the previous one has committed')
         current = { id: readInt64(), at: start, ops: [] }
       } else if (record === 'C') {
         const id = readInt64()

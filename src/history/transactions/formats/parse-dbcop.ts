@@ -83,7 +83,11 @@ function parseBincode(bytes: Uint8Array): TransactionHistory {
   const count = (what: string): number => {
     const value = readUint64(what)
     if (typeof value === 'bigint' || value > bytes.length) {
-      throw malformedHistory(at - 8, `${what}: ${value} is more than the file can hold`, 'byte')
+      throw malformedHistory(
+        at - 8,
+        `${what} is ${value}, which is too large for a file of this size`,
+        'byte',
+      )
     }
     return value
   }
