@@ -30,7 +30,10 @@ export interface Publisher {
   readonly scope: string
   readonly partition: string
   readonly epoch: bigint
-  /** The holder of the lease. After a restore or failover of the store, two holders can share an epoch. */
+  /**
+   * The holder of the lease. The epoch alone does not identify the holder, because the store can issue the
+   * same epoch twice after a restore or failover.
+   */
   readonly owner: string
   readonly origin?: BatchOrigin
 }
@@ -57,7 +60,10 @@ export interface Broker extends AsyncDisposable {
   readonly name: string
   /** The number of partitions per topic. It must never change, because keys would move between partitions. */
   readonly partitions: number
-  /** The adapter's timeout for `publish`, if any. The relay abandons a call 30 seconds after this timeout. */
+  /**
+   * The adapter's timeout for `publish`, if it has one. If a call takes 30 seconds longer than this timeout,
+   * the relay stops waiting for it.
+   */
   readonly timeoutMs?: number
   /**
    * Stores a batch and returns one result per message, in the order of `batch`.
@@ -86,7 +92,10 @@ export interface Broker extends AsyncDisposable {
 export interface SubscribeOptions {
   readonly topic: string
   readonly group: string
-  /** From 0 to `partitions - 1`. The consumer leases the partition, so only one process subscribes to it. */
+  /**
+   * The partition to read, from 0 to `partitions - 1`. The consumer holds a lease on the partition, so only
+   * one process subscribes to it.
+   */
   readonly partition: number
   readonly prefetch: number
   /** The position at which a new group starts to read. Default `earliest`. */
@@ -108,8 +117,9 @@ export interface Delivery {
 }
 
 /**
- * A lost subscription does not reconnect. Discard its unsettled messages and subscribe again. The broker then
- * redelivers those messages, so at most `prefetch` messages are in memory.
+ * A group's subscription to one partition. It does not reconnect by itself. If it is lost, discard the
+ * messages that you have not acknowledged, and subscribe again. The broker redelivers those messages. This
+ * way, at most `prefetch` messages are in memory.
  */
 export interface Subscription {
   /**

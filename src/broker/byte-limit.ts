@@ -1,10 +1,16 @@
-/** A subscription stops accepting messages when the total size of its unsettled messages exceeds this. */
+/**
+ * The limit on the total size of a subscription's unsettled messages, which are delivered but not yet
+ * acknowledged or released. Above this limit, the subscription stops accepting messages.
+ */
 const UNSETTLED_BYTES_MAX = 8 * 1024 * 1024
 
 /** A subscription always accepts this many messages, however large they are. */
 const PREFETCH_MIN = 4
 
-/** The prefetch is raised again if the average size of this many messages allows it. */
+/**
+ * The number of messages over which the average size is measured. If the messages have become small enough,
+ * the prefetch is raised again.
+ */
 const SAMPLE_SIZE = 500
 
 /**
@@ -52,7 +58,10 @@ export class ByteLimit {
     this.#unsettledBytes -= bytes
   }
 
-  /** Returns a prefetch that uses half of the byte limit. The other half absorbs variations in size. */
+  /**
+   * Returns the number of average-sized messages that fill half of the byte limit. The other half is a
+   * reserve for larger messages.
+   */
   #prefetchFor(meanBytes: number): number {
     return Math.min(
       this.#prefetchMax,

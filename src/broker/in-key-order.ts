@@ -8,8 +8,9 @@ interface InKeyOrderOptions {
 }
 
 /**
- * Sends the messages of each key one after another, and different keys concurrently. This suits brokers that
- * can lose one message of a connection and accept the next, for example during a change of leader.
+ * Sends messages with the same key one after another, and messages with different keys concurrently. This
+ * keeps the order even if the broker loses one message and then accepts the next, for example during a change
+ * of leader.
  *
  * Guarantee: a message is sent only after the broker has confirmed the previous message with the same key.
  * Nothing is sent after `signal` is aborted. `send` must not reject.

@@ -174,7 +174,8 @@ export class ServerSubscription implements Subscription {
     this.#ended.abort(new DOMException('the subscription was closed', 'AbortError'))
     lifecycle.forget(this)
     const closing = this.#closeConsumer().catch(() => {})
-    // A lost consumer gets no replies from the server, so waiting would only delay the next subscription.
+    // If the consumer was lost, do not wait for it to close. The server would not reply, so waiting would
+    // only delay the next subscription.
     if (!this.#isLost) await closing
     this.#done.resolve()
   }
@@ -208,7 +209,8 @@ export class ServerSubscription implements Subscription {
         message,
         redelivered,
         ack: () => settle(() => this.#acknowledge(acknowledge)),
-        // The server still counts the message as unacknowledged and delivers it after `close`.
+        // A release sends nothing to the server. The message stays unacknowledged, and the server redelivers
+        // it after this subscription has closed.
         release: () =>
           settle(() => {
             this.#hasReleased = true

@@ -3,11 +3,11 @@ import { type EntriesOf, storedName, valueThat } from '../core/option-schemas.ts
 
 /** Identifies an effect by its consumer (`scope`), its operation (`id`) and an optional `phase`. */
 export interface EffectKey {
-  /** At most 200 characters. */
+  /** The consumer or other component that records the effect. At most 200 characters. */
   readonly scope: string
-  /** At most 400 characters. */
+  /** The id of the operation, such as a message id. At most 400 characters. */
   readonly id: string
-  /** At most 160 characters. */
+  /** Distinguishes several effects with the same id. At most 160 characters. */
   readonly phase?: string
 }
 

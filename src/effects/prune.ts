@@ -16,7 +16,10 @@ import type { Transaction } from '../store/transaction.ts'
 
 export interface PruneOptions {
   readonly scope: string
-  /** Deletes effects that are older than this, by the store's clock. A later duplicate then runs again. */
+  /**
+   * Effects that are older than this are deleted, according to the store's clock. If a duplicate arrives
+   * after its effect was deleted, its work runs again.
+   */
   readonly olderThanMs: number
   /** The number of rows per transaction. Default 1,000. */
   readonly limit?: number
@@ -50,7 +53,7 @@ export async function pruneEffects(store: Store, options: PruneOptions): Promise
   return removed
 }
 
-/** Uses two statements, because not every database allows LIMIT in the subquery of a DELETE. */
+/** Deletes one batch. Selects the ids first, because some databases forbid LIMIT in a DELETE's subquery. */
 async function pruneBatch(
   tx: Transaction,
   { scope, olderThanMs }: PruneOptions,

@@ -11,11 +11,14 @@ import { type EffectKey, effectKeyEntries } from './effect-key.ts'
 export interface EffectOptions extends EffectKey {
   /**
    * The number of this attempt, for callers that count attempts, such as sagas. The call fails if the effect
-   * was recorded with a higher epoch. Without this option, the epoch of `lease` (or 0) is stored and not
-   * compared.
+   * was recorded with a higher epoch. If you omit this option, that check is skipped, and the effect is
+   * stored with the epoch of `lease` (or with 0 if there is no lease).
    */
   readonly epoch?: bigint
-  /** The caller's lease. It must still have this epoch, and cannot be taken over before COMMIT. */
+  /**
+   * The caller's lease. The call fails if the lease no longer has the caller's epoch. After a new effect is
+   * recorded, no other process can take over the lease until the transaction ends.
+   */
   readonly lease?: LeaseEpoch
 }
 
@@ -25,7 +28,10 @@ export interface LeaseEpoch {
   readonly epoch: bigint
   /** If set, the owner must match too. After a restore or failover, another owner can get the same epoch. */
   readonly owner?: string
-  /** Identifies one run of the database server. If set, the lease is refused after a restart or failover. */
+  /**
+   * Identifies the database server's process. If set, the call fails after the server has restarted or failed
+   * over.
+   */
   readonly serverRun?: number
 }
 
@@ -86,14 +92,14 @@ export function* recordOne(tx: Transaction, options: EffectOptions): Steps<Recor
 }
 
 export interface EffectsOptions extends Omit<EffectOptions, 'id'> {
-  /** Must not contain duplicates. */
+  /** The ids of the effects. The list must not contain duplicates. */
   readonly ids: readonly string[]
 }
 
 export interface RecordedEffects {
   /** The ids that this transaction is the first to record. */
   readonly first: ReadonlySet<string>
-  /** The other ids, with their stored effects. */
+  /** The ids that were already recorded, with their stored effects. */
   readonly repeated: ReadonlyMap<string, StoredEffect>
 }
 
@@ -130,15 +136,16 @@ function* recordMany(tx: Transaction, options: EffectsOptions): Steps<RecordedEf
 const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms']
 
 /**
- * Inserts the missing effects if the lease has the epoch, and returns their ids.
+ * Inserts the effects that are not recorded yet, and returns their ids. If a lease is given, inserts them
+ * only if the lease still has the caller's epoch.
  *
  * The INSERT reads the lease FOR KEY SHARE, so checking and locking it need no extra statement. On PostgreSQL
  * this lock allows renewals, which update no key column. It blocks a takeover, which locks FOR UPDATE. The
  * epoch therefore cannot change before COMMIT.
  *
- * If a takeover has already started, the INSERT waits for it, finds the new epoch and inserts nothing. Its
- * snapshot is then out of date, so the caller needs a second statement to find the reason. On SQLite this
- * transaction is the only writer.
+ * If a takeover has already started, the INSERT waits for it, finds the new epoch and inserts nothing. The
+ * snapshot of the INSERT is then out of date, so the caller needs a second statement to find out why nothing
+ * was inserted. On SQLite, a concurrent takeover is impossible, because this transaction is the only writer.
  *
  * The ids are inserted in sorted order, so that two transactions cannot deadlock.
  */
@@ -222,7 +229,10 @@ function* assertEpoch(tx: Transaction, lease: LeaseEpoch): Steps<void> {
   refuseStale(lease, row?.epoch ?? null)
 }
 
-/** Selects no row if another owner has the same epoch: the store has then lost the caller's lease. */
+/**
+ * Returns a query for the current epoch of the lease. The query finds no row if another owner has the
+ * caller's epoch, which means that the store has lost the caller's lease in a restore or failover.
+ */
 function currentEpoch(store: Store, lease: LeaseEpoch): Sql {
   return sql`select epoch from ${store.table('lease')}
     where scope = ${lease.scope} and name = ${lease.name} and (epoch <> ${lease.epoch} or ${isHolder(store, lease)})`

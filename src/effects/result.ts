@@ -9,14 +9,14 @@ import type { AnyTransaction, Transaction } from '../store/transaction.ts'
 import { type EffectKey, effectKeyEntries } from './effect-key.ts'
 import { type EffectOptions, recordEffect } from './record.ts'
 
-/** The largest result that is stored with an effect, as JSON. */
+/** The maximum size of an effect's result, encoded as JSON. */
 const RESULT_LIMIT_BYTES = 1_000_000
 
 const Key = v.object(effectKeyEntries)
 
 /**
- * Stores the result that duplicates of the effect receive. Call it only in the transaction that recorded the
- * effect first.
+ * Stores the result of an effect. Later calls that record the same effect receive this result. Call this
+ * function only in the transaction in which `recordEffect` returned `first`.
  * @throws CONFIG_INVALID if the effect is not recorded
  */
 export function storeEffectResult(
@@ -77,8 +77,8 @@ async function runOnce<T>(
     await storeEffectResult(tx, effect, text)
     return { kind: 'first', result: JSON.parse(text) as T }
   } catch (error) {
-    // The caller may catch the error and commit, so delete the effect of the failed work. The DELETE fails if
-    // the whole transaction is aborted, but then nothing commits.
+    // The caller might catch the error and commit, so delete the effect row of the failed work. If the whole
+    // transaction is already aborted, the DELETE fails. That is harmless, because the row is rolled back too.
     await deleteEffect(tx, effect).catch(() => {})
     throw error
   }

@@ -13,7 +13,7 @@ export interface FenceOptions {
   readonly resource: string
   /** The fencing token: the epoch of the lease or lock. */
   readonly token: bigint
-  /** The holder of the lease or lock. The fence refuses an equal token from another holder. */
+  /** The holder of the lease or lock. After accepting a token, the fence refuses it from any other holder. */
   readonly holder: string
 }
 
@@ -23,7 +23,10 @@ const Options = v.object({
   holder: storedName(),
 } satisfies EntriesOf<FenceOptions>)
 
-/** An exclusive lock. The tokens of shared locks and semaphores do not order their holders. */
+/**
+ * An exclusive lock. Shared locks and semaphores cannot be used for fencing, because several holders with
+ * different tokens are valid at the same time.
+ */
 export interface FencedLock {
   readonly mode: 'exclusive'
   /** The name of the lock, which is also the name of the protected resource. */

@@ -67,7 +67,10 @@ export interface FencingResponse {
 }
 
 export interface FencingOptions {
-  /** Returns the resource that the request writes to. The header must name it. Default: accept any name. */
+  /**
+   * Returns the name of the resource that the request writes to. The name in the header must match. By
+   * default, any name is accepted.
+   */
   readonly resource?: (request: FencingRequest) => string
 }
 

@@ -3,7 +3,7 @@ import type { Store } from '../store/store.ts'
 
 interface StoredFence {
   readonly resource: string
-  /** Decimal text, because a number cannot hold every token. */
+  /** The token as a decimal string, because a token can be too large for a JavaScript number. */
   readonly token: string
   readonly holder: string
 }
@@ -25,8 +25,8 @@ export async function findFence(store: Store, resource: string): Promise<StoredF
 }
 
 /**
- * Returns the deleted fence. Waits for a transaction that has passed the fence, because that transaction
- * locks the row.
+ * Deletes the fence of a resource and returns it. If an open transaction has called `fence` for the resource,
+ * this call waits for it, because that transaction has locked the row.
  */
 export async function deleteFence(store: Store, resource: string): Promise<StoredFence | undefined> {
   const [fence] = await store.query<StoredFence>(

@@ -46,8 +46,8 @@ export async function inApplicationTransaction<T>(
         if (signal.aborted) found.revoke?.()
         throw error
       })
-      // This query fails if the handler has swallowed the error of a statement. Without it, PostgreSQL would
-      // silently turn the COMMIT into a ROLLBACK.
+      // This query fails if an earlier statement has failed and the handler has ignored the error. Without
+      // this check, PostgreSQL would silently turn the COMMIT into a ROLLBACK.
       await tx.query('select 1')
       isCommitted = tx.isSync // a synchronous driver does not report COMMIT
       tx.membership.afterCommit(() => {

@@ -28,7 +28,7 @@ export interface HandlerContext {
    * for `drainMs`. The transaction is then rolled back, even if the handler ignores the signal.
    */
   readonly signal: AbortSignal
-  /** 1 for the first attempt. A first attempt that ended in a crash is not counted. */
+  /** The number of this attempt, starting at 1. If the first attempt ended in a crash, it is not counted. */
   readonly attempt: number
 }
 
@@ -89,8 +89,8 @@ export interface ConsumerBase {
   /** The time limit of one attempt, including the store's own retries. Default 30,000. */
   readonly handlerTimeoutMs?: number | undefined
   /**
-   * How often the consumer checks for dead letters that an operator wants to retry. Default 5,000; 0 never
-   * checks.
+   * How often the consumer checks for dead letters that an operator wants to retry. Pass 0 to disable the
+   * checks. Default 5,000.
    */
   readonly deadLetterPollMs?: number | undefined
   /** The position at which a new group starts to read. Default `earliest`. */
@@ -174,7 +174,7 @@ function contradictions({
     transaction !== undefined &&
       isolation !== undefined &&
       'set the isolation level inside the transaction option',
-    // The lease scope contains both names and is limited to 200 characters.
+    // The name of the lease scope contains both the group and the topic, and is limited to 200 characters.
     names.some((name) => typeof name === 'string' && name.length + String(group).length > 180) &&
       'group and topic must have at most 180 characters together',
   ].filter((problem) => problem !== false)

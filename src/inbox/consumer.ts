@@ -35,8 +35,8 @@ export interface ConsumerFigures extends Readonly<HandlerTotals> {
   /** The number of delivered messages that are waiting or being handled. */
   readonly inFlight: number
   /**
-   * The number of keys whose messages wait in the store after a failure. Each failed message that needs no
-   * ordering counts as one key.
+   * The number of keys whose messages wait in the store after a failure. A failed message that does not block
+   * other messages, such as a message without a key, counts as one key.
    */
   readonly parkedKeys: number
   /** The number of running handlers. */
@@ -109,8 +109,8 @@ export function startConsumer(
       throwIfAborted(signal)
       const { state, lastError } = worker.health()
       if (state === 'failed' || state === 'stopped') return worker.done
-      // Messages can only arrive on a confirmed subscription, so the idle time is measured from the
-      // confirmation. The measurement restarts if a subscription is lost.
+      // Measure the idle time from the moment at which all partitions are subscribed, because messages may be
+      // unable to arrive before then. The measurement restarts if a subscription is lost.
       if (reading !== undefined && !isSame(reading.sources, run?.sources() ?? [])) reading = undefined
       if (reading === undefined && (await run?.isReading(signal)))
         reading = { sinceMs: clock.monotonic(), sources: run?.sources() ?? [] }
@@ -139,7 +139,10 @@ const DrainOptions = v.object({
   signal: v.optional(abortSignal),
 } satisfies EntriesOf<DrainUntilIdleOptions>)
 
-/** Handles messages until none has arrived for `idleMs`, and always releases the partitions. */
+/**
+ * Starts a consumer and runs it until no message has arrived for `idleMs`. Then stops the consumer and
+ * releases its partitions, even after an error.
+ */
 export async function drainConsumer(
   start: () => Consumer,
   options: DrainUntilIdleOptions | undefined,
@@ -154,7 +157,7 @@ export async function drainConsumer(
   return consumer.figures()
 }
 
-/** @throws SCHEMA_REVISION */
+/** Checks the consumer's tables. @throws SCHEMA_REVISION if they are missing or incompatible */
 async function requireTables(store: Store, signal: AbortSignal): Promise<void> {
   await store.transaction(
     async (tx) => {

@@ -58,7 +58,7 @@ const COLUMNS = [
 interface CountOptions {
   /** The key of the message's effect row, which is also the key in `inbox_attempt`. */
   readonly effect: Required<EffectKey>
-  /** The number of this attempt if the message has no row yet. */
+  /** The initial value of the counter, which is used if the message does not have a counter yet. */
   readonly first: number
   /** If false, an existing counter is not incremented. */
   readonly recount: boolean

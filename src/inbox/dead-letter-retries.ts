@@ -43,8 +43,8 @@ export async function retryDeadLetters(
   const { group, broker, deadLetterPollMs: everyMs } = options
   if (everyMs === 0) return
   /**
-   * The ids of queued or running dead letters. They are kept per source, because closing a source discards
-   * its queued work.
+   * The ids of the dead letters that are queued or being handled. Each subscription has its own set, because
+   * its queued work is discarded when it closes.
    */
   const inFlight = new WeakMap<MessageSource, Set<string>>()
 
@@ -97,8 +97,8 @@ export async function retryDeadLetters(
       if (attempt !== undefined) accepted.push(attempt)
     }
     if (isAll || (accepted.length === 0 && !hasMoved)) return
-    // More requests may exist. Read them when this page is finished, but wait at most one interval, because a
-    // dead letter can be stuck behind other messages of its key.
+    // More retry requests may exist. Read them when the dead letters above have been handled. Wait at most
+    // one poll interval, because a dead letter can be stuck behind other messages of its key.
     const ended = new AbortController()
     void Promise.all(accepted).then(() => ended.abort())
     await life.clock.sleep(everyMs, AbortSignal.any([signal, ended.signal])).catch(() => {})

@@ -116,14 +116,14 @@ export async function takeRequest(store: Store, id: string, signal: AbortSignal)
 }
 
 /**
- * Deletes the dead letter in the handler's transaction. Only one transaction can delete the row, which
- * prevents duplicate handling without a new effect row.
+ * Deletes the dead letter in the handler's transaction. Only one transaction can delete the row, so the retry
+ * cannot take effect twice. A new effect row is therefore not needed.
  */
 export async function removeLetter(tx: Transaction, id: string): Promise<boolean> {
   return (await tx.execute(sql`delete from ${tx.store.table('dead_letter')} where id = ${id}`)) === 1
 }
 
-/** Records the error of a failed retry. The dead letter stays until the next request. */
+/** Records the error of a failed retry. The dead letter is not retried until an operator asks again. */
 export async function recordFailedRetry(tx: Transaction, id: string, error: unknown): Promise<void> {
   const { reason, errorCode, stack } = describeError(error)
   await tx.execute(
@@ -132,7 +132,7 @@ export async function recordFailedRetry(tx: Transaction, id: string, error: unkn
   )
 }
 
-/** Restores the request if the attempt was interrupted. */
+/** Marks the dead letter for a retry again. Call it if the attempt was interrupted. */
 export async function restoreRequest(tx: Transaction, id: string): Promise<void> {
   await tx.execute(
     sql`update ${tx.store.table('dead_letter')} set retry_requested = 1, attempts = attempts - 1

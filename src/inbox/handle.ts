@@ -31,7 +31,9 @@ interface HandleOptions {
   readonly group: string
   /** If set, inserting the effect row fails after another holder has taken over this lease. */
   readonly lease?: LeaseRef | undefined
-  /** True for a retried dead letter, which has an effect row already. */
+  /**
+   * True for a retried dead letter. The duplicate check is skipped, because its effect row already exists.
+   */
   readonly isRetried?: boolean
 }
 

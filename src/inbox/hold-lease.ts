@@ -6,8 +6,8 @@ import { sql, type Transaction } from '../store/index.ts'
  * Checks the lease and prevents a takeover until COMMIT. The check includes the owner, because epochs can
  * repeat after a restore or a failover.
  *
- * The returned lease is valid only until the database server restarts or fails over. This keeps messages that
- * were read from the old server from taking effect on the new one.
+ * The returned lease is valid only until the database server restarts or fails over. Messages that were read
+ * from the old server therefore cannot take effect on the new server.
  * @throws STALE_EPOCH
  */
 export async function holdLease(tx: Transaction, lease: LeaseEpoch): Promise<LeaseEpoch> {

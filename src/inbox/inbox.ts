@@ -55,7 +55,7 @@ export type ConsumerOptions<
 /** The topics of a consumer and their handler. */
 export type ConsumerWork<Topics extends InboxTopics, Name extends string, Tx = OwnTransaction> = (
   | { readonly topic: Name; readonly topics?: undefined }
-  /** Several topics with one handler. Messages of different topics have no order. */
+  /** Several topics with one handler. The order of messages from different topics is not guaranteed. */
   | { readonly topics: readonly Name[]; readonly topic?: undefined }
 ) &
   (
@@ -78,7 +78,7 @@ export interface HandleMessageOptions {
    * Default `default`.
    */
   readonly group?: string | undefined
-  /** Refuses the message if another holder has taken over the lease. */
+  /** If set, the call fails with STALE_EPOCH after another holder has taken over this lease. */
   readonly lease?: LeaseRef | undefined
 }
 
@@ -100,8 +100,9 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
   ): Promise<Handled<Result>>
 
   /**
-   * Handles the messages of `topic` for `group` in the background. Each message has one transaction with its
-   * effect row, the handler's writes and its publishes.
+   * Handles the messages of `topic` for `group` in the background. Each message is handled in one
+   * transaction. That transaction contains the handler's writes, the messages that it publishes, and the
+   * record that the message was handled.
    *
    * Guarantee: messages of one key are handled one after the other, in the order of delivery, by one process
    * at a time. A message that keeps failing becomes a dead letter in the same store.
@@ -116,8 +117,8 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
   consumer<Name extends keyof Topics & string>(options: ConsumerOptions<Topics, Name>): Consumer
 
   /**
-   * Handles messages until none has arrived for `idleMs`, then stops. For serverless functions and cron jobs.
-   * Messages that arrive later wait for the next call.
+   * Handles messages until none has arrived for `idleMs`, then stops. Use it in serverless functions and cron
+   * jobs. Messages that arrive later wait for the next call.
    * @throws DRAIN_TIMEOUT after `deadlineMs`; unfinished messages wait for the next call
    */
   drainOnce<Name extends keyof Topics & string, Tx = unknown>(

@@ -51,7 +51,7 @@ export class Lanes<Work, Owner> {
     return this.#sizes.has(owner)
   }
 
-  /** Appends an item to the lane of its key. An item without a key gets its own lane. */
+  /** Appends an item to the queue (lane) of its key. An item without a key gets a queue of its own. */
   push(owner: Owner, key: string | null, work: Work): void {
     if (!this.isOpen(owner)) return
     this.#resize(owner, 1)
@@ -65,7 +65,7 @@ export class Lanes<Work, Owner> {
     if (lane.state === 'idle') this.#enqueue(lane)
   }
 
-  /** Returns the lane that has been ready longest, without removing it. */
+  /** Returns the lane (the queue of one key) that has waited longest for a handler, without removing it. */
   peek(): Lane<Work, Owner> | undefined {
     for (; this.#readyHead < this.#ready.length; this.#readyHead++) {
       const lane = this.#ready[this.#readyHead] as Lane<Work, Owner>
@@ -76,7 +76,7 @@ export class Lanes<Work, Owner> {
     return undefined
   }
 
-  /** Marks the lane as busy. */
+  /** Marks the lane as busy, so that no second handler takes items from it. */
   take(lane: Lane<Work, Owner>): void {
     lane.state = 'busy'
     if (this.#ready[this.#readyHead] === lane) this.#readyHead += 1
@@ -86,14 +86,17 @@ export class Lanes<Work, Owner> {
     }
   }
 
-  /** Yields the owner's ready lanes, to fill a batch. Skips lanes that are taken during the iteration. */
+  /**
+   * Yields the owner's lanes that wait for a handler, so that the caller can fill a batch from them. Skips
+   * lanes that become busy during the iteration.
+   */
   *readyOf(owner: Owner): Generator<Lane<Work, Owner>> {
     for (const lane of this.#ready.slice(this.#readyHead)) {
       if (lane.owner === owner && lane.state === 'ready') yield lane
     }
   }
 
-  /** Removes the first `count` items of the lane, which are finished. */
+  /** Removes the first `count` items from the lane. Call it when those items have been handled. */
   finish(lane: Lane<Work, Owner>, count: number): void {
     if (!this.isOpen(lane.owner)) return
     lane.queue.splice(0, count)

@@ -5,7 +5,7 @@ import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow } from '.
 import type { Work } from './work.ts'
 
 export interface ParkingPlace {
-  /** `inbox/<group>`. */
+  /** The consumer group, in the form `inbox/<group>`. */
   readonly scope: string
   readonly topic: string
   readonly partition: number
@@ -37,7 +37,7 @@ const COLUMNS = [
   { name: 'error', type: 'text' },
 ] as const
 
-/** Inserts parked messages. A message that is already parked keeps its position in its lane. */
+/** Inserts parked messages. A message that is already parked keeps its position in the order. */
 export async function insertParked(
   tx: Transaction,
   { scope, topic, partition }: ParkingPlace,
@@ -56,7 +56,10 @@ export async function insertParked(
   )
 }
 
-/** Pauses use the store's clock, because the next holder may run on another machine. */
+/**
+ * Returns the store's current time. Retry times use the store's clock, because the next holder of the
+ * partition may run on another machine.
+ */
 async function readNowMs(tx: Transaction): Promise<number> {
   const [row] = await tx.query<{ now_ms: SqlValue }>(sql`select ${tx.store.dialect.nowMs} as now_ms`)
   return Number(row?.now_ms)
@@ -91,7 +94,10 @@ export interface StoredLane {
   readonly wait_ms: SqlValue
 }
 
-/** Returns all lanes of the partition. `LANES_MAX` in parking.ts limits their number. */
+/**
+ * Returns all lanes of the partition. A lane is the queue of parked messages for one key. `LANES_MAX` in
+ * parking.ts limits the number of lanes.
+ */
 export function readLanes(tx: Transaction, place: ParkingPlace): Promise<StoredLane[]> {
   return tx.query<StoredLane>(
     sql`select lane, max(sequence) as last, max(due_at_ms) - ${tx.store.dialect.nowMs} as wait_ms
@@ -111,11 +117,14 @@ export interface ParkedMessage {
   readonly fault: string | undefined
   /** The number of the next attempt, as stored in the row. */
   readonly attempt: number
-  /** The last attempt that `inbox_attempt` has counted, or 0. */
+  /** The number of the last attempt that was started according to `inbox_attempt`, or 0 if it has no row. */
   readonly begun: number
 }
 
-/** Returns the first messages of a lane, in order. `isAll` is true if the lane has no further messages. */
+/**
+ * Returns the first parked messages of one lane (usually one key), in order. `isAll` is true if the lane has
+ * no further messages.
+ */
 export async function readParked(
   tx: Transaction,
   place: ParkingPlace,

@@ -45,20 +45,20 @@ import {
 import { newWork, type Work } from './work.ts'
 
 /**
- * The maximum number of lanes per partition. Further failing keys wait in memory and count towards
- * `prefetch`.
+ * The maximum number of keys with parked messages per partition. If more keys fail, their messages wait in
+ * memory and count towards `prefetch`.
  */
 const LANES_MAX = 100_000
 
 /**
  * How often to check for parked rows that have reappeared after a restore. The check runs less often while
- * lanes exist, because it then reads many rows.
+ * messages are parked, because it then has to read many rows.
  */
 const CHECK_MS = { withoutLanes: 2_000, withLanes: 30_000 }
 
 interface ParkedLane {
   readonly name: string
-  /** The retry state of the message that failed last. Cleared when the lane resumes. */
+  /** The retry state of the message that failed last. It is cleared when the retry is queued. */
   failed?: { readonly id: string; readonly state: Partial<Work> } | undefined
   /** True if the lane's first messages may have been in flight during a crash. */
   isSuspect: boolean
@@ -70,11 +70,11 @@ interface ParkingOptions {
   readonly store: Store
   readonly place: ParkingPlace
   readonly lease: LeaseEpoch
-  /** Limits how many lanes resume concurrently, so that some handlers stay free for healthy keys. */
+  /** Limits how many parked keys are retried concurrently, so that some handlers stay free for other keys. */
   readonly turns: PrioritySemaphore
   /**
-   * The upper limit for a stored pause. A pause can be too long if the retry options have changed or the
-   * clock was set back.
+   * The upper limit for a retry delay that is read from the store. The stored delay can be too long if the
+   * retry options have changed or the clock was set back.
    */
   readonly waitMaxMs: number
   /** Passes a message to the scheduler. */
@@ -98,8 +98,8 @@ export class Parking {
   constructor(options: ParkingOptions) {
     this.#options = options
     setMaxListeners(0, this.#closed.signal) // one listener for each resumed lane
-    // The sequence starts at the current time, so that rows which reappear after a restore sort before new
-    // rows.
+    // Derive the first sequence number from the current time. If a restore brings back old rows, they then
+    // sort before the new rows.
     this.#sequence = BigInt(Math.trunc(options.store.clock.now())) * 1_000n
   }
 
@@ -132,7 +132,10 @@ export class Parking {
     if (wasUsed) this.#check ??= this.#checkLater(0)
   }
 
-  /** Parks a new message if a lane exists for its key or id. Returns whether it was parked. */
+  /**
+   * Parks a new message if it must wait behind parked messages with its key or id. Returns true if it was
+   * parked.
+   */
   append(work: Work): boolean {
     if (this.#lanes.size === 0) return false
     const lane = this.#lanes.get(laneOf(work.message, false)) ?? this.#lanes.get(laneOf(work.message, true))
@@ -202,7 +205,10 @@ export class Parking {
     for (const { work } of writes) work.delivery.ack()
   }
 
-  /** Handles the lane page by page, until it is empty or a message fails again. Never rejects. */
+  /**
+   * Retries the parked messages of one key, a page at a time, until none are left or one fails again. Never
+   * rejects.
+   */
   async #resume(lane: ParkedLane): Promise<void> {
     for (let limit = 1; this.#isCurrent(lane); limit = PAGE_MAX) {
       const leave = await this.#options.turns.enter()
@@ -256,8 +262,8 @@ export class Parking {
   }
 
   /**
-   * Ends the subscription. Stops writing first, because a later write would park messages without their
-   * predecessors.
+   * Ends the subscription after an error. Stops all writes first. Otherwise a message could be parked
+   * although an earlier message of its key was not, which would break their order.
    */
   #fail(error: unknown): void {
     if (this.#closed.signal.aborted) return

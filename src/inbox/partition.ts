@@ -18,8 +18,8 @@ import type { MessageScheduler } from './scheduler.ts'
 import type { MessageSource } from './work.ts'
 
 /**
- * The time limit for deleting the session row. If the delete fails, the next holder assumes a crash, which
- * only costs a few extra statements.
+ * The time limit for deleting this consumer's row from `inbox_session`. If the row stays, the next holder of
+ * the partition assumes that this consumer crashed. That only costs a few extra statements.
  */
 const CLOSE_MS = 2_000
 
@@ -62,7 +62,7 @@ export class ConsumerPartition implements LeasedPart {
     this.ended = this.#run()
   }
 
-  /** Undefined while there is no subscription. */
+  /** The current subscription, or undefined while there is none. */
   get source(): MessageSource | undefined {
     return this.#source
   }
@@ -94,8 +94,8 @@ export class ConsumerPartition implements LeasedPart {
           onFailed(error)
           break
         }
-        // Usually the lease is lost, and `stop` fires soon. But after a database restart or a failover, the
-        // lease may still be valid, so the loop resubscribes.
+        // STALE_EPOCH usually means that the lease is lost, and `stop` then fires soon. But after a database
+        // restart or a failover, the lease may still be valid, so the loop subscribes again.
         if (isHoldfastError(error, 'STALE_EPOCH')) await life.clock.sleep(STALE_MS, stop).catch(() => {})
         else {
           const pauseMs = reading.failed(error, { topic: this.#topic, partition: this.#lease.name })
@@ -174,8 +174,8 @@ export class ConsumerPartition implements LeasedPart {
       await subscription?.close().catch((error: unknown) => {
         life.log.warn('could not close a subscription', { topic, partition, error })
       })
-      // If subscribing failed after a crash, keep the session row. The next subscription must still treat its
-      // first messages as suspects.
+      // If the previous consumer crashed and subscribing has failed, keep the row in `inbox_session`. The row
+      // tells the next subscription that one of its first messages may have caused a crash.
       if (subscription !== undefined || !hasCrashed) {
         await store
           .transaction((tx) => closeSession(tx, session), { timeoutMs: CLOSE_MS, urgent: true })

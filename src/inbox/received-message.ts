@@ -7,8 +7,8 @@ import type { TopicOptions, Topics } from '../core/topics.ts'
 import { type Steps, wait } from '../store/steps.ts'
 
 /**
- * A message as handlers receive it. The payload is parsed, and is the output of the topic's schema if there
- * is one.
+ * A message as handlers receive it. The payload is parsed from JSON. If the topic has a schema, the payload
+ * is the output of that schema.
  */
 export interface ReceivedMessage<Payload = unknown> extends Omit<Message, 'payload'> {
   readonly payload: Payload

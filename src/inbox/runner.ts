@@ -204,7 +204,7 @@ export class HandlerRunner {
 
   /**
    * Counts the attempt in the store if the message is retried or redelivered. Returns false if the message
-   * must be rescheduled to run alone. See crash-records.ts.
+   * may have caused a crash. It must then be handled while no other handler runs. See crash-records.ts.
    */
   async #count(source: MessageSource, work: Work): Promise<boolean> {
     if (work.counted || (work.attempt === 1 && !work.redelivered)) return true

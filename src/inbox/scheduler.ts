@@ -14,8 +14,9 @@ import {
 } from './work.ts'
 
 /**
- * A message is parked after this many consecutive store failures. Until then, it waits in memory. A lasting
- * failure may come from a second store that only this key needs, and must not block other keys.
+ * After this many consecutive store failures, a message is moved from memory to `inbox_parked`. The failures
+ * may come from a second database that the handler uses only for this key. Parking the message keeps it from
+ * blocking other keys.
  */
 const PARK_FROM_STORE_FAILURES = 3
 
@@ -144,8 +145,8 @@ export class MessageScheduler {
   }
 
   /**
-   * Selects the messages for one transaction. This is the first message of the lane. For a batch handler,
-   * further new messages are added from this lane and from other ready lanes.
+   * Selects the messages for one transaction. A normal handler gets only the first message of `first`. A
+   * batch handler also gets further new messages, of the same key and of other keys that are ready.
    */
   #selectBatch(
     first: Lane<Work, MessageSource>,

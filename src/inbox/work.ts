@@ -4,12 +4,12 @@ import type { Transaction } from '../store/index.ts'
 import type { Activity } from '../worker/background.ts'
 import type { Parking } from './parking.ts'
 
-/** The source of messages: one subscription to one partition, under one epoch of its lease. */
+/** One subscription to one partition, together with the lease under which this process reads it. */
 export interface MessageSource {
   readonly topic: string
   readonly partition: number
   readonly lease: LeaseEpoch
-  /** The number of upcoming messages that may have been in flight when the previous holder crashed. */
+  /** How many of the next deliveries may have been in flight when the partition's previous holder crashed. */
   suspects: number
   /** Fires if handlers must stop: the lease is lost, or `stop` has waited for `drainMs`. */
   readonly signal: AbortSignal
@@ -36,13 +36,15 @@ export interface Work {
   readonly isParked: boolean
   /** The number of the current or next attempt. */
   attempt: number
-  /** The error of the last attempt in this process, for operators. */
+  /**
+   * The error of the last attempt in this process. It is stored with a parked message for operators to read.
+   */
   error: string | null
   /** Consecutive failures of the store. */
   storeFailures: number
-  /** True if `attempt` is stored in `inbox_attempt`, or needs no row there. */
+  /** True if the current attempt is already recorded in `inbox_attempt`, or does not need to be recorded. */
   counted: boolean
-  /** True if `inbox_attempt` has a row that must be deleted. */
+  /** True if the message has a row in `inbox_attempt`, which must be deleted when the message is finished. */
   hasRow: boolean
   /**
    * True if the message was in flight during several crashes. It then runs while no other handler does, to
@@ -55,7 +57,7 @@ export interface Work {
 export interface DeadLetterRetry {
   /** The number of earlier attempts. */
   readonly attempts: number
-  /** Called right before the handler. Returns false if the request no longer exists. */
+  /** Called right before the handler. Returns false if the dead letter is no longer marked for a retry. */
   begin(): Promise<boolean>
   /** Deletes the dead letter in the handler's transaction. Returns false if it no longer exists. */
   claim(tx: Transaction): Promise<boolean>

@@ -28,8 +28,9 @@ export type AcquireOptions = v.InferInput<typeof AcquireOptions>
  * Acquires the lease. Returns undefined while another owner holds it.
  *
  * Guarantee: at most one owner holds a lease that has not expired, according to the store's clock. Each
- * takeover of an expired or released lease raises the epoch, also if the owner is the same. If the owner
- * still holds the lease, the call renews it under the same epoch, so a call without a reply can be repeated.
+ * takeover of an expired or released lease raises the epoch, even if the owner is the same. If the owner
+ * still holds the lease, the call renews it and keeps the epoch. It is therefore safe to repeat a call whose
+ * reply was lost.
  *
  * On PostgreSQL a takeover waits for transactions that recorded effects under the old epoch, for at most
  * `timeoutMs`.
@@ -63,7 +64,9 @@ interface AcquireAllOptions {
   readonly owner: string
   readonly ttlMs: number
   readonly timeoutMs: number
-  /** Skips a lease whose former holder still has a transaction open, instead of waiting for its end. */
+  /**
+   * If true, a lease is skipped while its former holder has an open transaction. If false, the call waits.
+   */
   readonly skipLocked: boolean
   readonly signal?: AbortSignal | undefined
 }
@@ -101,7 +104,10 @@ interface Grant extends Names {
   readonly ttlMs: number
 }
 
-/** An ordinary update does not conflict with the KEY SHARE locks of the owner's open transactions. */
+/**
+ * Renews the leases that the owner still holds. This UPDATE does not wait for the owner's open transactions,
+ * because it does not conflict with their KEY SHARE locks.
+ */
 function renewOwn(tx: Transaction, { scope, names, owner, ttlMs }: Grant): Promise<number> {
   const { store } = tx
   return tx.execute(
@@ -141,8 +147,8 @@ async function takeOver(tx: Transaction, { scope, names, owner, ttlMs }: Grant):
 }
 
 /**
- * If two processes insert concurrently, the second waits for the first at the unique key and then inserts
- * nothing.
+ * Creates the leases that do not have a row yet. If two processes insert the same lease concurrently, the
+ * second waits for the first and then inserts nothing.
  */
 async function insertMissing(tx: Transaction, { scope, names, owner, ttlMs }: Grant): Promise<void> {
   const { store } = tx

@@ -6,11 +6,12 @@ import { Tenure, type Tenures } from './tenure.ts'
 export interface HeldLease extends LeaseRef {
   readonly owner: string
   /**
-   * Fires with LEASE_LOST when the lease is released or lost, at least a tenth of `ttlMs` before it can
-   * expire in the store. In a paused process the signal fires late, so check `isHeld` too.
+   * Fires with LEASE_LOST when the lease is released or lost. If renewals fail, it fires at least a tenth of
+   * `ttlMs` before the lease can expire in the store. In a paused process the signal fires late, so check
+   * `isHeld` too.
    */
   readonly signal: AbortSignal
-  /** The holder's deadline, on `store.clock.monotonic()`. Each renewal extends it. */
+  /** The time until which the holder can use the lease, on `store.clock.monotonic()`. Renewals extend it. */
   readonly usableUntilMs: number
   /**
    * Returns false after the deadline, even if no timer has fired yet. The process can be paused right after

@@ -10,10 +10,11 @@
  * - Leaving: `onDrain` runs before a handover or a stop. The lease is still renewed.
  * - Ended: the lease was released, taken over, or not renewed in time. `onLost` is called.
  *
- * Invariant: each epoch is announced at most once. Suppose that the reply to a renewal arrives too late. The
- * lease has then ended in this process, but the store still lists it, and old work may still run under its
- * epoch. The keeper therefore releases the lease and acquires it again with the next epoch. If the store has
- * lost writes, the keeper first raises the stored epoch to the last announced epoch.
+ * Invariant: `onGained` is called at most once for each epoch. Suppose that the reply to a renewal arrives
+ * too late. The lease has then ended in this process, but the store still lists it, and old work may still
+ * run under its epoch. The keeper therefore releases the lease and acquires it again with the next epoch. If
+ * the store has lost writes, the keeper first raises the stored epoch to the last epoch that it passed to
+ * `onGained`.
  */
 
 import * as v from 'valibot'
@@ -59,19 +60,26 @@ export interface KeepLeasesOptions {
    * and process id.
    */
   readonly owner?: string | undefined
-  /** Default 10,000. The leases of a killed holder are taken over within `ttlMs` plus `lookEveryMs`. */
+  /**
+   * How long a lease lasts without a renewal. If a holder is killed, its leases are taken over within `ttlMs`
+   * plus `lookEveryMs`. Default 10,000.
+   */
   readonly ttlMs?: number | undefined
   /**
-   * Default: a third of `ttlMs`. At most half of `ttlMs`, so that a failed renewal can be retried in time.
+   * The interval between renewals. It must be at most half of `ttlMs`, so that a failed renewal can be
+   * retried in time. Default: a third of `ttlMs`.
    */
   readonly renewEveryMs?: number | undefined
   /** How often the keeper polls the lease table. Default 1,000, or `renewEveryMs` if that is less. */
   readonly lookEveryMs?: number | undefined
   /**
-   * If true (default), the members of the scope divide the leases evenly. If false, acquires all free leases.
+   * If true (default), all keepers with the same scope divide the leases evenly. If false, this keeper
+   * acquires every free lease.
    */
   readonly share?: boolean | undefined
-  /** Called for each lease that this member gains. Start the work here, but do not wait for its end. */
+  /**
+   * Called for each lease that this keeper acquires. Start the work here, but do not wait for it to finish.
+   */
   readonly onGained: (held: HeldLease) => void
   /**
    * Called before a lease is released for a handover or by `stop`. Accept no new work, and resolve when the
@@ -122,13 +130,14 @@ const Options = v.object({
 } satisfies EntriesOf<KeepLeasesOptions>)
 
 /**
- * Holds a share of the named leases until `stop`.
+ * Acquires this process's share of the named leases, and renews them until `stop` is called.
  *
  * Two keepers never hold the same lease, according to the store's clock. The `signal` of a lease fires a
  * tenth of `ttlMs` before the lease can expire in the store.
  *
- * Leases move within `lookEveryMs` after a member stops. Add the time of the drain if a member joins, and
- * `ttlMs` if a member is killed.
+ * When a keeper stops, the other keepers take over its leases within `lookEveryMs`. When a new keeper joins,
+ * it must also wait for `onDrain` of the current holders. When a keeper is killed, the takeover takes up to
+ * `ttlMs` longer.
  * @throws CONFIG_INVALID
  */
 export function keepLeases(store: Store, options: KeepLeasesOptions): LeaseKeeper {
@@ -169,7 +178,7 @@ export function keepLeases(store: Store, options: KeepLeasesOptions): LeaseKeepe
 export interface KeptLeasesOptions extends Pick<KeepLeasesOptions, 'onGained' | 'onDrain' | 'onLost'> {
   readonly scope: string
   readonly names: readonly string[]
-  /** Stored without a suffix, so the caller must make it unique. */
+  /** The name of the owner. It is stored exactly as given, so the caller must make it unique. */
   readonly owner: string
   readonly ttlMs: number
   readonly renewEveryMs?: number | undefined
@@ -189,7 +198,7 @@ export class KeptLeases {
   readonly #leaving = new Map<string, Promise<void>>()
   /** The last epoch that was passed to `onGained`, by lease name. */
   readonly #announced = new Map<string, bigint>()
-  /** Aborted after the drain, to stop the renewals. */
+  /** Aborted during shutdown, after the work in flight has ended. This stops the renewals. */
   readonly #ended = new AbortController()
   #renewAtMs = 0
   #renewals = 0
@@ -258,7 +267,10 @@ export class KeptLeases {
     return this.#life.stopping.aborted
   }
 
-  /** Reads members and holders, renews if that is due, and follows the plan of `planRebalance`. */
+  /**
+   * Reads the current keepers and lease holders, and renews this keeper's leases if a renewal is due. Then
+   * acquires and releases leases as `planRebalance` decides.
+   */
   async #round(): Promise<{ waiting: boolean }> {
     const { names, owner, share = true, scope } = this.#options
     const seen = await this.#poll(this.#life.clock.monotonic() >= this.#renewAtMs)
@@ -324,8 +336,8 @@ export class KeptLeases {
       this.#renewals += 1
       this.#renewAtMs = sentAtMs + renewEveryMs
     }
-    // Deadlines count from the last renewal. A read alone extends nothing, because the stored time may be too
-    // far ahead.
+    // Compute the deadlines from the time of the last renewal. A read without a renewal must not extend them,
+    // because the stored expiry time may have been written by a clock that was ahead.
     const renewedAtMs = this.#renewAtMs - renewEveryMs
     const mine = rows.filter((row) => row.scope === scope && row.owner === owner)
     return {
@@ -343,7 +355,10 @@ export class KeptLeases {
     }
   }
 
-  /** The name of a member is never used again, so its row is useless after its lease has expired. */
+  /**
+   * Deletes the membership leases of keepers that ended long ago. Their names are never used again, so the
+   * rows are no longer needed.
+   */
   async #deleteOldMembers(tx: OwnTransaction): Promise<void> {
     const ageMs = Math.max(10 * this.#options.ttlMs, 600_000)
     await tx.execute(
@@ -389,7 +404,7 @@ export class KeptLeases {
     this.#call('onGained', () => onGained(held))
   }
 
-  /** Drains and releases one lease. Its renewals continue during the drain. */
+  /** Waits for the work under one lease to end, and then releases the lease. Renewals continue until then. */
   #drainAndRelease(name: string): void {
     const held = this.#leases.get(name)
     if (held === undefined || this.#leaving.has(name)) return
@@ -412,7 +427,7 @@ export class KeptLeases {
     const { aborting, clock, log } = this.#life
     if (onDrain === undefined || drainMs === 0 || aborting.aborted) return
     const drained = new AbortController()
-    // During a stop, the worker enforces the time limit itself by firing `aborting`.
+    // If the worker is stopping, no timer is needed here. The worker fires `aborting` at its own time limit.
     const late = this.#isStopping ? undefined : clock.sleep(drainMs, drained.signal).catch(() => {})
     try {
       const ends = [
@@ -428,7 +443,10 @@ export class KeptLeases {
     }
   }
 
-  /** Ends the membership before draining, so that other members acquire each released lease immediately. */
+  /**
+   * Drains and releases all leases. Removes this keeper from the list of members first, so that the other
+   * keepers acquire each released lease immediately.
+   */
   async #leave(): Promise<void> {
     if (this.#options.share !== false) await this.#release([this.#membersScope])
     for (const name of [...this.#leases.keys()]) this.#drainAndRelease(name)

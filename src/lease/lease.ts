@@ -17,8 +17,8 @@ export interface Lease extends LeaseRef {
    * The holder's deadline, on `store.clock.monotonic()`. The lease cannot expire in the store before this
    * time.
    *
-   * The deadline counts from just before the request was sent. It assumes that both clocks run at about the
-   * same rate.
+   * The deadline is measured from just before the request was sent. This assumes that the local clock and the
+   * store's clock run at about the same rate.
    */
   readonly validUntilMs: number
 }

@@ -2,11 +2,12 @@ import { sql } from '../store/sql.ts'
 import type { Transaction } from '../store/transaction.ts'
 
 /**
- * Shortens these leases if they have more time left than they were granted. Such a lease was written while
- * the store's clock was ahead, so a killed holder would keep it until the clock has caught up.
+ * Shortens any of these leases whose remaining time exceeds its `ttl_ms`. Such a lease was written while the
+ * store's clock was ahead. If its holder were killed, the lease would not expire until the clock had caught
+ * up.
  *
- * Each lease keeps a full `ttl_ms` from now, which ends after its holder's own deadline. Locked rows are left
- * for the next call, so that a paused holder cannot block the caller.
+ * A shortened lease still lasts a full `ttl_ms` from now, so it cannot expire while its holder relies on it.
+ * Locked rows are left for the next call, so that a paused holder cannot block the caller.
  */
 export async function limitDeadlines(
   tx: Transaction,

@@ -14,7 +14,7 @@ export interface LeaseInfo {
   readonly owner: string
   readonly epoch: bigint
   readonly running: boolean
-  /** Time until it expires, by the store's clock; 0 if it has expired or was released. */
+  /** The time until the lease expires, on the store's clock. It is 0 for an expired or released lease. */
   readonly leftMs: number
 }
 

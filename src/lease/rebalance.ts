@@ -7,14 +7,14 @@ export interface LeaseSnapshot {
   readonly names: readonly string[]
   /** The holder of each unexpired lease. Names without an entry are free. */
   readonly holders: ReadonlyMap<string, string>
-  /** The leases that `me` is already draining. */
+  /** The leases that this member (`me`) is already preparing to release. */
   readonly leaving: ReadonlySet<string>
 }
 
 export interface RebalancePlan {
   readonly acquire: readonly string[]
   readonly release: readonly string[]
-  /** True if `me` stays below its fair share until another member releases a lease. */
+  /** True if this member has too few leases, and must wait for another member to release one. */
   readonly waiting: boolean
 }
 
@@ -55,8 +55,8 @@ export function planRebalance(view: LeaseSnapshot): RebalancePlan {
   for (const member of order) assign(member, least - count(member))
   for (const member of order) assign(member, most - count(member))
 
-  // Members above `most` release their surplus. If members below `least` need more than that, members at
-  // `most` release one lease each.
+  // Members with more than `most` leases release the excess. That may not be enough to give every member
+  // `least` leases. In that case, members with exactly `most` leases also release one lease each.
   const before = mine.length + acquire.length
   let short = order.reduce((sum, member) => sum + Math.max(0, least - count(member)), 0) - leaving.size
   for (const member of order) {

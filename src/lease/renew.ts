@@ -14,7 +14,7 @@ const RenewOptions = v.object({
   /** The label that was passed to `acquireLease`. */
   owner: storedName(OWNER_LABEL_MAX),
   ttlMs: leaseTtlMs,
-  /** Default: a third of `ttlMs`, so that a second attempt can still be in time. */
+  /** The time limit of the call. Default: a third of `ttlMs`, which leaves time for a second attempt. */
   timeoutMs: v.optional(durationMs()),
   signal: v.optional(abortSignal),
 })

@@ -2,10 +2,10 @@ import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
 /**
- * `until_ms` is on the store's clock; 0 means released. `ttl_ms` is the duration of the last grant or
- * renewal, and limits the time that the lease can have left. The row of an expired lease stays, because its
- * epoch must not decrease. No index contains `until_ms`, so that on PostgreSQL a renewal is a heap-only
- * update.
+ * One row per lease. `until_ms` is the expiry time on the store's clock, or 0 if the lease was released.
+ * `ttl_ms` is the duration of the last grant or renewal, and is an upper limit for the remaining time. The
+ * row of an expired lease is kept, because its epoch must not decrease. No index contains `until_ms`, so that
+ * PostgreSQL can renew a lease without updating an index.
  */
 export const leaseTables: TableSet = {
   capability: 'lease',

@@ -12,11 +12,17 @@
 import type { Clock } from '../core/clock.ts'
 import { type Alarm, after } from '../core/timer.ts'
 
-/** Allows for two rounding errors: the server rounds its clock to milliseconds at grant and at expiry. */
+/**
+ * A safety margin for two rounding errors. The server rounds its clock to milliseconds when it grants a
+ * lease, and again when it checks for expiry.
+ */
 export const ROUNDING_MS = 2
-/** Below this time to live, the rounding is no longer negligible. */
+/** The smallest allowed `ttlMs`. With shorter times, the rounding of the server's clock would matter. */
 export const TTL_MIN_MS = 50
-/** A tenure ends early by this fraction of `ttlMs`, to allow for late timers and slow handlers. */
+/**
+ * The holder stops using a lease or lock early, by this fraction of `ttlMs`. This leaves a margin for late
+ * timers and slow handlers.
+ */
 const RESERVE = 0.1
 
 export abstract class Tenure {
@@ -24,7 +30,8 @@ export abstract class Tenure {
   readonly #tenures: Tenures<Tenure>
   #usableUntilMs: number
   /**
-   * Created on first use. Most callers never read `signal`, and the stack trace of its error is expensive.
+   * The controller of `signal`. It is created on first use, because most callers never read `signal`, and
+   * creating the error for its abort reason is expensive.
    */
   #lost: AbortController | undefined
   #ended: { readonly reason: string; readonly options: ErrorOptions } | undefined
@@ -43,12 +50,12 @@ export abstract class Tenure {
     return this.#usableUntilMs
   }
 
-  /** The time at which the shared timer must next check this tenure. */
+  /** The time at which the shared timer must next check this lease or lock. */
   get dueAtMs(): number {
     return this.#usableUntilMs
   }
 
-  /** Called at `dueAtMs` if the tenure is still held. */
+  /** Called at `dueAtMs` if the lease or lock is still held. */
   onDue?(): void
 
   get signal(): AbortSignal {
@@ -71,7 +78,10 @@ export abstract class Tenure {
     this.#usableUntilMs = Math.max(this.#usableUntilMs, this.#usable(validUntilMs))
   }
 
-  /** If the deadline passes without a renewal, `error` becomes the cause of the loss. */
+  /**
+   * Remembers why a renewal failed. If no renewal succeeds before the deadline, `error` is reported as the
+   * `cause` of `signal.reason`.
+   */
   renewalFailed(error: unknown): void {
     this.#failure = error
   }
@@ -92,7 +102,7 @@ export abstract class Tenure {
   }
 }
 
-/** The tenures of one owner. They share one timer, which keeps short-lived locks cheap. */
+/** The leases or locks that one owner holds. They share one timer, which keeps short-lived locks cheap. */
 export class Tenures<T extends Tenure> {
   readonly clock: Clock
   readonly #held = new Set<T>()
@@ -104,8 +114,8 @@ export class Tenures<T extends Tenure> {
   }
 
   /**
-   * Schedules a check of the tenure at its `dueAtMs`. Returns false if the tenure has ended. Call this method
-   * again if `dueAtMs` moves to an earlier time.
+   * Schedules a check of the lease or lock at its `dueAtMs`. Returns false if it is no longer held. Call this
+   * method again if `dueAtMs` moves to an earlier time.
    */
   watch(tenure: T): boolean {
     if (!tenure.isHeld()) return false
@@ -118,7 +128,7 @@ export class Tenures<T extends Tenure> {
     this.#held.delete(tenure)
   }
 
-  /** Stops the timer and returns all tenures. The caller must end them. */
+  /** Stops the timer and returns all held leases or locks. The caller must end them. */
   clear(): T[] {
     const held = [...this.#held]
     this.#held.clear()
@@ -132,7 +142,7 @@ export class Tenures<T extends Tenure> {
     this.#alarm?.cancel()
     this.#alarmAtMs = atMs
     const inMs = Math.max(1, Math.ceil(atMs - this.clock.monotonic()))
-    // A tenure alone does not keep the process alive.
+    // With `idle`, this timer does not prevent the process from exiting while a lease or lock is held.
     this.#alarm = after(this.clock, inMs, () => this.#visit(), { idle: true })
   }
 

@@ -33,7 +33,7 @@ import type { Locks } from './locks.ts'
 import { LOCK_OBSERVER, type LockObserver } from './observer.ts'
 
 export interface ElectionOptions {
-  /** How long a killed leader remains the leader. Default 10,000. */
+  /** If the leader's process is killed, its leadership expires after this time. Default 10,000. */
   readonly ttlMs?: number | undefined
   /** How often `observe` polls. Default 1,000. */
   readonly lookEveryMs?: number | undefined
@@ -159,7 +159,7 @@ export function election(locks: Locks, name: string, options: ElectionOptions = 
   }
 }
 
-/** The time limit of one `acquire`. After it, a follower joins the queue again at the end. */
+/** The time limit of one `acquire` call. When it expires, the follower moves to the end of the queue. */
 const WAIT_MS = 600_000
 
 interface CampaignParts {
@@ -237,7 +237,8 @@ class Campaign extends BackgroundPart implements Candidate {
     this.#term = term
     const ended = new AbortController()
     const late = aborted(signal, ended.signal).then(() =>
-      // During a stop, the worker enforces the time limit itself by firing `aborting`.
+      // If the worker is stopping, no timer is needed here. The worker fires `aborting` at its own time
+      // limit.
       Promise.race([
         aborted(life.aborting, ended.signal),
         life.stopping.aborted

@@ -5,7 +5,10 @@ export type LockMode = 'exclusive' | 'shared' | 'semaphore'
 /** A request for a place in the queue of a lock. */
 export interface LockRequest {
   readonly name: string
-  /** Unique per call of `acquire`, so that a repeated request finds its own entry. */
+  /**
+   * The name of the requester. It is unique for each call of `acquire`, so that the engine can match a
+   * repeated request to its existing queue entry.
+   */
   readonly holder: string
   readonly mode: LockMode
   /** The number of concurrent holders: 1 for exclusive, the permits of a semaphore, `Infinity` for shared. */
@@ -54,13 +57,16 @@ export interface LockInfo {
  * Stores the queues of locks. The implementations are `storeLocks`, `redisLocks`, `etcdLocks` and
  * `zookeeperLocks`. `createLocks` adds waiting, retries and renewal.
  *
- * `holdsAt` in queue.ts decides which entries hold the lock. Every call may be repeated. A call that throws
- * may have taken effect.
+ * `holdsAt` in queue.ts decides which entries hold the lock. Every call must be safe to repeat, because a
+ * call that throws might still have taken effect.
  */
 export interface LockEngine {
   readonly name: string
   readonly clock: Clock
-  /** Returns the range of `ttlMs`. It is read for each request, because it can depend on a session. */
+  /**
+   * Returns the allowed range of `ttlMs`. It is called for each request, because the range can depend on the
+   * current ZooKeeper session.
+   */
   ttlBounds(): { readonly minMs: number; readonly maxMs: number }
   /** Joins the queue, or renews this holder's entry for another `ttlMs`. */
   enqueue(request: LockRequest, options: { readonly wait: boolean }): Promise<LockReply>

@@ -6,16 +6,20 @@ export interface HeldLock extends AsyncDisposable {
   readonly name: string
   readonly mode: LockMode
   readonly token: bigint
-  /** Unique per acquire: host, process and a number. */
+  /**
+   * The name of the holder, which is unique for each `acquire` call. By default it contains the host, the
+   * process id and a counter.
+   */
   readonly holder: string
-  /** The time to live that the engine granted. A killed holder's lock is free after it. */
+  /** The time to live that the engine granted. If the holder is killed, the lock expires after this time. */
   readonly ttlMs: number
   /**
-   * Fires with LOCK_LOST when the lock is lost or released, at least a tenth of `ttlMs` before it can expire
-   * at the engine. In a paused process the signal fires late, so protect writes with `fence`.
+   * Fires with LOCK_LOST when the lock is lost or released. If renewals fail, it fires at least a tenth of
+   * `ttlMs` before the lock can expire on the server. In a paused process the signal fires late, so protect
+   * writes with `fence`.
    */
   readonly signal: AbortSignal
-  /** The holder's deadline, on the monotonic clock. Each renewal extends it. */
+  /** The time until which the holder can use the lock, on the monotonic clock. Each renewal extends it. */
   readonly usableUntilMs: number
   /** Returns false after the deadline, even if no timer has fired yet. */
   isHeld(): boolean
@@ -26,7 +30,7 @@ export interface HeldLock extends AsyncDisposable {
   release(): Promise<boolean>
 }
 
-/** A lock with one holder at a time. Its tokens order the holders, so `fence` accepts it. */
+/** A lock with one holder at a time. Each new holder gets a higher token, so the lock works with `fence`. */
 export interface ExclusiveLock extends HeldLock, FencedLock {
   readonly mode: 'exclusive'
 }

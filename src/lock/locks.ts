@@ -36,18 +36,21 @@ export interface LocksOptions {
 }
 
 export interface TryAcquireOptions {
-  /** How long a killed holder keeps the lock. A running holder renews it. Default 10,000. */
+  /**
+   * If the holder is killed, the lock expires after this time. While the holder is running, the lock is
+   * renewed automatically. Default 10,000.
+   */
   readonly ttlMs?: number
   readonly signal?: AbortSignal
 }
 
 export interface AcquireLockOptions extends TryAcquireOptions {
-  /** How long to wait for the lock, in the order of arrival. Default 30,000. */
+  /** How long to wait for the lock. Waiting callers get it in the order of their arrival. Default 30,000. */
   readonly waitMs?: number
 }
 
 export interface SemaphoreOptions extends AcquireLockOptions {
-  /** The number of concurrent holders. Use the same number everywhere for one name. */
+  /** The maximum number of concurrent holders. All users of one semaphore must pass the same number. */
   readonly permits: number
 }
 
@@ -55,9 +58,9 @@ export interface SemaphoreOptions extends AcquireLockOptions {
  * Locks that many processes share through one engine.
  *
  * Guarantee: within the limits of the engine, an exclusive lock has one holder at a time, and each holder has
- * a higher token than the previous holders. Requests are served in the order of arrival. A killed holder's
- * lock is free within its `ttlMs`. A holder that was paused beyond its lease is stopped only by
- * `fence(tx, lock)` in the transaction that writes.
+ * a higher token than the previous holders. Requests are served in the order of arrival. If a holder is
+ * killed, its lock expires within `ttlMs`. If a holder is paused until its lock has expired, it can still
+ * write afterwards. To prevent that, call `fence(tx, lock)` in the transaction that writes.
  */
 export interface Locks extends AsyncDisposable {
   readonly engine: LockEngine
@@ -69,7 +72,7 @@ export interface Locks extends AsyncDisposable {
    */
   acquire(name: string, options?: AcquireLockOptions): Promise<ExclusiveLock>
   acquire(names: readonly string[], options?: AcquireLockOptions): Promise<LockSet>
-  /** Returns the exclusive lock if it has no holder and no waiter. */
+  /** Acquires the exclusive lock without waiting. Returns undefined if the lock has a holder or a waiter. */
   tryAcquire(name: string, options?: TryAcquireOptions): Promise<ExclusiveLock | undefined>
   /**
    * Waits for a lock that other readers may hold too. A waiting exclusive request goes before later shared
@@ -274,7 +277,8 @@ class EngineLocks implements Locks {
 
   #requestLock(request: LockRequest, options: LockWaitOptions): Promise<HeldLock | undefined> {
     const run = () => asOwnWork(() => requestLock(this.#keeper, request, options))
-    // Election candidates are not traced: they wait for a whole term, which would look like contention.
+    // Do not trace the requests of election candidates. They wait for as long as another process is the
+    // leader, which would look like lock contention.
     if (options.observer !== undefined) return run()
     const call = { name: request.name, mode: request.mode, engine: this.engine.name }
     return channels.lock.trace(call, run, (lock) => ({ acquired: lock !== undefined }))

@@ -23,11 +23,14 @@ export interface OwnershipOptions {
   /** Processes with the same name divide the keys among themselves. */
   readonly name: string
   /**
-   * At most 4,096 keys, the same in every process. Alternatively, `partitions` creates the keys 0, 1, 2, …
+   * The keys to distribute, at most 4,096. Every process must pass the same keys. Alternatively, set
+   * `partitions` to use the keys 0, 1, 2, …
    */
   readonly keys?: readonly string[]
   readonly partitions?: number
-  /** Called for each gained key. Start the work here, but do not wait for its end. */
+  /**
+   * Called for each key that this process acquires. Start the work here, but do not wait for it to finish.
+   */
   readonly onGained: (owned: Owned) => void
   /**
    * Called before a key moves to another process. Accept no new work, and resolve when the work in flight has
@@ -35,7 +38,9 @@ export interface OwnershipOptions {
    */
   readonly onDrain?: (owned: Owned) => void | Promise<void>
   readonly onLost?: (owned: Owned) => void
-  /** Default 10,000. A killed owner's keys are taken over within this time plus one polling interval. */
+  /**
+   * If an owner is killed, its keys are taken over within this time plus one poll interval. Default 10,000.
+   */
   readonly ttlMs?: number
   /** The time limit of `onDrain`. Default 5,000. */
   readonly drainMs?: number

@@ -13,7 +13,10 @@ export interface QueueEntry {
   readonly limit: number
 }
 
-/** The maximum length of a queue in the store and in Redis, which rewrite the whole queue on a change. */
+/**
+ * The maximum length of a lock's queue in the store and in Redis. It is limited because these engines rewrite
+ * the whole queue when it changes.
+ */
 export const ENTRIES_MAX = 1_000
 /** Engines store this number in place of a limit of `Infinity`. */
 export const LIMIT_MAX = 1_000_000_000

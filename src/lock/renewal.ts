@@ -34,7 +34,7 @@ import type { HeldLock } from './held-lock.ts'
 import type { LockObserver } from './observer.ts'
 import { LOCK_REPLY_TIMEOUT_MS } from './withdraw.ts'
 
-/** The parts that all locks of one `createLocks` share. */
+/** The objects that all locks from one `createLocks` call share. */
 export interface LockKeeper {
   readonly engine: LockEngine
   readonly log: Log
@@ -50,7 +50,7 @@ export class KeptLock extends Tenure implements HeldLock {
   readonly #keeper: LockKeeper
   readonly #request: LockRequest
   readonly #observer: LockObserver | undefined
-  /** Infinite while a renewal is in flight. */
+  /** The time of the next renewal. It is `Infinity` while a renewal is in flight. */
   #renewAtMs: number
   #failures = 0
   #releasing: Promise<boolean> | undefined
@@ -81,7 +81,10 @@ export class KeptLock extends Tenure implements HeldLock {
     return this.#releasing
   }
 
-  /** Never rejects, so that a failed release cannot hide an error from the `await using` block. */
+  /**
+   * Releases the lock. Never rejects, so that a failed release cannot hide an error from the `await using`
+   * block.
+   */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release().catch((error: unknown) => {
       this.#keeper.log.warn('could not release a lock; it expires by itself', { lock: this.name, error })

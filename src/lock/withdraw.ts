@@ -48,8 +48,9 @@ export async function withdraw(
 }
 
 /**
- * Retries until the entry would have expired, even after the caller has stopped waiting. A request in flight
- * may reach the engine after the first removal, so the removal is repeated when that request has ended.
+ * Removes the request's entry from the queue. After an error, retries for up to `ttlMs`, even if the caller
+ * is no longer waiting. A request that is still in flight could add the entry again, so the removal is
+ * repeated after that request has ended.
  */
 async function remove(
   engine: LockEngine,

@@ -178,8 +178,8 @@ export function managedOutbox<const T extends Topics = Topics>(
       seal()
       if (tables === undefined) group.start()
       else {
-        // The relay and the consumers start afterwards. Otherwise they would log warnings about missing
-        // tables.
+        // Start the relay and the consumers only after the tables exist. Otherwise they would log warnings
+        // about missing tables.
         tables.start()
         tables.ready.then(group.start, ready.reject)
       }

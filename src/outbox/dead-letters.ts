@@ -56,7 +56,7 @@ export interface DeadLetterFilter {
   readonly source?: string
   readonly topic?: string
   readonly key?: string
-  /** Minimum age on the store's clock. 0 matches all. */
+  /** Matches dead letters that are at least this old, on the store's clock. Pass 0 to match any age. */
   readonly olderThanMs?: number
   /**
    * The maximum number of dead letters, oldest first. Default: 100 for `list`, unlimited for `retry` and
@@ -78,8 +78,9 @@ export interface DeadLetters {
    * Retries the matching dead letters. A dead letter of an outbox moves to the end of that outbox, and its
    * attempt count is reset. A dead letter of an inbox is marked, and its consumer makes one more attempt.
    *
-   * Each transaction changes up to 500 dead letters. The call changes at most as many as matched when it
-   * started. If it rejects, its earlier transactions stay committed.
+   * Each transaction changes up to 500 dead letters. The call counts the matching dead letters when it
+   * starts, and never changes more than that number. If the call fails, its earlier transactions stay
+   * committed.
    */
   retry(filter: DeadLetterFilter, options?: { readonly dryRun?: boolean }): Promise<DeadLetterChange>
   /**
@@ -272,7 +273,7 @@ export async function changeLetters(
   return found.map(({ id }) => id)
 }
 
-/** Skips dead letters that a concurrent `retry` or `purge` has locked. */
+/** Locks the oldest matching dead letters. Skips rows that a concurrent `retry` or `purge` has locked. */
 function lockLetters(tx: Transaction, where: Sql, limit: number): Promise<Locked[]> {
   const { dialect } = tx.store
   return tx.query<Locked>(

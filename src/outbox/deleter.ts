@@ -12,7 +12,7 @@ import {
   type ReadyRow,
 } from './relay-statements.ts'
 
-/** A transaction takes no further batches once it has this many rows to delete. */
+/** Queued batches are combined into one DELETE until it has at least this many rows. */
 const DELETE_MAX = 5_000
 
 /**
@@ -112,7 +112,9 @@ export class Deleter {
     this.#running = undefined
   }
 
-  /** Waits for more rows if the last delete has just started. */
+  /**
+   * If the previous delete started less than `DELETE_EVERY_MS` ago, waits so that more rows can accumulate.
+   */
   async #waitForMoreRows(): Promise<void> {
     const { life, options } = this.#context
     const waitMs = this.#nextAtMs - life.clock.monotonic()
@@ -146,7 +148,8 @@ export class Deleter {
   }
 
   /**
-   * Queues locked rows again after a pause. Meanwhile, reads skip them, and they do not count as in flight.
+   * Retries the delete after a pause, for rows that another transaction had locked. Until then, the relay
+   * does not read these rows or count them as in flight.
    */
   async #retryLater(stored: Stored): Promise<void> {
     const { clock, stopping } = this.#context.life

@@ -25,8 +25,8 @@ import { type DueTimes, MOVED_COLUMNS, type PartitionName, readDueTimes } from '
 const MOVE_MAX = 50
 
 /**
- * After moving a full batch, or after a retry without progress, the relay pauses this many times as long as
- * the work took.
+ * The length of a pause, as a multiple of the duration of the preceding work. The relay pauses after it has
+ * moved a full batch of delayed messages, and after a retry that made no progress.
  */
 const PAUSE_FACTOR = 4
 
@@ -36,7 +36,7 @@ const PAUSE_MAX_MS = 100
 const NEVER = Number.POSITIVE_INFINITY
 
 export class DueWork {
-  /** The running round, if any. Never rejects. */
+  /** The running check for due messages, if there is one. The promise never rejects. */
   running: Promise<void> | undefined
   readonly #context: RelayContext
   readonly #publisher: RelayPublisher
@@ -54,7 +54,10 @@ export class DueWork {
     this.#drainStartedMs = this.#now()
   }
 
-  /** True if no round is running and all retries that were due when the last drain started have finished. */
+  /**
+   * True if `drainOnce` has nothing to wait for here. No check for due messages is running, and all retries
+   * that were due at the start of the drain have finished.
+   */
   get isIdle(): boolean {
     return (
       this.running === undefined &&
@@ -75,11 +78,11 @@ export class DueWork {
     this.#drainStartedMs = this.#now()
   }
 
-  /** Starts a round, which also schedules the next round. */
+  /** Starts one round of handling the due messages, and schedules the next round. */
   start(): void {
     const context = this.#context
-    // Set this before the read. If a message is parked during the read, its earlier time must not be
-    // overwritten.
+    // Schedule the next round before reading. A message that is parked during the read moves `nextDueAtMs` to
+    // an earlier time, and a later assignment would overwrite that time.
     context.nextDueAtMs = this.#now() + DUE_POLL_MS
     this.#hasPendingRetry = false
     this.running = this.#round()
@@ -113,7 +116,10 @@ export class DueWork {
     for (const { partition, moveAtMs } of times) await this.#move(partition, moveAtMs)
   }
 
-  /** Reads the due times. Lanes that are scheduled more than `waitMaxMs` ahead are first made due. */
+  /**
+   * Reads when each partition's next delayed message and next retry are due. Retries that are scheduled more
+   * than `waitMaxMs` ahead are first rescheduled to run now.
+   */
   async #readDueTimes(): Promise<readonly DueTimes[]> {
     const { store, outbox, partitions } = this.#context
     const statement = readDueTimes(store, outbox.name, [...partitions.keys()])

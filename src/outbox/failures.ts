@@ -68,7 +68,7 @@ export function countedFailure({ life, outbox, options }: RelayContext, refusal:
   const { attemptsMax = options.retry.attemptsMax } = topic ?? {}
   const attempts = (row.attempts ?? 0) + 1
   if (isFinal || attempts >= attemptsMax) return { ...refusal, fate: 'dead-letter', attempts, delayMs: 0 }
-  // Messages without a key have no order to keep.
+  // A message without a key never makes other messages wait, because it is unordered.
   const waits = row.message_key !== null && topic?.onFailure !== 'skip'
   const delayMs = Math.ceil(life.pauseMs(attempts, options.retry))
   return { ...refusal, fate: waits ? 'wait' : 'aside', attempts, delayMs }

@@ -76,7 +76,10 @@ export class Rate {
       (this.#counts[this.#second % this.#counts.length] as number) + count
   }
 
-  /** Returns the mean of the last ten whole seconds, or of the time since the start if that is shorter. */
+  /**
+   * Returns the average number of events per second over the last ten whole seconds. During the first ten
+   * seconds, it uses the time since this object was created.
+   */
   perSecond(): number {
     this.#advance()
     const current = this.#counts[this.#second % this.#counts.length] as number

@@ -120,7 +120,7 @@ function storable(text: string, lengthMax: number): string {
   return text.slice(0, lengthMax).replaceAll('\0', '\u2400').toWellFormed()
 }
 
-/** Any value can be thrown, and `String` fails for an object without a prototype. */
+/** Converts any thrown value to text. `String` alone would fail for an object without a prototype. */
 function textOf(thrown: unknown): string {
   try {
     return String(thrown)

@@ -89,7 +89,10 @@ function checkEnvelope(options: ResolvedOutboxOptions, message: OutboundMessage)
     throw new HoldfastError('CONFIG_INVALID', { subject: 'outbox.publish', problems: found })
 }
 
-/** A delay may exceed the range of a timer, because the due time is stored in the database. */
+/**
+ * Validates `deliverAfterMs`. It is allowed to exceed the limit of `setTimeout`, because the due time is
+ * stored in the database.
+ */
 function isDelay(value: number): Check {
   return (
     (typeof value === 'number' && value >= 0 && value <= TEN_YEARS_MS) ||

@@ -59,9 +59,9 @@ export interface Outbox<T extends Topics = any> {
   readonly name: string
 
   /**
-   * Checks a message and adds it to the transaction. In Holdfast's transaction, one statement inserts all
-   * messages directly before COMMIT. In your library's transaction, the call inserts the message, and throws
-   * synchronously if it is invalid.
+   * Validates a message and adds it to the transaction. If Holdfast opened the transaction, one statement
+   * inserts all messages directly before COMMIT. If your own database library opened it, this call inserts
+   * the message, and throws synchronously if the message is invalid.
    *
    * Guarantee: if the transaction commits, the broker receives the message at least once. If it rolls back,
    * the broker never receives the message.
@@ -102,7 +102,8 @@ export interface Outbox<T extends Topics = any> {
 
   /**
    * Wakes the relays of this process. With `notify`, also wakes the relays of other processes. This normally
-   * happens automatically. Call it only if the COMMIT ran on another connection, as COMMIT PREPARED can.
+   * happens automatically. Call this method only if the transaction was committed on another connection, for
+   * example with COMMIT PREPARED.
    */
   committed(): void
 
@@ -247,13 +248,14 @@ class StoreOutbox implements Outbox {
   }
 
   /**
-   * Inserts the queued messages before COMMIT. It is a field, because the transaction groups queued messages
-   * by the identity of this function.
+   * Inserts the queued messages before COMMIT. This is a field, so that each outbox always passes the same
+   * function object to `beforeCommit`. The transaction then collects the outbox's messages for one call.
    */
   readonly #flush: Flush<OutboxRow> = async (tx, rows) => runSteps(this.#write(tx, rows));
 
   /**
-   * Inserts the rows. In a transaction that Holdfast opened, returns the last INSERT for the store to send.
+   * Inserts the rows. If Holdfast opened the transaction, the last INSERT is returned instead of executed,
+   * and the store sends it.
    */
   *#write(tx: Transaction, rows: readonly OutboxRow[]): Steps<Sql | undefined> {
     const { dialect } = tx.store

@@ -69,14 +69,14 @@ export function moveInTransaction<T>(
   )
 }
 
-/** The lane for a message, and the wait before the lane's next attempt. */
+/** Describes how to park a message: its lane (the queue in which it waits) and the delay until the retry. */
 type Placement = Pick<PublishFailure, 'row' | 'attempts' | 'delayMs'> & {
   readonly lane: string
   readonly reason?: string
 }
 
 /**
- * Moves failed messages from `outbox` to their lanes or to the dead letters. Also parks the messages in
+ * Moves failed messages from `outbox` to `outbox_parked` or to the dead letters. Also parks the messages in
  * `behind`, which must wait for an earlier message of their key.
  *
  * Skips rows that another relay has handled meanwhile. Returns the failures that were recorded.
@@ -110,14 +110,15 @@ export function park(
 
 /** The result of retrying parked messages. */
 interface RetryResult {
-  /** The lanes that were due. */
+  /** The lanes (queues of parked messages) that were due for this retry. */
   readonly lanes: readonly string[]
   readonly stored: readonly ReadyRow[]
   readonly failures: readonly PublishFailure[]
 }
 
 /**
- * Stores the result of a retry and deletes the lanes that are empty. Returns the failures that were stored.
+ * Stores the result of a retry, and deletes the `outbox_lane` rows that have no parked messages left. Returns
+ * the failures that were stored.
  */
 export function storeRetry(
   store: Store,
@@ -125,7 +126,8 @@ export function storeRetry(
   { lanes, stored, failures }: RetryResult,
 ): Promise<readonly PublishFailure[]> {
   return moveInTransaction(store, at, async (tx) => {
-    // A lane that has made progress is recovering (delay 0), unless its next message has failed.
+    // If a parked message is finished, the later messages of its key are due immediately (delay 0). If one of
+    // them has failed too, its retry delay applies instead.
     const delays = new Map<string, number>()
     for (const row of [...stored, ...failures.map(({ row }) => row)]) delays.set(row.lane as string, 0)
     for (const { lane, delayMs } of failures.flatMap(toPlacement)) delays.set(lane, delayMs)
@@ -148,13 +150,13 @@ export function storeRetry(
 const ADVANCED_LANES_MAX = 1_000
 
 /**
- * Finds lanes that are scheduled more than `waitMaxMs` ahead and makes them due now. Skips locked lanes to
- * avoid a deadlock with a retry.
+ * Finds retries that are scheduled more than `waitMaxMs` ahead, and makes them due now. Skips locked rows to
+ * avoid a deadlock with a running retry.
  */
 export async function advanceLanes(store: Store, at: PartitionName, waitMaxMs: number): Promise<void> {
   const { dialect } = store
   const lanes = store.table('outbox_lane')
-  // Use 1 as the earliest due time, because 0 would mark the lane as recovering.
+  // Use 1 as a due time in the past. The value 0 is reserved for keys whose last retry made progress.
   const update = sql`update ${lanes} set due_at_ms = 1 where name = ${at.name} and lane in (
     select lane from ${lanes} where partition_no = ${at.partition} and name = ${at.name} and due_at_ms > (select ${dialect.nowMs} + ${waitMaxMs})
     limit ${ADVANCED_LANES_MAX}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
@@ -169,10 +171,11 @@ const RETRY_LANES_MAX = 50
 const RETRY_MESSAGES_MAX = 200
 
 /**
- * Returns the due lanes and the messages for their next attempt.
+ * Returns the lanes (queues of parked messages) that are due, and the messages to retry.
  *
- * The messages of recovering lanes and of failing lanes are returned as separate groups. Each group gets an
- * equal part of the byte limit, so that large payloads in one group cannot starve the other.
+ * The messages are returned in up to two groups: one for lanes whose last retry made progress, and one for
+ * lanes that are still failing. Each group gets an equal part of the byte limit, so that large payloads in
+ * one group cannot block the other group.
  */
 export async function readRetry(
   store: Store,
@@ -194,9 +197,9 @@ export async function readRetry(
 }
 
 /**
- * Interleaves the lanes, so that the byte limit, which cuts off the end of the list, treats them fairly. The
- * small messages at the start of each lane come first. Then the lanes alternate, with one large payload each.
- * The order within a lane is unchanged.
+ * Interleaves the messages of different lanes (keys). The caller cuts off the list at a byte limit, and each
+ * lane should get a fair part of it. The small messages at the start of each lane come first. Then the lanes
+ * alternate, with one large payload each. The order within a lane is unchanged.
  */
 function interleaveLanes(rows: readonly ReadyRow[], lanes: readonly string[]): ReadyRow[] {
   const turns = new Map<string, number>()
@@ -244,7 +247,9 @@ async function lockRows(
 
 type Delays = ReadonlyMap<string, number>
 
-/** Locks the existing lanes and creates the missing lanes. Existing lanes keep their due times. */
+/**
+ * Locks the given rows of `outbox_lane`, and creates any that are missing. Existing due times do not change.
+ */
 async function openLanes(tx: Transaction, at: PartitionName, delays: Delays): Promise<void> {
   const missing = new Map(delays)
   for (const { lane } of await tx.query<{ lane: string }>(lockLanes(tx.store, at, [...delays.keys()])))

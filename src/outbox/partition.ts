@@ -5,7 +5,10 @@ import type { LeasedPart } from '../worker/run-partitions.ts'
 import type { OutboxRowIdentity } from './relay-statements.ts'
 import { UnansweredPublishes } from './unanswered-publishes.ts'
 
-/** The state of one path from a partition to the broker. A route publishes one batch at a time. */
+/**
+ * The state of publishing one kind of message from a partition. Each partition has two routes: one for new
+ * messages and one for retries. A route publishes one batch at a time.
+ */
 export class Route {
   readonly publishing: Activity
   readonly storing: Activity
@@ -41,17 +44,19 @@ export class Route {
 /**
  * The state of a partition that this relay holds.
  *
- * Invariant: the relay reads a route's next batch only after the previous batch has finished, and a key uses
- * only one route at a time. Together, these rules keep the messages of each key in order.
+ * Two rules keep the messages of each key in order. First, each route (`ready` or `parked`) reads its next
+ * batch only after its previous batch has finished. Second, a key uses only one of the routes at a time.
  */
 export class RelayPartition implements LeasedPart {
   readonly id: number
   readonly lease: HeldLease
   /** Fires if the lease is lost, or if `stop` has waited for `drainMs`. */
   readonly signal: AbortSignal
-  /** The route of new messages. */
+  /** The state of publishing new messages. */
   readonly ready: Route
-  /** Parked messages have their own route, so that a slow retry does not delay new messages. */
+  /**
+   * The state of retrying parked messages. It is separate, so that a slow retry does not delay new messages.
+   */
   readonly parked: Route
   /** True if the partition may have unread messages. */
   dirty = true
@@ -95,7 +100,7 @@ export class RelayPartition implements LeasedPart {
     return this.#drained.promise
   }
 
-  /** Frees the route after a batch was published and its failures were recorded. */
+  /** Allows the next batch to start. Call it after a batch was published and its failures were recorded. */
   published(route: Route): void {
     route.isBusy = false
     this.#settle()

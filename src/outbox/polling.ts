@@ -39,7 +39,8 @@ const BUSY_FROM_ROWS = 8
 const BACKLOG_FROM_ROWS = 100
 
 /**
- * Returns the minimum time from the start of a read to the next read that a commit triggers.
+ * Returns the minimum interval between the starts of two reads. It applies to reads that a commit triggers,
+ * not to polls.
  *
  * The interval lets one read serve many commits. It is longer under load, because reads then compete with the
  * application's inserts. A backlog is read without any pause.

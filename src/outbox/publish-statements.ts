@@ -64,8 +64,8 @@ export function readBacklog(store: Store, name: string): Sql {
 }
 
 /**
- * The ready and the parked messages of all outboxes, for a FROM clause. `attempts` is null for ready
- * messages.
+ * Returns a subquery with the rows of `outbox` and `outbox_parked`, for use in a FROM clause. `attempts` is
+ * null for messages that are not parked.
  */
 export function backlogRows(store: Store): Sql {
   return sql`(select name, partition_no, published_at_ms, attempts from ${store.table('outbox_parked')}

@@ -24,8 +24,8 @@ import { messageOfOutboxRow, type ReadyRow } from './relay-statements.ts'
 import { sourceOf } from './tables.ts'
 
 /**
- * The relay aborts a batch that takes this much longer than the broker's own timeout. The next batch is half
- * as large, so that a slow broker can still succeed.
+ * How long the relay keeps waiting for a reply after the broker's own timeout has passed. It then aborts the
+ * batch. The next batch is half as large, so that a slow broker can still succeed.
  */
 const REPLY_MS = 30_000
 
@@ -78,8 +78,8 @@ export class RelayPublisher {
   }
 
   /**
-   * Retries the first messages of the due lanes. Returns true if a message was published or became a dead
-   * letter. Never rejects.
+   * Retries the first parked messages of the keys that are due. Returns true if a message was published or
+   * became a dead letter. Never rejects.
    */
   async retry(partition: RelayPartition): Promise<boolean> {
     const { store, outbox, options } = this.#context
@@ -98,7 +98,10 @@ export class RelayPublisher {
     return hasAdvanced
   }
 
-  /** Marks the route as busy while `work` runs. Pauses the route if the store fails. */
+  /**
+   * Runs `work`, and prevents other batches from starting on `route` until it ends. If the store fails, the
+   * next batch is delayed.
+   */
   async #onRoute(partition: RelayPartition, route: Route, work: () => Promise<void>): Promise<void> {
     const context = this.#context
     route.isBusy = true
@@ -121,7 +124,10 @@ export class RelayPublisher {
     this.#context.nextDueAtMs = 0
   }
 
-  /** Publishes the rows, up to the route's current batch limit. Never rejects. */
+  /**
+   * Publishes the rows. After missing replies, publishes only as many as the reduced batch size allows. Never
+   * rejects.
+   */
   async #attempt(partition: RelayPartition, route: Route, given: readonly ReadyRow[]): Promise<Attempt> {
     if (given.length === 0) return NO_ATTEMPT
     const context = this.#context
@@ -186,7 +192,8 @@ export class RelayPublisher {
       const call = { outbox: outbox.name, broker: broker.name, messages: batch }
       return await channels.relay.trace(call, send, (results) => results)
     } catch (error) {
-      // Other errors become `unknown` results, because a single message may have caused them.
+      // Unless the batch was aborted or certainly not stored, report each message as `unknown`. A single
+      // message may have caused the error, and the relay can then find it by sending smaller batches.
       if (signal.aborted || (isHoldfastError(error) && error.outcome === 'not-applied')) throw error
       return batch.map(() => ({ kind: 'unknown', error }))
     }
@@ -199,7 +206,7 @@ export class RelayPublisher {
    */
   async #raiseEpoch({ id, lease }: RelayPartition, seen: bigint): Promise<void> {
     const { store, life } = this.#context
-    // A failure can be ignored, because the next publish leads here again.
+    // Ignore a failure. The broker will reject the next batch too, and this method then runs again.
     const isRaised = await raiseEpoch(store, lease, seen).catch(() => false)
     if (isRaised)
       life.log.warn(
@@ -208,7 +215,7 @@ export class RelayPublisher {
       )
   }
 
-  /** Pauses the route. Returns the length of the pause. */
+  /** Reports the error and delays the next batch on `route`. Returns the length of the delay. */
   #pause(route: Route, error: unknown, fields: LogFields): number {
     const waitMs = route.publishing.failed(error, fields)
     this.#context.lastError = error
@@ -222,7 +229,7 @@ export class RelayPublisher {
     const verdict = route.replies.unanswered({ id, tried, relayed: this.#context.counts.relayed })
     const waitMs = this.#pause(route, unknown.error, { partition, id, messages: tried })
     if (verdict === 'pause') return []
-    // Delay the message for longer than the route's pause, so that other messages are published first.
+    // Delay this message for longer than the next batch, so that other messages are published first.
     if (verdict === 'avoid') return [uncountedFailure(unknown, 2 * waitMs)]
     return [countedFailure(this.#context, unknown)]
   }

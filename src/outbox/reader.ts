@@ -10,7 +10,10 @@ import {
 } from './relay-statements.ts'
 import { OUTBOX_PARTITIONS } from './tables.ts'
 
-/** A read can exclude up to this many pending deletes without becoming noticeably slower. */
+/**
+ * A read must skip rows that are published but not yet deleted. Up to this number of such rows, the read does
+ * not become noticeably slower.
+ */
 const CHEAP_EXCLUSIONS_MAX = 200
 
 /**
@@ -33,9 +36,11 @@ export interface Chunk {
 export class RelayReader {
   readonly #context: RelayContext
   readonly #readReady: typeof readReady
-  /** The partition at which the next read begins. It rotates, so that no partition starves. */
+  /**
+   * The partition at which the next read begins. It changes with each read, so that all partitions are read.
+   */
   #turn = 0
-  /** The `server_run` of the most recently read row. */
+  /** Identifies the database server process from which the latest row was read. */
   #serverRun: number | undefined
 
   constructor(context: RelayContext, read: typeof readReady) {
@@ -98,8 +103,9 @@ export class RelayReader {
   }
 
   /**
-   * Marks the partitions that may have more rows after a full read: the last partition in the result and all
-   * later ones. Without LATERAL, marks all partitions.
+   * Marks the partitions that may have more rows after a read has reached its row limit. These are the last
+   * partition in the result and all partitions after it. If the database does not support LATERAL joins,
+   * marks all partitions.
    */
   #markRest(served: readonly RelayPartition[], rows: readonly ReadyRow[]): void {
     const { lateral } = this.#context.store.dialect
@@ -111,8 +117,8 @@ export class RelayReader {
     const all = [...this.#context.partitions.values()]
       .filter((partition) => partition.isReadable(nowMs))
       .sort((a, b) => a.id - b.id)
-    // If many deletes are pending, prefer partitions that have none. Their reads are cheaper, because they
-    // exclude no rows.
+    // If many published rows are not deleted yet, prefer partitions without such rows. Reading those
+    // partitions is cheaper, because the query has no rows to skip.
     const exclusions = all.reduce((sum, partition) => sum + partition.deleting.size, 0)
     const clean = exclusions <= CHEAP_EXCLUSIONS_MAX ? all : all.filter(({ deleting }) => deleting.size === 0)
     const readable = clean.length > 0 ? clean : all

@@ -30,8 +30,8 @@ export interface RelayContext {
   /** Set if the broker or the broker's store is closed. The relay then fails with this error. */
   closed?: Error
   /**
-   * The last error of the store or the broker. `drainOnce` clears it when it starts, and rejects if it is set
-   * at the end.
+   * The last error of the store or the broker. `drainOnce` clears this field when it starts. If the field is
+   * set when the drain ends, `drainOnce` throws the error.
    */
   lastError: unknown
 }

@@ -192,7 +192,8 @@ export class RelayLoop implements LocalRelay {
   }
 
   expect(id: string): void {
-    // Clearing the set is harmless: at worst, the relay polls faster for a moment.
+    // Forgetting the ids is harmless. At worst, the relay mistakes this process's messages for messages of
+    // another process, and polls faster for a moment.
     if (this.#ownIds.size >= OWN_IDS_MAX) this.#ownIds.clear()
     this.#ownIds.add(id)
   }
@@ -283,7 +284,8 @@ export class RelayLoop implements LocalRelay {
         await this.#access(() => this.#read())
         return
       case 'wait':
-        // A drain continues while a partition is readable. It ends early only if the store has failed.
+        // End a waiting `drainOnce` call when nothing is in flight and nothing is left to read. If the store
+        // has failed, end it even though unread messages may remain.
         if (
           this.#idle !== undefined &&
           this.#context.inFlight === 0 &&
@@ -344,7 +346,7 @@ export class RelayLoop implements LocalRelay {
     }
   }
 
-  /** Marks all partitions as dirty. Returns the partitions that were already dirty. */
+  /** Marks all partitions as needing a read (`dirty`). Returns the partitions that were already marked. */
   #markAll(): ReadonlySet<RelayPartition> {
     const before = new Set<RelayPartition>()
     for (const partition of this.#context.partitions.values()) {
@@ -372,8 +374,9 @@ export class RelayLoop implements LocalRelay {
   async #probe(): Promise<boolean> {
     const context = this.#context
     const { store, outbox, counts, partitions } = context
-    // Postpone the separate check for due messages until after the next probe. Do so before the read, so that
-    // the earlier time of a message that is parked meanwhile is not overwritten.
+    // This query also checks for due messages, so postpone the separate check until after the next poll. Do
+    // so before the query. A message that is parked during the query moves `nextDueAtMs` to an earlier time,
+    // and a later assignment would overwrite that time.
     if (this.#due.isIdle)
       context.nextDueAtMs = store.clock.monotonic() + 2 * this.#pollInterval.pauseMs + DUE_POLL_MS
     counts.reads++

@@ -32,8 +32,9 @@ export interface RelayOptions {
    */
   readonly pollMinMs?: number | undefined
   /**
-   * The longest pause between two polls. A pause is a fifth of the time since the last message. Default
-   * 1,000, or 5,000 while `listen` works. Commits of this process wake the relay immediately.
+   * The longest pause between two polls. Up to this limit, the pause is a fifth of the time since the last
+   * message. Commits of this process wake the relay immediately. Default 1,000, or 5,000 while the `listen`
+   * client is connected.
    */
   readonly pollMaxMs?: number | undefined
   /**

@@ -28,13 +28,14 @@ export interface PartitionName {
  */
 export interface OutboxRowIdentity {
   readonly partition_no: number
-  /** Kept in the driver's representation, because converting it to a number could lose digits. */
+  /** The sequence number, exactly as the driver returned it. Converting it to a number could lose digits. */
   readonly sequence: SqlValue
   readonly message_id: string
   readonly published_at_ms: SqlValue
   /**
-   * Changes when the database server restarts or fails over. The relay then republishes its in-flight rows
-   * instead of deleting them, because a store queue in the same database may have lost its copies.
+   * Changes when the database server restarts or fails over. The relay then publishes its unfinished rows
+   * again instead of deleting them. If the broker is a store queue in the same database, it may have lost
+   * these messages.
    */
   readonly server_run: number
 }
@@ -49,9 +50,11 @@ export function identityOfRow(row: OutboxRowIdentity): string {
 
 /** A row of `outbox` or `outbox_parked`. */
 export interface ReadyRow extends OutboxRowIdentity {
-  /** Only for `outbox`: 1 if this message must wait behind parked messages of its key. */
+  /**
+   * Is 1 if this message must wait behind parked messages of its key. Only rows of `outbox` have this field.
+   */
   readonly is_behind?: SqlValue
-  /** Only for `outbox_parked`. */
+  /** The name of the queue in which a parked message waits. Only rows of `outbox_parked` have this field. */
   readonly lane?: string
   readonly attempts?: number
   readonly topic: string
@@ -72,7 +75,7 @@ interface ReadRequest {
   readonly except: readonly OutboxRowIdentity[]
 }
 
-/** The name of a key's lane is this prefix followed by the key. See parking.ts. */
+/** The `lane` column of a key's parked messages is this prefix followed by the key. See parking.ts. */
 export const KEY_LANE = 'key/'
 
 /**
@@ -107,8 +110,8 @@ export function readReady(store: Store, request: ReadRequest): Sql {
   const from = sql`from ${store.table('outbox')}`
   const except = exclusions(store, request.except)
   const lane = sql`select 1 from ${store.table('outbox_lane')} as l where l.lane = ${KEY_LANE} || message_key and l.name = ${name}`
-  // The database evaluates EXISTS only once. If there are no lanes, which is usual, it skips the lookup for
-  // each row.
+  // The database evaluates EXISTS only once. Usually no messages are parked, and the database then does not
+  // have to look up the key of each row.
   const columns = sql`${identityColumns(store)}, ${READ_COLUMNS}, case when exists (select 1 from ${store.table('outbox_lane')}) then (${lane}) end as is_behind`
   if (!dialect.lateral) {
     const among = dialect.isOneOf(sql.ident('partition_no'), 'integer', partitions)
@@ -135,7 +138,7 @@ function served(store: Store, partitions: readonly number[]): Sql {
   return store.dialect.rowsAs('served', [{ name: 'id', type: 'integer' }], rows)
 }
 
-/** Reads the lanes that have been due longest. */
+/** Reads the lanes (queues of parked messages) that are due for a retry, the most overdue first. */
 export function readDueLanes(store: Store, { name, partition }: PartitionName, limit: number): Sql {
   return replanned(
     sql`select lane, due_at_ms from ${store.table('outbox_lane')} where partition_no = ${partition} and name = ${name}
@@ -143,7 +146,7 @@ export function readDueLanes(store: Store, { name, partition }: PartitionName, l
   )
 }
 
-/** Reads the first `limit` parked messages of each lane, in order. */
+/** Reads the first `limit` parked messages of each lane (usually one key), in order. */
 export function readLaneMessages(
   store: Store,
   { name, lanes, limit }: { name: string; lanes: readonly string[]; limit: number },
@@ -171,7 +174,7 @@ export interface DueTimes {
   readonly partition_no: number
   readonly delayed_ms: SqlValue
   readonly parked_ms: SqlValue
-  /** The milliseconds until the partition's latest retry is due. */
+  /** The milliseconds until the partition's most distant retry is due. */
   readonly parked_max_ms: SqlValue
 }
 

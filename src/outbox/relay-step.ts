@@ -15,7 +15,7 @@ export interface RelayState {
   readonly readable: number
   /** After a store failure, the relay pauses until this time. */
   readonly resumeAtMs: number
-  /** The earliest time for the next read. polling.ts explains this time and the next two. */
+  /** The earliest time for the next read. polling.ts explains the intervals between reads and polls. */
   readonly nextReadAtMs: number
   readonly nextPollAtMs: number
   /** The time of the next check for delayed and parked messages. */
@@ -46,7 +46,8 @@ export function nextRelayStep(state: RelayState, nowMs: number): RelayStep {
   const hasRoom = state.inFlight <= state.inFlightMax && state.largeBytes <= state.largeBytesMax
   if (hasRoom && nowMs >= state.nextPollAtMs) return { kind: 'poll' }
   if (hasRoom && state.readable > 0 && nowMs >= state.nextReadAtMs) return { kind: 'read' }
-  // At the in-flight limit, reads need no timer: the next finished publish or delete wakes the loop.
+  // If too many messages are in flight, do not set a timer for the next read. The loop wakes up anyway when a
+  // batch has been published or deleted.
   const untilMs = Math.min(
     state.nextResumeAtMs,
     state.nextDueAtMs,

@@ -36,8 +36,8 @@ type DrainOptions = v.InferInput<typeof DrainOptions>
 const TABLES = [outboxTables, deadLetterTables, leaseTables]
 
 /**
- * The timeout makes the relay log a warning instead of hanging silently if a migration has locked the
- * revision table.
+ * The options of the transaction that checks the tables. If a migration has locked the revision table, the
+ * timeout makes the relay log a warning instead of hanging silently.
  */
 const CHECK_TABLES = { readOnly: true, isolation: 'read-committed', timeoutMs: 5_000 } as const
 
@@ -45,11 +45,14 @@ export class OutboxRelay implements Relay {
   readonly #options: RelayLoopOptions
   readonly #worker: Background
   #loop: RelayLoop | undefined
-  /** The latest drain of a manual relay. The next drain waits for `#drained`, so drains never overlap. */
+  /**
+   * The worker of a manual relay's latest `drainOnce` call. The next call waits for `#drained`, so two calls
+   * never overlap.
+   */
   #drain: Background | undefined
   #drained: Promise<unknown> = Promise.resolve()
 
-  /** Tests pass a faulty `read` to show which guarantees depend on `readReady`. */
+  /** Only tests pass `read`. They replace `readReady` with a faulty query, to show which guarantees break. */
   constructor(
     store: Store,
     outbox: ResolvedOutboxOptions,

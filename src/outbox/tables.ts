@@ -44,8 +44,8 @@ export function outboxOf(source: string): string | undefined {
  *
  * The primary key is the only index of `outbox`, because each further index would slow down every publish. On
  * PostgreSQL, the key includes the partition, so that concurrent inserts go to different index pages. SQLite
- * has only one writer, so the row id is enough. AUTOINCREMENT prevents the reuse of sequence numbers, which
- * parked messages still have.
+ * has only one writer, so the row id is enough. AUTOINCREMENT keeps SQLite from reusing the sequence number
+ * of a deleted row, because a parked message may still have that number.
  */
 export const outboxTables: TableSet = {
   capability: 'outbox',

@@ -1,12 +1,15 @@
-/** A message must be published alone this many times without a reply before its attempts start to count. */
+/**
+ * How often a message must get no reply, in a batch of its own, before its attempts start to count towards
+ * `attemptsMax`.
+ */
 const SUSPECT_AFTER = 3
 
-/** The maximum number of suspects that one route remembers. */
+/** The maximum number of messages that are remembered as possible causes of missing replies. */
 const SUSPECTS_MAX = 100
 
 interface Suspect {
   missedReplies: number
-  /** The relay's total of published messages when this suspect last got no reply. */
+  /** How many messages the relay had published in total when this message last got no reply. */
   relayed: number
 }
 

@@ -6,7 +6,8 @@ export interface LocalRelay {
    * Registers a message of this process before its COMMIT. Otherwise, a poll between the COMMIT and `wake`
    * would attribute the message to another process and speed up polling.
    *
-   * Not called for transactions that the application opened, because their messages may depend on polling.
+   * This method is not called for transactions that the application opened, because polling may be the only
+   * way to find their messages.
    */
   expect(id: string): void
   /**

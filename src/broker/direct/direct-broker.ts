@@ -50,7 +50,10 @@ const STORED: PublishResult = Object.freeze({ kind: 'stored' })
  */
 export function directBroker(options: DirectBrokerOptions): Broker {
   const { handle, concurrency, timeoutMs, clock } = resolveOptions('directBroker', Options, options)
-  /** Calls that have timed out but are still running. Each entry is a message's key, or else its id. */
+  /**
+   * The messages whose `handle` call has timed out but is still running. A message is identified by its key,
+   * or by its id if it has no key.
+   */
   const timedOut = new Set<string>()
 
   /** Calls `handle`. If `handle` is synchronous, returns the result directly instead of a promise. */

@@ -6,7 +6,10 @@ import { explain, hasCode, replyIn } from './errors.ts'
 import type { KafkaAddress, Replies } from './kafka-client.ts'
 import { formatAddress, NodeConnection, type NodeConnectionOptions } from './node-connection.ts'
 
-/** Shorter than the timeout for opening a subscription, so that the caller sees Kafka's error instead. */
+/**
+ * How long a failed request is retried. This is shorter than the timeout for opening a subscription, so that
+ * the caller sees Kafka's error instead of a timeout error.
+ */
 const RETRY_MS = 8_000
 const PAUSE_MIN_MS = 20
 const PAUSE_MAX_MS = 500
@@ -52,7 +55,10 @@ export class Cluster {
     if (nodes.length > 0) this.#nodes = nodes
   }
 
-  /** Switches to a random node, because a node that is cut off from the cluster reports outdated leaders. */
+  /**
+   * Picks a random node for the next metadata request. The current node may be cut off from the cluster, and
+   * would then keep reporting outdated leaders.
+   */
   switchNode(): void {
     this.#preferred = this.#nodes[Math.floor(this.options.clock.random() * this.#nodes.length)]
   }

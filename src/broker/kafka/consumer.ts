@@ -41,7 +41,7 @@ interface KafkaConsumerContext {
 export class KafkaConsumer implements ServerConsumer {
   readonly #options: SubscribeOptions
   readonly #context: KafkaConsumerContext
-  /** The position before each unacknowledged message, oldest first. */
+  /** For each unacknowledged message, the log position just before that message. The oldest comes first. */
   readonly #unacknowledged = new Set<KafkaPosition>()
   #next: KafkaPosition = { offset: 0n, anchor: LOG_START }
   /** Records below this offset were already delivered to an earlier consumer of the group. */
@@ -93,7 +93,8 @@ export class KafkaConsumer implements ServerConsumer {
     const isIntact = verified !== undefined || stored?.offset === this.#next.offset
     this.#deliveredBefore = isIntact ? (committed?.delivered ?? 0n) : 0n
     signal.throwIfAborted()
-    // Log before committing. If the commit's reply is lost, a retry no longer sees the old position.
+    // Log the lost position before committing the new position. If the commit succeeds but its reply is lost,
+    // the retry sees only the new position and cannot report the loss.
     if (stored !== undefined && !isIntact) this.#logLostPosition(stored)
     await commitProgress(cluster, groupPartition, this.#progress())
     return reader
@@ -103,7 +104,9 @@ export class KafkaConsumer implements ServerConsumer {
     const { topics, groupPartition } = this.#context
     topics.forget(groupPartition.topic)
     return topics.leader(groupPartition.topic, groupPartition.partition).catch((error: Error) => {
-      // Unwrap CONFIG_INVALID, which would stop the inbox consumer permanently. The ACL may be granted later.
+      // If access was denied, throw the driver's error instead of the CONFIG_INVALID that wraps it.
+      // CONFIG_INVALID would stop the inbox consumer permanently, although an operator may grant access
+      // later.
       throw hasCode(error.cause, 'TOPIC_AUTHORIZATION_FAILED') ? error.cause : error
     })
   }
@@ -159,8 +162,8 @@ export class KafkaConsumer implements ServerConsumer {
       return await reader.read(offset, FETCH_WAIT_MS)
     } catch (cause) {
       if (!isUnreadable(cause)) throw cause
-      // Every new consumer fails at this batch too. Wait for the earlier messages to be acknowledged, or they
-      // would be redelivered forever.
+      // The next consumer will fail at the same unreadable batch. Before throwing, wait until the earlier
+      // messages are acknowledged. Otherwise they would be redelivered forever.
       while (this.#unacknowledged.size > 0) await orAbort(this.#acknowledgment(), signal)
       const { topic, partition } = this.#context.groupPartition
       throw new Error(`offset ${offset} of ${topic}:${partition} is unreadable`, { cause })
@@ -174,8 +177,8 @@ export class KafkaConsumer implements ServerConsumer {
   }
 
   /**
-   * Commits periodically, so that the group's offset does not expire. Also reloads the topic's metadata to
-   * detect added partitions, or a leader that was replaced without noticing.
+   * Commits periodically, so that the group's offset does not expire. Also reloads the topic's metadata, to
+   * detect added partitions or a new leader. The old leader may not know that it was replaced.
    */
   async #refresh({ topicId, epoch }: PartitionLeader, events: ServerConsumerEvents): Promise<void> {
     const { cluster } = this.#context

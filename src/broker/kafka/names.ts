@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
 
 /**
- * Returns the name of a topic on the server. Kafka allows letters, digits, `.`, `-` and `_`, and refuses two
- * names that differ only in `.` and `_`. A name with `_`, `--` or a forbidden character therefore ends in
- * `--` and a hash.
+ * Returns the name of a topic on the server. Kafka allows only letters, digits, `.`, `-` and `_`. It also
+ * treats names such as `a.b` and `a_b` as conflicting. If the topic contains `_`, `--` or a forbidden
+ * character, this function therefore appends `--` and a hash to keep the name unique.
  *
  * Never change the encoding: servers store topics under these names.
  */
@@ -13,7 +13,10 @@ export function topicName(prefix: string, topic: string): string {
   return `${prefix}.${topic.replace(/[^\w.-]/g, '_').slice(0, 180)}--${hash}`
 }
 
-/** Returns the name of the topic that stores the groups' start positions. It never equals a `topicName`. */
+/**
+ * Returns the name of the topic that stores the groups' start positions. `topicName` never returns this name,
+ * so it cannot conflict with an application's topic.
+ */
 export function startPositionsTopic(prefix: string): string {
   return `${prefix}.group--starts`
 }

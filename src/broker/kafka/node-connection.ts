@@ -11,7 +11,10 @@ export interface NodeConnectionOptions {
   readonly clock: Clock
 }
 
-/** A connection to one Kafka node. It never reconnects, so the node cannot restart between two replies. */
+/**
+ * A connection to one Kafka node. It never reconnects. If two requests succeed on it, the caller therefore
+ * knows that the node has not restarted between them.
+ */
 export class NodeConnection {
   readonly #options: NodeConnectionOptions
   readonly #address: KafkaAddress

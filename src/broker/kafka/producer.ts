@@ -93,7 +93,7 @@ export class Producer {
     })
   }
 
-  /** Sends one request to each leader. */
+  /** Groups the batches by the node that leads their partition, and sends one request to each node. */
   async #sendRound(
     batches: readonly ProduceBatch[],
     identity: Identity,
@@ -127,7 +127,8 @@ export class Producer {
     const { producerId, producerEpoch } = identity
     const records = batches.flatMap(({ entries }) => entries.map(({ content }) => content))
     const sequences = { getWithDefault: (slot: string) => identity.sequences.get(slot) ?? 0 }
-    // Half of the request timeout, so that the server can report slow replicas before the request times out.
+    // The server waits for its replicas for only half of the request timeout. It can then report slow
+    // replicas before the request times out.
     const waitMs = Math.floor(this.#cluster.options.requestTimeoutMs / 2)
     let error: unknown
     const reply = await connection
@@ -154,7 +155,7 @@ const VERDICTS: Partial<Record<CodeName, Verdict>> = {
   INVALID_RECORD: 'invalid',
   INVALID_TIMESTAMP: 'forbidden',
   TOPIC_AUTHORIZATION_FAILED: 'forbidden',
-  // The log has lost this producer's last batches.
+  // The next two codes mean that the partition has lost the latest batches of this producer.
   OUT_OF_ORDER_SEQUENCE_NUMBER: 'renumber',
   UNKNOWN_PRODUCER_ID: 'renumber',
   INVALID_PRODUCER_EPOCH: 'fenced',
@@ -192,7 +193,10 @@ function settle(rounds: Rounds, outcome: Outcome): boolean {
   }
 }
 
-/** Returns the identity for the next round, or undefined if a new one is needed. */
+/**
+ * Returns the producer's id, epoch and sequence numbers for the next round of requests. Returns undefined if
+ * the producer must request a new id.
+ */
 function advance(identity: Identity, outcomes: readonly Outcome[]): Identity | undefined {
   const verdicts = outcomes.map(verdictOf)
   if (verdicts.includes('fenced')) return undefined

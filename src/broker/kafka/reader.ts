@@ -16,7 +16,7 @@ import type { Fetched, RecordBatch, StoredRecord } from './kafka-client.ts'
 import type { NodeConnection } from './node-connection.ts'
 import type { PartitionLeader } from './topics.ts'
 
-/** The server returns at least one record batch, whatever its size. */
+/** The size limit of one fetch. The server always returns the first record batch, even if it is larger. */
 const FETCH_BYTES_MAX = 1024 * 1024
 const ONE_BATCH = 1
 const READ_UNCOMMITTED = 0
@@ -25,7 +25,10 @@ const IS_TRANSACTIONAL = 1 << 4
 const IS_CONTROL = 1 << 5
 const ABORT_MARKER = 0
 
-/** The anchor of the first position in the log, which does not have a preceding batch. */
+/**
+ * The `anchor` of the first position in the log. An anchor normally identifies the preceding record batch,
+ * but the first position does not have one.
+ */
 export const LOG_START = 'start'
 
 export interface KafkaPosition {
@@ -74,7 +77,10 @@ export class KafkaReader {
     return (await this.verify({ offset: await this.offset('end'), anchor: undefined })) ?? this.start()
   }
 
-  /** Returns the position with its anchor, or undefined if the log does not contain the anchor. */
+  /**
+   * Checks that the record batch before `offset` still matches the fingerprint in `anchor`. Returns the
+   * position with that batch's fingerprint, or undefined if the log no longer contains the batch.
+   */
   async verify({ offset, anchor }: KafkaPosition): Promise<KafkaPosition | undefined> {
     if (offset === 0n || anchor === LOG_START) return undefined
     const { topicId } = this.leader
@@ -82,9 +88,10 @@ export class KafkaReader {
     try {
       const batch = (await this.#fetch(offset - 1n, 0, ONE_BATCH)).records?.[0]
       if (batch === undefined) {
-        // If the log ends before `offset`, it was truncated: a new leader that is still catching up returns
-        // an error instead of an end offset (KIP-207). An offset that an operator has set may lie beyond an
-        // open transaction, so it is compared with the uncommitted end.
+        // The server returned no batch. If the log ends before `offset`, it was truncated. The end offset is
+        // reliable, because a new leader returns an error until it has caught up (KIP-207). If an operator
+        // has set the offset, it may lie beyond an open transaction. In that case, uncommitted records count
+        // too.
         const end = await this.offset('end', anchor === undefined ? READ_UNCOMMITTED : READ_COMMITTED)
         if (end < offset) return undefined
         throw new Error(`offset ${offset - 1n} is not readable yet`)
@@ -135,7 +142,10 @@ export class KafkaReader {
   }
 }
 
-/** Skips transaction markers, aborted transactions, and the part of the first batch that precedes `from`. */
+/**
+ * Yields the fetched records, starting at the offset `from`. Leaves out transaction markers and the records
+ * of aborted transactions.
+ */
 function* itemsOf({ records, abortedTransactions }: Fetched, from: bigint): Generator<FetchedItem> {
   const upcoming = [...(abortedTransactions ?? [])].sort((a, b) => Number(a.firstOffset - b.firstOffset))
   const aborting = new Set<bigint>()

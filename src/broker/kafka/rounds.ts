@@ -85,7 +85,10 @@ export class Rounds {
     }
   }
 
-  /** Halves a rejected batch to find the offending message. If only one message is left, refuses it. */
+  /**
+   * Splits a rejected batch in half, to find the message that caused the rejection. If the batch has only one
+   * message, marks that message as refused.
+   */
   isolate(batch: ProduceBatch, result: PublishResult): void {
     if (batch.entries.length === 1) {
       this.refuse(batch, result)

@@ -8,7 +8,7 @@ interface StartPositionsContext {
   readonly cluster: Cluster
   readonly topics: KafkaTopics
   readonly producer: Producer
-  /** A compacted topic with one partition. */
+  /** The topic that stores the start positions. It is compacted and has one partition. */
   readonly topic: string
 }
 
@@ -20,14 +20,19 @@ interface StartPositionsContext {
  */
 export class StartPositions {
   readonly #context: StartPositionsContext
-  /** A copy in memory, in case the cluster is restored from a backup that is older than the group. */
+  /**
+   * A copy of the start positions in memory. It is used if the cluster is restored from a backup that does
+   * not contain them yet.
+   */
   readonly #recorded = new Map<string, KafkaPosition>()
 
   constructor(context: StartPositionsContext) {
     this.#context = context
   }
 
-  /** Returns the recorded start. If none exists, records the position that `choose` returns. */
+  /**
+   * Returns the group's recorded start position. If none exists, records the position that `choose` returns.
+   */
   async findOrRecord(
     groupPartition: GroupPartition,
     choose: () => Promise<KafkaPosition>,

@@ -86,7 +86,8 @@ export class KafkaTopics {
 
   async #create(name: string): Promise<void> {
     const { partitions, replicas, configs } = this.#settingsOf(name)
-    // Kafka's default of 1 lets a leader confirm a write that no other node has.
+    // Require a majority of the replicas. With Kafka's default of `min.insync.replicas = 1`, a leader can
+    // confirm a write that no other node has stored.
     const inSync =
       replicas === undefined ? {} : { 'min.insync.replicas': String(Math.floor(replicas / 2) + 1) }
     const topic = {

@@ -11,10 +11,10 @@
  * Lost deliveries. The server numbers the deliveries of each consumer. A gap in these numbers ends the
  * subscription, because the next message would be out of order.
  *
- * Data loss on the server. A stream that has lost its latest messages reuses their sequence numbers. A
- * delivery with a known sequence number is therefore a duplicate only if its timestamp is not newer than all
- * earlier deliveries. If the old consumer's position is beyond the end of the stream, the new consumer reads
- * the whole stream again. Publishers make the same check before they add messages (rewind.ts).
+ * Data loss on the server. A stream that has lost its latest messages reuses their sequence numbers. If a
+ * delivery has a known sequence number but a newer timestamp than all earlier deliveries, it is therefore not
+ * a duplicate. If the old consumer's position is beyond the end of the stream, the new consumer reads the
+ * whole stream again. Publishers also check the consumers' positions before they add messages (rewind.ts).
  */
 import { randomBytes } from 'node:crypto'
 import { failpoint } from '../../core/failpoint.ts'
@@ -110,7 +110,8 @@ export class NatsConsumer implements ServerConsumer {
     const { names, partitions, ackWaitMs } = this.#context
     const { topic, group, partition, prefetch, from } = this.#options
     const isAhead = await this.#isAhead(manager)
-    // List the consumers again. During the check, a publisher may have rewound them and added messages.
+    // List the consumers again. While `#isAhead` was running, a publisher may have reset them to the start of
+    // the stream and added messages.
     const oldConsumers = await this.#listConsumers(manager)
     const newest = oldConsumers.at(-1)
     const end = newest?.delivered.stream_seq ?? 0

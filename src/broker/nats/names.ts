@@ -41,7 +41,8 @@ export function natsNames(prefix: string): NatsNames {
       return start === undefined ? undefined : start + unique
     },
     isConsumerOf(name, group, partition) {
-      // Parsed from the right, because a group's name can itself end in `_1`.
+      // Parse the name from the right, because the group's name can itself end in a suffix such as `_1`,
+      // which looks like a partition number.
       const [, found, of] = /^(.*)_(\d+)_[0-9a-f]+$/.exec(name) ?? []
       return found === encodeName(group, 120) && of === String(partition)
     },

@@ -161,7 +161,8 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
       if (check !== true) return refusedPermanently('nats', check)
       const topic = prepared.get(message.topic) as PreparedTopic<number>
       if ('failure' in topic) return topic.failure
-      // The driver would buffer the message and send it after reconnecting, before `rewindConsumers` runs.
+      // Do not send after the connection was lost. The driver would buffer the message and send it after
+      // reconnecting, before `rewindConsumers` has checked the stream for data loss.
       if (lost.aborted) return { kind: 'unknown', error: lost.reason }
       return sendTo(topic.value, message, signal)
     }
@@ -206,7 +207,8 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
       // No stream accepts the subject: the stream was deleted, or created again with another number of
       // partitions.
       if (isMissing(error) || (error as Error).name === 'JetStreamNotEnabled') topics.forget(topic)
-      // In a cluster, the stream's server may have restarted although this connection stayed open.
+      // Check for data loss again before the next publish. In a cluster, the server that stores the stream
+      // may have restarted although this connection stayed open.
       checked.topics.forget(topic)
       return { kind: 'unknown', error }
     }

@@ -20,7 +20,8 @@ export async function rewindConsumers(
   const found: NatsConsumerInfo[] = []
   for await (const info of consumers.list(stream)) found.push(info)
   if (found.length === 0) return
-  // Read the end after the positions. Otherwise a consumer of a growing stream could appear to be beyond it.
+  // Read the end of the stream after reading the consumers' positions. In the opposite order, a consumer of a
+  // growing stream could wrongly appear to be beyond the end.
   const end = (await streams.info(stream)).state.last_seq
   for (const { name, config } of found.filter(({ delivered }) => delivered.stream_seq > end)) {
     // The new name is derived from the old name, so concurrent publishers create the same consumer.

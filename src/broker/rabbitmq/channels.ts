@@ -41,8 +41,8 @@ export class RabbitChannels {
       driver.removeListener('connection', onConnection)
       driver.removeListener('connection.blocked', onBlocked)
     }
-    // The driver emits only the first of several consecutive failures, possibly before the listener was
-    // added.
+    // Check whether the driver is already disconnected. It emits an error only for the first of several
+    // consecutive failures, and that may have happened before the listener was added.
     if (!driver.ready) connection.down(lastErrorOf(driver))
   }
 

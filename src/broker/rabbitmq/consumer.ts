@@ -39,7 +39,7 @@ export class RabbitConsumer implements ServerConsumer {
     this.#channel = channel
     channel.on('error', end)
     channel.on('close', () => end(new Error('the channel was closed')))
-    // The queue was deleted, or it has lost its leader.
+    // The server cancels the consumer if the queue was deleted or has lost its leader.
     channel.on('basic.cancel', (_tag, error) => end(error))
     await declare()
     await channel.basicQos({ prefetchCount: prefetch })

@@ -2,7 +2,10 @@ import type { Message } from '../broker.ts'
 import { parseEnvelope } from '../envelope.ts'
 import type { RabbitEnvelope, RabbitMessageLike } from './rabbitmq-client.ts'
 
-/** The application's headers are sent as JSON inside `HEADERS`, so they cannot conflict with these names. */
+/**
+ * The names of the adapter's own headers. The application's headers cannot conflict with them, because they
+ * are sent as JSON inside the header `HEADERS`.
+ */
 const KEY = 'holdfast-key'
 const PUBLISHED_AT = 'holdfast-published-at-ms'
 const HEADERS = 'holdfast-headers'

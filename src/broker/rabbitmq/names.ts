@@ -3,7 +3,10 @@ import { encodeName } from '../names.ts'
 /** Builds the names of exchanges and queues, within RabbitMQ's limit of 255 bytes. */
 export interface RabbitNames {
   exchange(topic: string): string
-  /** Returns the alternate exchange name that records the number of partitions. See `declareTopic`. */
+  /**
+   * Returns a name that contains the topic's number of partitions. `declareTopic` stores this name in the
+   * exchange's `alternate-exchange` argument.
+   */
   partitions(topic: string, partitions: number): string
   queue(topic: string, group: string, partition: number): string
 }

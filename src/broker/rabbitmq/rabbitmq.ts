@@ -218,8 +218,8 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
   function declareExchange(topic: string): Promise<void> {
     return topics.run(topic, async () => {
       await withChannel((channel) => declareTopic(channel, names, { topic, partitions }))
-      // A server that was restored from a backup may lack a group's queues. It would still confirm messages,
-      // and that group would miss them.
+      // Declare the known groups again. A server that was restored from a backup may lack the queues of a
+      // group. It would still confirm messages, but that group would never receive them.
       for (const group of declared.get(topic) ?? []) await declare(topic, group)
     })
   }
@@ -248,8 +248,8 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
     try {
       await within(clock, SETUP_MS, orAbort(work(channel), lifecycle.signal))
     } finally {
-      // Not awaited: the driver waits for the replies to earlier calls, and a queue without a leader never
-      // replies.
+      // Do not wait for the channel to close, because that could take forever. The driver first waits for the
+      // replies to earlier calls, and a queue without a leader never replies.
       void channel.close()
     }
   }

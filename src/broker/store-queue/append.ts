@@ -86,7 +86,7 @@ interface PartitionRow {
   readonly server_run: number
 }
 
-/** All publishers lock the rows in the order of their ids, so that they cannot deadlock. */
+/** Locks the partitions' rows. All publishers lock them in the order of their ids, to avoid deadlocks. */
 async function lockPartitions(
   tx: Transaction,
   ids: readonly bigint[],

@@ -11,8 +11,8 @@ export interface CursorPosition {
   /** Every message below this offset was delivered at least once. */
   readonly delivered: bigint
   /**
-   * Incremented by each write, so that a lost write is always detected. The offsets are not enough: they do
-   * not change if messages are acknowledged while an older message is unsettled.
+   * Each write increments the version, so that a lost write is always detected. The offsets alone would not
+   * show every loss, because they do not change while an older message is still unacknowledged.
    */
   readonly version: bigint
 }
@@ -107,9 +107,9 @@ const CURSORS_PER_STATEMENT = 8
 /**
  * Stores the progress of several subscriptions. Returns the ids of the updated cursors.
  *
- * A cursor is not updated if the store has lost commits, because its offsets may now belong to different
- * messages. There are two signs of such a loss: the stored cursor is lower than the subscription last saw it,
- * or the last message that was read is no longer at its offset.
+ * A cursor is not updated if the store has lost commits, because the offsets may now belong to different
+ * messages. There are two signs of such a loss. Either the stored cursor has moved backward since the
+ * subscription last saw it, or the message that was read last is no longer at its offset.
  *
  * A cursor only moves forward. A process that has lost its lease may still write a position. This is safe,
  * because all messages below that position were acknowledged.

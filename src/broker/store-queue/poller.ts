@@ -1,14 +1,14 @@
 /**
- * Polls for all subscriptions of one queue instance. While they are idle, a poll costs one statement for any
- * number of partitions. The interval grows from `pollMinMs` to `pollMaxMs` while other processes publish
- * nothing. If this process publishes, the poller reads immediately.
+ * Polls for all subscriptions of one queue instance. If there are no new messages, a poll needs only one
+ * statement, however many partitions it covers. The interval grows from `pollMinMs` to `pollMaxMs` while
+ * other processes publish nothing. If this process publishes, the poller reads immediately.
  *
  * The store can lose commits, through a restore or a failover to a lagging standby. Offsets are then reused
  * for different messages, and handled messages must be handled again. So a subscription cannot rely on its
  * position in memory. It ends, and the subscriber resumes at the stored cursor, in these cases:
  *
  * - A poll or a cursor write fails. The cause may be a failover.
- * - The log is shorter, or the stored cursor is lower, than before. Each poll checks this.
+ * - The log has become shorter, or the stored cursor has moved backward. Each poll checks this.
  * - The offset that was read last now holds a different message. The next read of messages and each cursor
  *   write check this.
  */
@@ -55,9 +55,9 @@ export class Poller {
   /** The last known committed end offset, by partition id. */
   readonly #ends = new Map<bigint, bigint>()
   /**
-   * The highest end offset that this process has tried to commit, by partition id. Messages beyond it come
-   * from other processes, and shorten the poll interval. After a failed commit the value is too high for a
-   * while, which only makes polling slower.
+   * The highest end offset that this process has tried to commit, by partition id. Messages beyond this
+   * offset come from other processes, and finding them makes the poller poll faster. After a failed commit,
+   * the value is too high for a while, which only makes polling slower.
    */
   readonly #attemptedEnds = new Map<bigint, bigint>()
   readonly #wakeup = new Wakeup()
@@ -111,7 +111,7 @@ export class Poller {
     }
   }
 
-  /** Returns true if unread messages exist and at least half of the subscription's prefetch is free. */
+  /** Returns true if unread messages exist and the subscription has room for at least half of `prefetch`. */
   #isWorthReading(subscription: PolledSubscription): boolean {
     return (
       subscription.capacity * 2 >= subscription.prefetch &&

@@ -79,7 +79,8 @@ export async function publishBatch(
       call.onStored(await store(wanted.map((i) => batch[i] as Message)))
       for (const i of wanted) results[i] = STORED
     } catch (error) {
-      // CONFIG_INVALID means that a topic has a different number of partitions. Other topics must continue.
+      // CONFIG_INVALID means that a topic does not have the configured number of partitions. The messages of
+      // other topics must still be stored.
       const isTopicRefused = isHoldfastError(error, 'CONFIG_INVALID')
       if (!isTopicRefused && !isInvalidValue(error)) {
         batchError = error

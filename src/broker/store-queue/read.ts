@@ -3,7 +3,7 @@ import type { Transaction } from '../../store/transaction.ts'
 import type { Message } from '../broker.ts'
 import type { CursorPosition } from './cursors.ts'
 
-/** A stored cursor with its partition's end offset, which the next appended message will get. */
+/** A stored cursor, and the end offset of its partition. The next appended message gets that offset. */
 export interface CursorState extends CursorPosition {
   readonly end: bigint
 }
@@ -119,7 +119,7 @@ interface Row {
 
 const BYTES = sql`octet_length(payload) + octet_length(headers)`
 
-/** Reads each range together with the row before it. */
+/** Reads the messages of each range. Also reads the message just before it, which `isReplaced` checks. */
 function readRows(tx: Transaction, ranges: readonly Range[]): Promise<Row[]> {
   const table = tx.store.table('queue_message')
   const arms = ranges.map(

@@ -47,7 +47,8 @@ interface Candidate {
   readonly first: bigint
   readonly end: bigint
   /**
-   * All registered groups have acknowledged the messages below this offset. Equals `first` without groups.
+   * All registered groups have acknowledged the messages below this offset. If no group is registered, it
+   * equals `first`.
    */
   readonly consumed: bigint
 }
@@ -80,8 +81,9 @@ async function findBoundary(
   const { store } = tx
   const limit = min(end, first + BigInt(BATCH))
   const message = store.table('queue_message')
-  // If the clock was once ahead, the first messages may have future timestamps, which would block retention.
-  // Use the timestamp of the first later message that is not in the future: they are at least that old.
+  // If the clock was ahead at some point, the oldest messages may have timestamps in the future, which would
+  // delay their deletion. For these messages, use the timestamp of the next message that is not in the
+  // future. They were appended before that message, so they are at least as old.
   const next = sql`from ${message} where partition_id = ${id} and log_offset >= ${first} and appended_at_ms <= ${store.dialect.nowMs} order by log_offset limit 1`
   const appendedAtMs = sql`case when log_offset < (select log_offset ${next}) then (select appended_at_ms ${next}) else appended_at_ms end`
   // The batch ends before the first message that must stay.

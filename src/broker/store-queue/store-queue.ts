@@ -43,8 +43,8 @@ export interface StoreQueueOptions {
   /** The poll interval while messages are arriving. Default 5. */
   readonly pollMinMs?: number | undefined
   /**
-   * The longest poll interval. When idle, the interval is a fifth of the time since the last message. Default
-   * 500.
+   * The longest poll interval. While no messages arrive, the interval is a fifth of the time since the last
+   * message, up to this limit. Default 500.
    */
   readonly pollMaxMs?: number | undefined
   /**

@@ -67,9 +67,12 @@ export class QueueSubscription implements Subscription, PolledSubscription, Curs
   }
 
   /**
-   * The number of further messages that may be delivered. `aheadMax` is needed because acknowledged messages
-   * stay in the window while an older message is unsettled. Reading pauses at `RANGE_BYTES_MAX` of unsettled
-   * messages. One read can add as much again, so memory use is limited to twice that size.
+   * The number of further messages that may be delivered. Three limits apply:
+   * - `prefetch` limits the number of unsettled messages.
+   * - `aheadMax` also counts acknowledged messages, which must be tracked while an older message is
+   *   unsettled.
+   * - Reading pauses when the unsettled messages reach `RANGE_BYTES_MAX`. The last read can add the same
+   *   amount, so they use at most twice that much memory.
    */
   get capacity(): number {
     if (this.#closed !== undefined || this.#window.openBytes >= RANGE_BYTES_MAX) return 0

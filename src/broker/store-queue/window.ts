@@ -68,7 +68,7 @@ export class Window {
     this.#open--
     this.#openBytes -= entry.bytes
     while (this.#entries[this.#head]?.state === 'acknowledged') this.#head++
-    // Removing the acknowledged entries copies the array, so wait until they are at least half of it.
+    // Removing the acknowledged entries copies the array, so wait until they fill at least half of the array.
     if (this.#head >= 64 && this.#head * 2 >= this.#entries.length) {
       this.#entries = this.#entries.slice(this.#head)
       this.#head = 0

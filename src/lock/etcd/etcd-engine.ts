@@ -13,7 +13,7 @@ import { ETCD_DIAGNOSES, FOREIGN_VALUE } from './etcd-errors.ts'
 export interface EtcdLocksOptions {
   /** The prefix of all keys. Default `holdfast/locks/`. */
   readonly prefix?: string
-  /** The time limit of one request. The next request goes to another node. Default 4,000. */
+  /** The time limit of one request. After a timeout, the next request goes to another node. Default 4,000. */
   readonly answerMs?: number
   readonly clock?: Clock
 }
@@ -24,13 +24,17 @@ const Options = v.object({
   clock: v.optional(clock, systemClock),
 } satisfies EntriesOf<EtcdLocksOptions>)
 
-/** etcd grants leases in whole seconds, and for at least 1.5 election timeouts. */
+/**
+ * The smallest allowed `ttlMs`. etcd grants leases in whole seconds, and its shortest lease is 1.5 times its
+ * election timeout.
+ */
 const TTL_MIN_MS = 2_000
 /** The number of leases that `list` queries concurrently. */
 const LIST_CONCURRENCY = 100
 
 /**
- * Stores locks in etcd. An entry is a key under a lease, and its create revision is the token.
+ * Stores locks in etcd. Each holder and each waiter has a key that is attached to an etcd lease. The revision
+ * at which the key was created is the fencing token.
  *
  * With three nodes, locks survive the loss of one node. During a network partition, they keep working on the
  * majority side. Wall clocks do not affect leases or tokens. `ttlMs` is rounded up to whole seconds and must
@@ -88,7 +92,7 @@ class EtcdEngine implements LockEngine {
     const index = entries.findIndex((entry) => entry.holder === holder)
     const mine = entries[index]
     if (mine === undefined) {
-      // The lease expired between the two calls.
+      // The lease has already expired, so etcd has deleted the holder's key.
       this.#leased.delete(request)
       return { kind: 'waiting', ahead: entries.length, pollInMs: 1 }
     }
@@ -236,7 +240,10 @@ class EtcdEngine implements LockEngine {
     return { entries: toEntries(await this.#client.kv.range(rangeOf(prefix), this.#deadline())) }
   }
 
-  /** Watches `key` from the revision after the read, so that no change in between is missed. */
+  /**
+   * Watches `key` for changes after `revision`, at which the queue was read. No change since that read can be
+   * missed.
+   */
   #watch(holder: string, key: string, revision: string): void {
     const waiter = this.#waiters.get(holder)
     if (waiter === undefined || waiter.watching?.key === key) return
@@ -255,7 +262,10 @@ class EtcdEngine implements LockEngine {
     if (waiter !== undefined) waiter.watching = undefined
   }
 
-  /** Returns the remaining time of each entry by key, rounded up to whole seconds. The server rounds down. */
+  /**
+   * Returns the remaining time of each entry, by key. etcd rounds this time down to whole seconds, so one
+   * second is added to round it up.
+   */
   async #remainingMs(entries: readonly KeyEntry[]): Promise<Map<string, number>> {
     const left = new Map<string, number>()
     for (let from = 0; from < entries.length; from += LIST_CONCURRENCY) {
@@ -285,7 +295,10 @@ class EtcdEngine implements LockEngine {
     )
   }
 
-  /** Returns the gRPC deadline for a unary call. Do not use it for a stream, which it would close. */
+  /**
+   * Returns the gRPC deadline for a single request. Do not use it for a stream, because the stream would be
+   * closed at the deadline.
+   */
   #deadline() {
     return { deadline: this.clock.now() + this.#answerMs }
   }

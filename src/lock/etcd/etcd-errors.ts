@@ -2,7 +2,10 @@ import type { Diagnoses } from '../errors.ts'
 
 export const FOREIGN_VALUE = 'a key under the prefix is not an entry of a lock'
 
-/** "invalid auth token" is retried, because the driver then logs in again. */
+/**
+ * The etcd errors that a retry cannot fix. "invalid auth token" is not listed, because the driver logs in
+ * again after that error.
+ */
 export const ETCD_DIAGNOSES: Diagnoses = [
   [/authentication failed|user name is empty/, 'the login was refused', 'check user and password'],
   [

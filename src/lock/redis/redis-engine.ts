@@ -30,7 +30,7 @@ const Options = v.object({
   clock: v.optional(clock, systemClock),
 } satisfies EntriesOf<RedisLocksOptions>)
 
-/** The interval at which a waiter polls without a subscription. */
+/** The interval at which a waiter polls if the engine could not subscribe to its pub/sub channel. */
 const POLL_MS = 200
 /** The number of queues that `list` reads concurrently. */
 const LIST_CONCURRENCY = 100
@@ -39,9 +39,9 @@ const LIST_CONCURRENCY = 100
  * Stores locks in a Redis instance or in one slot of a cluster. `acquire` and `release` are one script call
  * each.
  *
- * Locks survive a restart with `appendfsync always`. After a failover the last grants may be missing, so a
- * lock can have two holders. The second has the higher token if the clocks agree, and `fence` then refuses
- * the first. If Redis's wall clock is set forward, locks expire early.
+ * Locks survive a restart if Redis runs with `appendfsync always`. After a failover, the latest grants may be
+ * missing, so a lock can have two holders. If the servers' clocks agree, the second holder has the higher
+ * token, and `fence` then refuses the first holder. If Redis's wall clock is set forward, locks expire early.
  */
 export function redisLocks(client: RedisLike, options: RedisLocksOptions = {}): LockEngine {
   checkArguments(
@@ -55,13 +55,19 @@ export function redisLocks(client: RedisLike, options: RedisLocksOptions = {}): 
 interface Waiter {
   readonly ttlMs: number
   readonly wake: (grant?: Grant) => void
-  /** Relates the two clocks: the local time just before the last request, and Redis's time in its reply. */
+  /**
+   * The local time just before the last request, and Redis's time in the reply. This pair is used to convert
+   * Redis's times to local times.
+   */
   seen: { readonly localMs: number; readonly redisMs: number } | undefined
 }
 
 /** A whole number. It is a string with ioredis's option `stringNumbers`. */
 type RedisInteger = number | string
-/** The number of removed entries, and the grants for waiters of this engine. */
+/**
+ * The reply of the REMOVE script: the number of removed entries, followed by one message for each waiter of
+ * this engine that now holds the lock.
+ */
 type Removed = RedisInteger | [RedisInteger, ...string[]]
 
 class RedisEngine implements LockEngine {
@@ -218,13 +224,17 @@ class RedisEngine implements LockEngine {
     for (const waiter of this.#waiters.values()) waiter.wake()
   }
 
-  /** Returns the longest time until the waiter must repeat its request. */
+  /**
+   * Subscribes to this engine's channel if needed. Returns how long the waiter can wait before it must repeat
+   * its request.
+   */
   async #subscribe(): Promise<number> {
     const isNew = this.#subscribing === undefined
     try {
       this.#subscribing ??= this.#openSubscriber()
       await this.#subscribing
-      // A new subscription has missed earlier grants.
+      // If the subscription is new, repeat the request immediately. The lock may have been granted before the
+      // subscription started.
       return isNew ? 0 : Number.POSITIVE_INFINITY
     } catch (error) {
       this.#subscribing = undefined
@@ -238,7 +248,7 @@ class RedisEngine implements LockEngine {
     this.#subscriber = subscriber
     subscriber.on('error', () => {})
     subscriber.on('message', (_channel: string, text: string) => this.#receiveGrant(text))
-    // Grants that were published during a reconnection are lost.
+    // Wake all waiters after a reconnect, because messages that Redis published in the meantime are lost.
     subscriber.on('ready', () => this.#wakeAll())
     await subscriber.subscribe(this.#channels + this.#channel).catch((error: unknown) => {
       subscriber.disconnect()
@@ -247,9 +257,9 @@ class RedisEngine implements LockEngine {
   }
 
   /**
-   * Passes a grant message to its waiter. The message contains the time of the grant on Redis's clock, which
-   * is converted to local time. If the lease counted from the arrival of the message, a delayed message would
-   * make the lock appear valid for too long.
+   * Tells a waiter that it was granted the lock. The message contains the time of the grant on Redis's clock,
+   * and the deadline is computed from that time. If it were computed from the arrival of the message, a
+   * delayed message would make the lock appear valid for too long.
    */
   #receiveGrant(text: string): void {
     const receivedAtMs = this.clock.monotonic()

@@ -1,8 +1,8 @@
 import type { Diagnoses } from '../errors.ts'
 
 /**
- * LOADING, BUSY, CLUSTERDOWN, TRYAGAIN, MASTERDOWN, NOREPLICAS and OOM can end by themselves, so they are
- * retried.
+ * The Redis errors that a retry cannot fix. LOADING, BUSY, CLUSTERDOWN, TRYAGAIN, MASTERDOWN, NOREPLICAS and
+ * OOM are not listed, because they can be temporary.
  */
 export const REDIS_DIAGNOSES: Diagnoses = [
   [/^(NOAUTH|WRONGPASS|DENIED)\b|^ERR invalid password/, 'the login was refused', 'check user and password'],
@@ -21,7 +21,8 @@ export const REDIS_DIAGNOSES: Diagnoses = [
     'another node of the cluster has the keys (MOVED)',
     'connect with Redis.Cluster, or to that node',
   ],
-  // A retry would reach the same replica. Sentinel and cluster clients are moved to the new primary instead.
+  // READONLY is not retried, because a retry would reach the same replica. Sentinel and cluster clients
+  // switch to the new primary by themselves.
   [/\bREADONLY\b/, 'the server is a read-only replica', 'connect to the primary'],
   [/\bMISCONF\b/, 'the server refuses writes because it cannot save (MISCONF)', 'check its disk and its log'],
   [

@@ -30,7 +30,10 @@ const Options = v.object({ prefix: v.optional(storedName(), 'holdfast:') })
 const list = valueThat<readonly (string | number)[]>('an array', Array.isArray)
 const EvalOptions = v.object({ script: text, keys: list, args: v.optional(list) })
 
-/** Other errors may come from the caller's script, so they pass unchanged. */
+/**
+ * Only CROSSSLOT gets an explanation. Other errors are rethrown unchanged, because they may come from the
+ * caller's script.
+ */
 const DIAGNOSES: Diagnoses = [
   [
     /^CROSSSLOT\b/,
@@ -51,8 +54,9 @@ local KEYS, ARGV = {unpack(KEYS, 2)}, {unpack(ARGV, 3)}
 `
 
 /**
- * Guards writes to Redis, as `fence` guards writes to a store. The accepted token is in the hash
- * `holdfast:fence:NAME`, in the same instance as the guarded keys, and is lost with them.
+ * Protects writes to Redis against stale lock holders, as `fence` does for writes to a store. The highest
+ * accepted token is stored in the hash `holdfast:fence:NAME`, in the same Redis instance as the protected
+ * keys. If Redis loses its data, it therefore loses the token too.
  */
 export function redisGuard(client: RedisLike, options: { readonly prefix?: string } = {}): RedisGuard {
   checkArguments('redisGuard', hasMethods('client', client, 'an ioredis client', 'eval', 'evalsha'))

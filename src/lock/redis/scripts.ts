@@ -14,8 +14,8 @@ import { Script } from './script.ts'
  * spaces. New exclusive requests parse only the head of the list, and drop expired entries there. Other
  * requests rewrite the whole queue.
  *
- * An entry that has more than its `ttl` left was written while the clock was ahead. The next request shortens
- * it to `ttl`.
+ * If an entry's remaining time exceeds its `ttl`, it was written while the clock was ahead. The next request
+ * shortens the remaining time to `ttl`.
  */
 const SINGLE_ENTRY_LUA = `
 -- GET fails on a queue, which is a list.
@@ -94,12 +94,16 @@ end
 `
 
 /**
- * KEYS: lock, counter. ARGV: ` mode limit ttl - channel holder`, ttl, and `try` if the caller does not wait.
- * Returns the token if the lock was free, or {kind, ahead, token, now, the first expiry of an earlier entry}.
+ * Acquires a lock or joins its queue.
+ * - KEYS: the lock and the token counter.
+ * - ARGV: ` mode limit ttl - channel holder`, the ttl, and `try` if the caller does not want to wait.
+ * - Reply: the token if the lock was free. Otherwise {kind, number of earlier entries, token, current time,
+ *   earliest expiry of an earlier entry}.
  *
- * One counter, `token time`, serves all names, so a released lock leaves no key. Tokens are at least the time
- * in microseconds, so that they still grow after Redis has lost writes. A counter that is ahead of the clock
- * advances at half its speed, as in ../store/statements.ts.
+ * All locks share one token counter, so a released lock leaves no key behind. The counter stores the last
+ * token and the time at which it was issued. A token is never lower than the current time in microseconds, so
+ * tokens keep growing even after Redis has lost writes. If the counter is ahead of the clock, it advances at
+ * half the speed of the clock. ../store/statements.ts explains why.
  */
 export const ENQUEUE = new Script(
   `local time = redis.call('TIME')
@@ -177,7 +181,7 @@ return {'waiting', mine - 1, queue[mine].token, now, first}
   2,
 )
 
-/** KEYS: lock. ARGV: holder, ttl. Returns 1, or 0 if the entry has expired. */
+/** Renews a holder's entry. KEYS: lock. ARGV: holder, ttl. Returns 1, or 0 if the entry has expired. */
 export const RENEW = new Script(
   `${SINGLE_ENTRY_LUA}
 local now, ttl = clock(), tonumber(ARGV[2])
@@ -205,9 +209,12 @@ return 0
 )
 
 /**
- * KEYS: lock. ARGV: `channel prefix-of-channels`, holders… Removes their entries and grants the lock to the
- * next holders, with the message `now token holder` on their channel. Grants for the caller's own channel are
- * part of the reply. Returns the number of removed entries, or {number, grants…}.
+ * Removes the entries of the given holders, and grants the lock to the next waiters. Each new holder gets the
+ * message `now token holder` on its channel. Messages for the caller's own channel are returned in the reply
+ * instead.
+ * - KEYS: the lock.
+ * - ARGV: `channel prefix-of-channels`, followed by the holders.
+ * - Reply: the number of removed entries, or {number, messages…}.
  */
 export const REMOVE = new Script(
   `-- Handle a single entry first, because defining a Lua function costs as much as running a command.
@@ -266,7 +273,10 @@ return answer
   1,
 )
 
-/** KEYS: lock. Returns {now, entries…}, always in the form of a queue. */
+/**
+ * Reads the entries of a lock. KEYS: lock. Returns {now, entries…}. A single entry is converted to the format
+ * of a queue entry.
+ */
 export const READ_QUEUE = new Script(
   `${SINGLE_ENTRY_LUA}
 local key, now = KEYS[1], clock()
@@ -280,6 +290,7 @@ return {now, string.format('%.0f ', now + left) .. entry}
 )
 
 /**
- * KEYS: counter. ARGV: cursor, pattern. The key routes the call to the node of a cluster that has the locks.
+ * Finds the keys of locks. KEYS: the token counter. ARGV: cursor, pattern. The counter's key is passed only
+ * so that a cluster routes the call to the node that stores the locks.
  */
 export const SCAN = new Script("return redis.call('SCAN', ARGV[1], 'MATCH', ARGV[2], 'COUNT', 1000)", 1)

@@ -2,17 +2,18 @@
  * Each change of a lock is one statement that reads only the lock's row. On PostgreSQL, a statement that
  * waited for a row sees the newest version of that row, but all other rows as they were before the wait.
  *
- * **Time.** Entries store durations that count from `changed_ms`. Each request and renewal subtracts the
- * elapsed time from them and sets `changed_ms` to the present. If the clock was set back, the elapsed time
- * counts as zero: no entry expires early, and the wrong time is gone from the row. The clock must be read
- * after a wait for the row. An older reading would look like a clock that was set back, and the wait would be
- * subtracted twice.
+ * **Time.** Entries store durations, which are measured from `changed_ms`. Each request and renewal subtracts
+ * the elapsed time from them and sets `changed_ms` to the current time. If the clock was set back, the
+ * elapsed time counts as zero. No entry then expires early, and the wrong `changed_ms` is overwritten. If a
+ * statement waits for the row, it must read the clock after the wait. An earlier reading would look as if the
+ * clock had been set back, and the waiting time would be subtracted twice.
  *
- * **Tokens** are at least the store's time in microseconds, so that they exceed tokens that a failover or a
- * restore has lost. A token from a clock that was ahead cannot be lowered, because fences have accepted it.
- * It then advances at half the speed of the clock: it still exceeds lost tokens, and the clock catches up
- * with it. This rule applies only while the token is ahead. Otherwise the correction of a clock that was
- * years behind would move the token years ahead.
+ * **Tokens** are never lower than the store's time in microseconds. New tokens are therefore higher than any
+ * tokens that were lost in a failover or a restore. If the clock was ahead, the token is too high, but it
+ * cannot be lowered, because fences have accepted it. Instead, the token advances at half the speed of the
+ * clock. It still exceeds lost tokens, and the clock eventually catches up. This rule applies only while the
+ * token is ahead of the clock. Otherwise, correcting a clock that was years behind would move the token years
+ * ahead.
  */
 import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
@@ -81,7 +82,8 @@ export function removeStatement(store: Store, name: string, holders: readonly st
 }
 
 /**
- * Returns locks with an entry that has not expired, sorted by name: a `LockRow` with `name` and `elapsed_ms`.
+ * Selects the locks that have an unexpired entry, sorted by name. Each row is a `LockRow` with the additional
+ * columns `name` and `elapsed_ms`.
  */
 export function readStatement(store: Store, where: Sql, limit: number): Sql {
   const { greatest, nowMs } = store.dialect
@@ -133,7 +135,10 @@ function jsonSql({ dialect }: Store) {
 
 const LEFT_MS = sql.raw("cast(value ->> 'leftMs' as bigint)")
 
-/** `entries` yields each entry of row `l` as `value`. `collect` builds an array in the same order. */
+/**
+ * The JSON operations of each dialect. `entries` produces one row per entry of the lock `l`, with the entry
+ * in the column `value`. `collect` turns these rows back into an array, in the same order.
+ */
 const JSON_SQL = {
   postgres: {
     entries: sql.raw('jsonb_array_elements(l.entries) with ordinality as e (value, place)'),
@@ -148,7 +153,7 @@ const JSON_SQL = {
     change: (fields: Sql) => sql`json_patch(value, json_object(${fields}))`,
     collect: (entry: Sql) => sql`json_group_array(json(${entry})) filter (where value is not null)`,
     append: (array: Sql, entry: string) => sql`json_insert(${array}, '$[#]', json(${entry}))`,
-    // SQLite does not need the clause, and its sort could reorder the entries.
+    // SQLite does not need GROUP BY here, and grouping could change the order of the entries.
     groupBy: () => sql``,
   },
 }

@@ -163,7 +163,7 @@ class StoreEngine implements LockEngine {
     return info
   }
 
-  /** The errors of the store already contain their remedy. */
+  /** Returns the error unchanged if a retry cannot fix it. The store's errors already explain the remedy. */
   diagnose(error: unknown): Error | undefined {
     return isNonRetryable(error) ? error : undefined
   }
@@ -181,12 +181,18 @@ class StoreEngine implements LockEngine {
       .filter((info) => info.holders.length > 0)
   }
 
-  /** Urgent, because the transactions that fill the pool may be waiting for this statement. */
+  /**
+   * Runs a statement with priority (`urgent`). The pool may be full of transactions that are themselves
+   * waiting for this statement.
+   */
   #write<R extends object>(statement: Sql): Promise<R[]> {
     return this.#store.autocommit<R>(statement, URGENT).catch(this.#explain)
   }
 
-  /** Throws SCHEMA_REVISION if the statement failed on tables of another revision, and otherwise `error`. */
+  /**
+   * Throws SCHEMA_REVISION if a statement failed because the lock tables are missing or incompatible.
+   * Otherwise rethrows `error`.
+   */
   readonly #explain = async (error: unknown): Promise<never> => {
     if (!isHoldfastError(error, 'STATEMENT_FAILED')) throw error
     const found = await this.#store
@@ -210,15 +216,15 @@ class StoreEngine implements LockEngine {
     wakersOf(this.#store).wake(name, next)
     const { notify } = this.#store.dialect
     if (this.#listener === undefined || notify === undefined) return
-    // NOTIFY is a separate statement, because it would hold a database-wide lock while the release commits.
-    // If the notification is lost, the waiters still poll.
+    // Send NOTIFY as a separate statement. As part of the release, it would hold a database-wide lock during
+    // the commit. If the notification is lost, the waiters still poll.
     this.#store.autocommit(notify.send(this.#channel, name), URGENT).catch(() => {})
   }
 }
 
 type Entry = Omit<StoredEntry, 'behind'> & { readonly token: bigint }
 
-/** Returns the entries that have not expired `elapsedMs` after the row's `changed_ms`. */
+/** Returns the unexpired entries of a row. `elapsedMs` is the time since the row's `changed_ms`. */
 function queueOf(row: LockRow | undefined, elapsedMs = 0): Entry[] {
   if (row === undefined) return []
   const token = BigInt(row.token)
@@ -234,7 +240,10 @@ function queueOf(row: LockRow | undefined, elapsedMs = 0): Entry[] {
     }))
 }
 
-/** A read-only server (25006) is retried, because a failover may be in progress. */
+/**
+ * Returns true if a retry cannot fix the error. The error of a read-only server (25006) is retryable, because
+ * a failover may be in progress.
+ */
 function isNonRetryable(error: unknown): error is Error {
   if (isHoldfastError(error, 'STATEMENT_FAILED')) return error.details.sqlState !== '25006'
   if (!isHoldfastError(error, 'STORE_UNAVAILABLE'))
@@ -245,6 +254,8 @@ function isNonRetryable(error: unknown): error is Error {
 
 /** The codes for a refused login, a missing database and a malformed address. */
 const NON_RETRYABLE_CODE = /^(28...|3D000|ERR_INVALID_URL)$/
-/** Errors for which the drivers have no common code. */
+/**
+ * Permanent errors that are recognized by their message, because the drivers have no common code for them.
+ */
 const NON_RETRYABLE_MESSAGE =
   /^SASL|does not support SSL|certificate|unable to open|not a database|is malformed/i

@@ -28,7 +28,8 @@ const Options = v.object({
 } satisfies EntriesOf<ZookeeperLocksOptions>)
 
 /**
- * Stores locks in ZooKeeper. An entry is an ephemeral sequential node, and its czxid is the token.
+ * Stores locks in ZooKeeper. Each holder and each waiter has an ephemeral sequential node. The id of the
+ * transaction that created the node (czxid) is the fencing token.
  *
  * With three servers, locks survive the loss of one server. During a network partition, they keep working on
  * the majority side. The time to live is the session timeout, and a lower `ttlMs` is refused.
@@ -54,13 +55,13 @@ class ZookeeperEngine implements LockEngine {
   readonly #root: string
   readonly #waiters = new Map<string, Waiter>()
   /**
-   * The session of each holder's request. Nodes of earlier sessions are not trusted: they can vanish any
-   * time.
+   * The session in which each holder made its request. A node from an earlier session does not count, because
+   * ZooKeeper can delete it at any time.
    */
   readonly #sessionByHolder = new Map<string, ZookeeperSession>()
   /**
-   * Lock names by holder, for releases that failed. They are retried, because a node lives as long as its
-   * session.
+   * The releases that failed, as a map from holder to lock name. They must be retried, because a node does
+   * not expire while its session is alive.
    */
   readonly #failedReleases = new Map<string, string>()
   #isRetrying = false
@@ -107,7 +108,8 @@ class ZookeeperEngine implements LockEngine {
     let queue = first ? [] : await this.#queue(session, name)
     if (!queue.some((entry) => entry.holder === holder)) {
       await session.createSequential(nodeOf(this.#root, name), entryPrefix(request)).catch(failedWithoutNode)
-      // The driver sent the request after a reconnection, and the caller has already withdrawn it.
+      // The caller may have withdrawn its request while the driver was reconnecting. In that case, remove the
+      // node that was just created.
       if (!this.#sessionByHolder.has(holder)) {
         await this.release(request)
         return { kind: 'waiting', ahead: 0, pollInMs: ttlMs }
@@ -163,7 +165,8 @@ class ZookeeperEngine implements LockEngine {
     const mine = (await this.#queue(session, name)).filter((entry) => entry.holder === holder)
     let removed = false
     for (const { path } of mine) removed = (await session.remove(path)) || removed
-    // The node of an unused name can be deleted, because czxids grow across all nodes.
+    // Delete the lock's parent node if its queue is empty. This does not reset the tokens, because they come
+    // from ZooKeeper's global transaction counter.
     session.removeIfEmpty(nodeOf(this.#root, name))
     return removed
   }

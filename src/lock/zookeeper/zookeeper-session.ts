@@ -74,8 +74,8 @@ export class ZookeeperSession {
   }
 
   /**
-   * Ends the session. The server removes its nodes immediately if it is connected, and otherwise after the
-   * timeout.
+   * Ends the session. If the client is connected, the server removes the session's nodes immediately.
+   * Otherwise it removes them after the session timeout.
    */
   close(): void {
     this.#isClosed = true
@@ -111,7 +111,10 @@ export class ZookeeperSession {
     }
   }
 
-  /** Returns null if the node does not exist. If `changed` is passed, the same request sets it as a watch. */
+  /**
+   * Returns the metadata of a node, or null if the node does not exist. If `changed` is passed, the same
+   * request sets a watch that calls it when the node changes.
+   */
   stat(path: string, changed?: () => void): Promise<ZookeeperStat | null> {
     return this.#call((done) =>
       changed === undefined ? this.#client.exists(path, done) : this.#client.exists(path, changed, done),
