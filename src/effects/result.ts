@@ -40,7 +40,7 @@ async function storeResult(tx: Transaction, effect: EffectKey, result: string | 
   if (changed === 0)
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'storeEffectResult',
-      problems: ['no such effect is recorded; record it first'],
+      problems: ['no such effect is recorded; call recordEffect first'],
     })
 }
 

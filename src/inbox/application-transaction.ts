@@ -82,7 +82,9 @@ export async function inApplicationTransaction<T>(
     if (isCommitted) return result as T
     throw new HoldfastError('CONFIG_INVALID', {
       subject,
-      problems: ['the transaction was not committed; call work in a new transaction, and return its promise'],
+      problems: [
+        'the transaction was not committed; run the "work" callback in a new transaction, and return the promise of that transaction',
+      ],
     })
   } finally {
     deadline.clear()

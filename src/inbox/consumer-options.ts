@@ -170,10 +170,10 @@ function contradictions({
   return [
     (topic === undefined) === (topics === undefined) && 'give either topic or topics',
     (handler === undefined) === (batchHandler === undefined) && 'give either handler or batchHandler',
-    batch !== undefined && batchHandler === undefined && 'batch needs a batchHandler',
+    batch !== undefined && batchHandler === undefined && 'the option batch needs a batchHandler',
     transaction !== undefined &&
       isolation !== undefined &&
-      'set the isolation level inside the transaction option',
+      'the options isolation and transaction cannot be combined; set the isolation level inside the transaction option',
     // The name of the lease scope contains both the group and the topic, and is limited to 200 characters.
     names.some((name) => typeof name === 'string' && name.length + String(group).length > 180) &&
       'group and topic must have at most 180 characters together',

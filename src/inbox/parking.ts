@@ -254,7 +254,9 @@ export class Parking {
     const [known, opened] = [this.#lanes.size + this.#resumed, this.#opened]
     const stored = await this.#read((tx) => countLanes(tx, this.place))
     if (stored > known + this.#opened - opened)
-      throw new Error('the store has unknown parked messages, for example after a failover or a restore')
+      throw new Error(
+        'the store has parked messages that this consumer does not know about, for example after a failover or a restore',
+      )
   }
 
   #read<T>(read: (tx: Transaction) => Promise<T>): Promise<T> {

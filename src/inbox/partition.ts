@@ -72,7 +72,7 @@ export class ConsumerPartition implements LeasedPart {
     const { log, stopping } = this.#context.life
     const { signal, name } = this.#lease
     if (signal.aborted && !this.#draining.signal.aborted && !stopping.aborted)
-      log.warn('lost a partition; its next holder handles the messages that are in flight here', {
+      log.warn('lost a partition; its next holder will handle the unfinished messages', {
         topic: this.#topic,
         partition: name,
         error: signal.reason,
@@ -180,11 +180,14 @@ export class ConsumerPartition implements LeasedPart {
         await store
           .transaction((tx) => closeSession(tx, session), { timeoutMs: CLOSE_MS, urgent: true })
           .catch((error: unknown) => {
-            life.log.warn('could not record the end of a session; the next consumer will assume a crash', {
-              topic,
-              partition,
-              error,
-            })
+            life.log.warn(
+              'could not record that this consumer left a partition; the next one will assume a crash',
+              {
+                topic,
+                partition,
+                error,
+              },
+            )
           })
       }
     }

@@ -52,7 +52,7 @@ export class HandlerRunner {
       if (!(await this.#count(source, work))) return { kind: 'alone' }
       if (work.attempt > this.#attemptsMax(work)) {
         throw new HoldfastError('MESSAGE_INVALID', {
-          reason: `the process ended ${work.attempt} times while it handled this message`,
+          reason: `the process ended ${work.attempt} times while it was handling this message`,
         })
       }
       if (work.fault !== undefined) throw new HoldfastError('MESSAGE_INVALID', { reason: work.fault })
@@ -109,7 +109,7 @@ export class HandlerRunner {
         source.lose(error)
         return { kind: 'dropped' }
       }
-      this.#life.log.warn('a batch failed; its messages are handled one by one', {
+      this.#life.log.warn('a batch failed; retrying its messages one by one', {
         topic: source.topic,
         messages: works.length,
         firstId: works[0]?.message.id,
@@ -192,7 +192,7 @@ export class HandlerRunner {
       return result
     } catch (error) {
       if (committed === undefined) throw error
-      this.#life.log.warn('an afterCommit hook failed; the message is handled', {
+      this.#life.log.warn('an afterCommit hook failed, but the handler has already committed', {
         topic: source.topic,
         error,
       })
@@ -293,7 +293,7 @@ export class HandlerRunner {
         source.lose(second)
         return { kind: 'dropped' }
       }
-      log.error('could not store a dead letter; the message is handled again', {
+      log.error('could not store a dead letter; the message will be retried', {
         ...logFieldsOf(work),
         error: second,
         handlerError: error,
@@ -319,7 +319,7 @@ export class HandlerRunner {
       const isInterrupted = source.signal.aborted || isStoreFailure(error) || isStale(error)
       log.warn(
         isInterrupted
-          ? 'the retry of a dead letter was interrupted; it is retried again'
+          ? 'the retry of a dead letter was interrupted and will be repeated'
           : 'the retry of a dead letter failed; it stays a dead letter',
         { ...logFieldsOf(work), error },
       )

@@ -26,7 +26,7 @@ export function diagnoseEngineError(engine: string, diagnoses: Diagnoses, cause:
 export function clientClosed(engine: string, cause: unknown): Error {
   return new HoldfastError(
     'LOCK_ENGINE_UNUSABLE',
-    { engine, reason: 'the client is closed', remedy: 'keep it open while locks are in use' },
+    { engine, reason: 'the client is closed', remedy: 'keep the client open while locks are in use' },
     { cause, outcome: 'unknown' },
   )
 }

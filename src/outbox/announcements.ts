@@ -49,10 +49,13 @@ export class Announcer {
         this.#isFailing = false
       } catch (error) {
         if (!this.#isFailing)
-          this.#log.warn('could not notify relays of other processes; their next poll finds the messages', {
-            channel: this.#channel,
-            error,
-          })
+          this.#log.warn(
+            'could not notify relays of other processes; they will find the messages by polling',
+            {
+              channel: this.#channel,
+              error,
+            },
+          )
         this.#isFailing = true
       }
     }
@@ -82,13 +85,13 @@ export function listenForCommits(
     onNotification: (payload) => {
       if (isBroken && listener.working) {
         isBroken = false
-        log.info('the relay is notified of commits of other processes again', { channel })
+        log.info('the relay receives commit notifications again', { channel })
       }
       onNotification(toPartitions(payload))
     },
     onBroken: (error) => {
       if (!isBroken)
-        log.warn('the relay is not notified of commits of other processes; it polls and reconnects', {
+        log.warn('could not listen for commit notifications; polling until the relay has reconnected', {
           channel,
           error,
         })

@@ -119,7 +119,7 @@ export function deadLetters(store: Store): DeadLetters {
       checkArguments(
         'deadLetters.purge',
         CRITERIA.some((name) => filter[name] !== undefined) ||
-          'the filter is empty; to delete all, pass { olderThanMs: 0 }',
+          'the filter is empty; to delete all dead letters, pass { olderThanMs: 0 }',
       )
       return change(store, matching(store, filter), { limit: filter.limit, dryRun }, 'purge')
     },

@@ -295,7 +295,7 @@ class StoreOutbox implements Outbox {
         subject: 'outbox.publish',
         problems: [
           tx?.store === undefined
-            ? 'the first argument must be the transaction with which the message commits'
+            ? 'the first argument must be the transaction in which the message is published'
             : 'the transaction and the outbox belong to different stores, so the message could not commit with the transaction',
         ],
       })

@@ -204,7 +204,9 @@ class EtcdEngine implements LockEngine {
       const reply = new Promise<{ TTL: string }>((resolve, reject) => {
         stream.on('data', resolve)
         stream.on('error', reject)
-        stream.on('end', () => reject(new Error('the stream ended')))
+        stream.on('end', () =>
+          reject(new Error('the stream for renewing the lease ended before etcd replied')),
+        )
       })
       stream.write({ ID: this.#leaseOf(holder) })
       const seconds = Number((await within(this.clock, this.#answerMs, reply, timeoutError)).TTL)

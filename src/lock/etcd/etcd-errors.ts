@@ -1,6 +1,6 @@
 import type { Diagnoses } from '../errors.ts'
 
-export const FOREIGN_VALUE = 'a key under the prefix is not an entry of a lock'
+export const FOREIGN_VALUE = 'a key under the prefix does not contain a valid lock entry'
 
 /**
  * The etcd errors that a retry cannot fix. "invalid auth token" is not listed, because the driver logs in
@@ -13,7 +13,11 @@ export const ETCD_DIAGNOSES: Diagnoses = [
     'the server does not use logins',
     'remove user and password from the client',
   ],
-  [/permission denied/, 'the user lacks a permission', 'grant its role readwrite on the prefix'],
+  [
+    /permission denied/,
+    'the user lacks a permission',
+    'grant the readwrite permission for the key prefix to the role of the user',
+  ],
   [
     /database space exceeded/,
     'its database is full',

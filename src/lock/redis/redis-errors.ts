@@ -9,7 +9,7 @@ export const REDIS_DIAGNOSES: Diagnoses = [
   [
     /^NOPERM\b|ACL failure|The user executing the script/,
     'the user lacks a permission',
-    'allow scripts and their commands on the keys and channels of the prefix in its ACL',
+    'change the ACL of the user to allow scripts and their commands on all keys and channels with the prefix',
   ],
   [
     /^CROSSSLOT\b/,

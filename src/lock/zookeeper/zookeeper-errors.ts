@@ -7,7 +7,7 @@ export const ZOOKEEPER_DIAGNOSES: Diagnoses = [
     'the client lacks a permission',
     'check its login, and allow create, read and delete in the ACL of the root',
   ],
-  [/\bINVALID_ACL\b/, 'the server refuses nodes with an open ACL', 'allow them, or use another engine'],
+  [/\bINVALID_ACL\b/, 'the server refuses nodes with an open ACL', 'allow such nodes, or use another engine'],
   [
     /\bNO_CHILDREN_FOR_EPHEMERALS\b/,
     'the root is an ephemeral node',
