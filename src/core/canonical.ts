@@ -9,7 +9,7 @@ export function canonical(value: unknown): string {
     case 'number':
       return Object.is(value, -0) ? '0' : String(value)
     case 'bigint':
-      // 1n equals 1, because only some input formats distinguish bigints from numbers.
+      // 1n and 1 produce the same string, because only some input formats distinguish bigints from numbers.
       return String(value)
     case 'boolean':
       return value ? 'true' : 'false'

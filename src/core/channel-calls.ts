@@ -1,6 +1,6 @@
 /** The event objects of the diagnostics channels. They are public API: see docs/reference/channels.md. */
 
-/** All events of one call receive the same object. */
+/** The fields that all traced calls have. Subscribers receive the same object for all events of one call. */
 interface Call<Result = undefined> {
   /** Set before the `asyncStart` event if the call succeeded. */
   readonly result?: Result
@@ -23,13 +23,16 @@ export interface ChannelCalls {
     readonly dialect: string
     readonly isolation: string | undefined
     readonly readOnly: boolean
-    /** Attempts that have started so far. */
+    /** The number of attempts that have started so far. */
     attempts: number
   }
   'holdfast:publish': Call<{ readonly id: string }> & {
     readonly outbox: string
     readonly topic: string
-    /** A copy of the message's headers. Headers that a subscriber adds in `start` are stored too. */
+    /**
+     * A copy of the message's headers. If a subscriber adds headers during the `start` event, they are stored
+     * with the message.
+     */
     readonly headers: Record<string, string>
   }
   'holdfast:relay': Call<
@@ -43,9 +46,9 @@ export interface ChannelCalls {
     readonly group: string
     readonly topic: string
     readonly messages: readonly TracedMessage[]
-    /** Undefined for `inbox.handle`. */
+    /** The broker's name. Undefined if the application calls `inbox.handle` directly. */
     readonly broker: string | undefined
-    /** 1 for the first attempt. Undefined for `inbox.handle`. */
+    /** The attempt number, starting at 1. Undefined if the application calls `inbox.handle` directly. */
     readonly attempt: number | undefined
   }
   'holdfast:saga:step': Call & {

@@ -2,19 +2,22 @@
 export type Outcome = 'applied' | 'not-applied' | 'unknown'
 
 export interface ErrorKind {
-  /** The default outcome. An error overrides it if its code can occur both before and after a write. */
+  /**
+   * The default outcome. If the error can occur both before and after a write, the code that throws it can
+   * set a different outcome.
+   */
   readonly outcome: Outcome
   /** A message may contain names, numbers and times, but never row contents or statement parameters. */
   readonly message: (details: never) => string
   readonly cause: string
   readonly remedy: string
-  /** A retry cannot fix the error, so background parts stop. They retry after all other errors. */
+  /** Set if a retry cannot fix the error. Background workers then stop. They retry after all other errors. */
   readonly permanent?: true
 }
 
 /** Describes one invalid field of a payload. */
 export interface PayloadIssue {
-  /** For example `$.items[2].price`. `$` is the whole payload. */
+  /** The path of the field, such as `$.items[2].price`. `$` is the whole payload. */
   readonly path: string
   /** Describes the problem without quoting the value. */
   readonly message: string
@@ -226,13 +229,13 @@ const versions = {
   MERGE_CONFLICT: {
     outcome: 'not-applied',
     message: (d: { readonly columns: readonly string[] }) =>
-      `both sides changed ${d.columns.map((column) => `"${column}"`).join(', ')}`,
+      `two concurrent updates changed the same columns: ${d.columns.map((column) => `"${column}"`).join(', ')}`,
     cause: 'Two concurrent updates changed the same `columns` to different values.',
     remedy: 'Let the user choose a value, or pass `onConflict`.',
   },
   ROW_NOT_FOUND: {
     outcome: 'not-applied',
-    message: (d: { readonly table: string }) => `no row of "${d.table}" has that key`,
+    message: (d: { readonly table: string }) => `no row of "${d.table}" has the given key`,
     cause: '`mergeVersioned` did not find the row to update.',
     remedy: 'Check the key, or insert the row.',
   },
@@ -289,7 +292,7 @@ const locks = {
   LOCK_NOT_ACQUIRED: {
     outcome: 'not-applied',
     message: (d: { readonly name: string; readonly waitMs: number }) =>
-      `lock "${d.name}" was not free within ${d.waitMs} ms`,
+      `lock "${d.name}" did not become free within ${d.waitMs} ms`,
     cause: 'The lock did not become free within `waitMs`. The caller was removed from the wait queue.',
     remedy: 'Retry later, or increase `waitMs`.',
   },
@@ -385,7 +388,8 @@ const messages = {
   },
   MESSAGE_NOT_SENT: {
     outcome: 'not-applied',
-    message: () => 'not sent, because an earlier message of the same key was not stored',
+    message: () =>
+      'the message was not sent, because the broker did not store an earlier message with the same key',
     cause:
       'The broker did not store an earlier message with the same key. This message waits to preserve the order.',
     remedy: 'No action is needed. The relay sends this message after the earlier message.',
@@ -607,7 +611,7 @@ const causality = {
   CLOCK_DRIFT: {
     outcome: 'not-applied',
     message: (d: { readonly replica: string; readonly aheadMs: number; readonly driftMaxMs: number }) =>
-      `the stamp of ${JSON.stringify(d.replica)} is ${d.aheadMs} ms ahead of this clock, but only ${d.driftMaxMs} ms are allowed; compare the clocks of both machines`,
+      `a timestamp from replica ${JSON.stringify(d.replica)} is ${d.aheadMs} ms ahead of the local clock, but only ${d.driftMaxMs} ms are allowed; compare the clocks of both machines`,
     cause: 'A stamp of another replica is more than `driftMaxMs` ahead of this clock.',
     remedy: 'Correct the wrong clock. If it was ahead, write the record again at that replica.',
   },
@@ -685,7 +689,7 @@ const sagas = {
   PIVOT_PASSED: {
     outcome: 'not-applied',
     message: (d: { readonly step: string }) =>
-      `"${d.step}" was called on the context from before the pivot; use the context that s.pivot returned`,
+      `the call "${d.step}" used the old context after s.pivot; use the context that s.pivot returned`,
     cause: 'The saga function kept using its original context after `s.pivot`.',
     remedy: 'Use the context that `s.pivot` returned.',
   },
@@ -715,7 +719,7 @@ const participants = {
       readonly message?: string | undefined
       /** A small JSON object for the caller. */
       readonly details?: Readonly<Record<string, unknown>> | undefined
-      /** Set by the barrier if it repeats a stored refusal. */
+      /** True if the call is a duplicate and receives the stored refusal of the first call. */
       readonly repeated?: boolean | undefined
     }) => d.message ?? `the step was refused: ${d.reason}`,
     cause: 'The application refused the step for a business `reason`, such as `sold_out`.',
@@ -754,7 +758,9 @@ const participants = {
     message: (d: {
       readonly subject: string
       readonly reason: string
-      /** The participant is unreachable or overloaded. A saga then waits without counting the attempt. */
+      /**
+       * True if the participant is unreachable or overloaded. A saga then waits without counting the attempt.
+       */
       readonly isUnavailable: boolean
       readonly status?: number
       readonly retryAfterMs?: number | undefined
@@ -832,7 +838,8 @@ const thrift = {
 const testing = {
   FAILPOINT: {
     outcome: 'unknown',
-    message: (d: { readonly failpoint: string }) => `the failpoint ${d.failpoint} is armed to throw`,
+    message: (d: { readonly failpoint: string }) =>
+      `a test injected this error at the failpoint ${d.failpoint}`,
     cause:
       'A test armed a failpoint with `throw`. The outcome is unknown, because a failpoint can come before or after a write.',
     remedy: 'Call `failpoints.reset()` after the test.',

@@ -3,7 +3,10 @@ import { ERRORS, type ErrorCode, type ErrorDetails, type ErrorKind, type Outcome
 export type { ErrorCode, ErrorDetails, Outcome, PayloadIssue } from './error-table.ts'
 
 interface HoldfastErrorOptions extends ErrorOptions {
-  /** Overrides the outcome of the code, for example if a connection was lost after COMMIT was sent. */
+  /**
+   * Overrides the default outcome of the error code, for example if a connection was lost after COMMIT was
+   * sent.
+   */
   readonly outcome?: Outcome
 }
 
@@ -52,7 +55,7 @@ export function isHoldfastError(error: unknown, code?: string): boolean {
 
 const OUTCOMES: ReadonlySet<unknown> = new Set(['applied', 'not-applied', 'unknown'])
 
-/** Returns true if a retry cannot fix the error. A background part stops after such an error. */
+/** Returns true if a retry cannot fix the error. A background worker stops after such an error. */
 export function isPermanent(error: unknown): boolean {
   return kindOf(error)?.permanent === true
 }

@@ -20,7 +20,7 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
   const plain = check(value, '$')
   const text = JSON.stringify(plain)
   const bytes = Buffer.byteLength(text)
-  if (bytes > limitBytes) reject('$', `${bytes} bytes as JSON, the limit is ${limitBytes}`)
+  if (bytes > limitBytes) reject('$', `the value has ${bytes} bytes as JSON; the limit is ${limitBytes}`)
   return text
 
   function reject(path: string, message: string): never {

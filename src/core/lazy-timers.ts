@@ -2,15 +2,16 @@
  * Delays the creation of timers for long timeouts.
  *
  * Every transaction and request has a timeout, but most finish within milliseconds. Creating and clearing a
- * timer for each caused a third of the overhead of a SQLite transaction. New alarms therefore wait in a list.
- * One shared timer fires after `LAZY_DELAY_MS`, and only the alarms that are still active get a real timer.
+ * timer for each timeout caused a third of the overhead of a SQLite transaction. New alarms therefore wait in
+ * a list. One shared timer fires after `LAZY_DELAY_MS`, and only the alarms that are still active get a real
+ * timer.
  */
 import { asOwnWork } from './channels.ts'
 
 /** Timeouts shorter than this get their timer immediately, because a delay would be noticeable. */
 const LONG_MS = 1_000
 
-/** The longest time that an alarm waits for its timer. The alarm may fire this much too late. */
+/** The longest delay before an alarm's timer is created. The alarm can fire late by this amount. */
 const LAZY_DELAY_MS = 10
 
 interface Armable {
@@ -23,22 +24,22 @@ const originalSetTimeout = globalThis.setTimeout
 
 /**
  * Schedules a call of `alarm.arm` within `LAZY_DELAY_MS`. Returns false if the caller must arm the alarm
- * itself: the timeout is short, or a test or the race explorer has replaced `setTimeout`.
+ * itself. This happens if the timeout is short, or if a test or the race explorer has replaced `setTimeout`.
  */
 export function armLazily(alarm: Armable, ms: number): boolean {
   if (ms < LONG_MS || globalThis.setTimeout !== originalSetTimeout) return false
   pending.push(alarm)
   if (!isScheduled) {
     isScheduled = true
-    // All pending alarms inherit this timer's async context, so it must not belong to a request.
+    // All pending alarms inherit this timer's async context, so that context must not belong to a request.
     asOwnWork(() => setTimeout(armPending, LAZY_DELAY_MS))
   }
   return true
 }
 
 /**
- * Removes the alarm only if it is the newest, to avoid a search. Other cancelled alarms stay in the list, so
- * their `arm` must do nothing.
+ * Removes the alarm from the pending list only if it is the last entry, to avoid searching the list. Other
+ * cancelled alarms stay in the list, so their method `arm` must do nothing.
  */
 export function cancelLazyArming(alarm: Armable): void {
   if (pending.at(-1) === alarm) pending.pop()

@@ -61,8 +61,8 @@ export function toLog(logger: Logger = consoleLog): Log {
 }
 
 /**
- * Lowers `info` lines to `debug`, so that a nested background part does not announce its start and stop.
- * `log` must come from `toLog`.
+ * Returns a log that writes `info` messages at the level `debug`. It hides the start and stop messages of a
+ * background worker that runs inside another worker. `log` must come from `toLog`.
  */
 export function withInfoAsDebug(log: Log): Log {
   const quiet = { ...log, info: log.debug }
@@ -91,7 +91,7 @@ function guarded(write: () => unknown): void {
   }
 }
 
-/** pino has `bindings`, bunyan has `addSerializers`. */
+/** Detects pino by its method `bindings`, and bunyan by its method `addSerializers`. */
 function takesFieldsFirst(methods: Readonly<Record<string, unknown>>): boolean {
   return typeof methods.bindings === 'function' || typeof methods.addSerializers === 'function'
 }

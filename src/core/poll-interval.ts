@@ -17,8 +17,9 @@ export interface PollBounds {
  * - Idle: the interval is a fifth of the time since the last message, up to `maxMs`. The next message then
  *   waits a tenth of the idle time on average. Below `maxMs`, the number of polls grows only logarithmically.
  *
- * A new instance starts at the beginning of the idle phase. Callers must not report messages of their own
- * process as found. Those messages need no polling, and would keep the interval short for no benefit.
+ * A new instance starts at the beginning of the idle phase. Callers must not set `found` for messages that
+ * their own process has published. Those messages need no polling, and would keep the interval short for no
+ * benefit.
  *
  * The class does no I/O. Callers pass in times from the monotonic clock.
  */

@@ -1,4 +1,4 @@
-/** A terminal executes some control characters as commands. */
+/** Matches characters that are unsafe to print. A terminal executes some control characters as commands. */
 const UNPRINTABLE = /(?!\n)[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}\u{feff}]/gu
 
 /** Escapes control characters and text direction marks, as in `\u001b`. Keeps line breaks and tabs. */
@@ -13,7 +13,7 @@ export function printableLine(text: string): string {
   return printable(text).replace(/[\n\t]/g, (character) => (character === '\n' ? '\\n' : '\\t'))
 }
 
-/** Like `printable`, but collapses each run of whitespace into one space. */
+/** Like `printable`, but replaces consecutive whitespace characters with one space. */
 export function oneLine(text: string): string {
   return printable(text.replace(/\s+/g, ' ').trim())
 }

@@ -53,7 +53,9 @@ export function checkSchema<Output>(
 class SchemaIssue implements PayloadIssue {
   readonly path: string
   readonly message: string
-  /** May quote the value. A private field keeps it out of logs and JSON. */
+  /**
+   * The schema library's message, which might quote the value. It is private to stay out of logs and JSON.
+   */
   readonly #detail: string
 
   constructor({ path = [], message }: StandardIssue, value: unknown) {
@@ -63,7 +65,8 @@ class SchemaIssue implements PayloadIssue {
       '$',
     )
     const kind = kindOf(keys.reduce(fieldOf, value))
-    // "Missing" would be misleading: the path may refer to a field that the schema's transformation creates.
+    // The text says "not given" instead of "missing", because the path can refer to a field that the schema
+    // itself creates in a transformation.
     this.message = kind === undefined ? 'not given' : `${kind} that does not fit the schema`
     this.#detail = message
   }

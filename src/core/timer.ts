@@ -7,8 +7,9 @@ export interface Alarm {
 }
 
 /**
- * Calls `act` after `ms`, unless the alarm is cancelled first. On the system clock, a long alarm may fire up
- * to `LAZY_DELAY_MS` late (see `lazy-timers.ts`). With `idle`, the alarm does not keep the process alive.
+ * Calls `act` after `ms`, unless the alarm is cancelled first. On the system clock, an alarm with a long
+ * delay can fire up to `LAZY_DELAY_MS` late (see `lazy-timers.ts`). With `idle`, the alarm does not keep the
+ * process alive.
  */
 export function after(clock: Clock, ms: number, act: () => void, { idle = false } = {}): Alarm {
   if (clock === systemClock) return new TimerAlarm(ms, act, idle)

@@ -7,8 +7,9 @@ export interface TopicOptions {
   /** A Standard Schema (zod, valibot, arktype). `publish` accepts its input; handlers receive its output. */
   readonly schema?: StandardSchemaV1
   /**
-   * Controls later messages with the same key while a message fails in the relay or in a consumer. With
-   * `block` (the default), they wait, which preserves the order. With `skip`, they overtake the message.
+   * If a message keeps failing in the relay or in a consumer, this option decides what happens to later
+   * messages with the same key. With `block` (the default), they wait, which preserves the order. With
+   * `skip`, they continue without waiting.
    */
   readonly onFailure?: 'block' | 'skip'
   /**

@@ -1,4 +1,6 @@
-/** Wakes a sleeping loop. After a `notify` while the loop is busy, the next `wait` returns immediately. */
+/**
+ * Wakes a sleeping loop. If `notify` is called while the loop is busy, the next `wait` returns immediately.
+ */
 export class Wakeup {
   #isNotified = false
   #waiter: (() => void) | undefined

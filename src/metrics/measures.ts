@@ -2,7 +2,7 @@
 import type { ChannelCalls } from '../core/channel-calls.ts'
 import { systemClock } from '../core/clock.ts'
 
-/** Upper bounds in seconds, from OpenTelemetry's conventions for messaging. */
+/** The upper bounds of the histogram buckets in seconds, from OpenTelemetry's conventions for messaging. */
 export const DURATION_BUCKETS = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10]
 export const WAIT_BUCKETS = [...DURATION_BUCKETS, 30, 60, 300, 3_600]
 

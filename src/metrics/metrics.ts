@@ -15,7 +15,7 @@ export interface Metrics extends Disposable {
   (): Promise<string>
   /** The value for the Content-Type header. */
   readonly contentType: string
-  /** Stops counting. */
+  /** Stops updating the counters and histograms. */
   close(): void
 }
 
@@ -52,7 +52,10 @@ export function createMetrics(store: Store, given: MetricsOptions = {}): Metrics
   })
 }
 
-/** Names of locks and steps are not labels, because they often contain ids. */
+/**
+ * Creates the counters and histograms. The names of locks and steps are not used as labels, because they
+ * often contain ids and would create too many series.
+ */
 function countInto(registry: Registry): Observers {
   const relayed = registry.counter(
     'holdfast_relay_attempts_total',
@@ -86,7 +89,8 @@ function countInto(registry: Registry): Observers {
     },
     'holdfast:handle': (call) => (seconds) => {
       const { topic, group, messages, result } = call
-      // Adding 0 creates each series early. Prometheus' `rate` would miss the first value of a new series.
+      // Add to all three series, even if the amount is 0, so that each series exists early. Otherwise the
+      // Prometheus function `rate` would miss the first increase of a series.
       attempts({ topic, group, outcome: 'handled' }, result?.handled ?? 0)
       attempts({ topic, group, outcome: 'duplicate' }, result?.duplicates ?? 0)
       attempts({ topic, group, outcome: 'failed' }, result === undefined ? messages.length : 0)

@@ -38,7 +38,10 @@ export interface Source {
   readonly labels: readonly string[]
   readonly count: Gauge
   readonly age?: Gauge
-  /** Selects the labels and the `amount` that each row adds to `count`. With `age`, also `since_ms`. */
+  /**
+   * Returns a query that selects the label columns and `amount`, which each row adds to the gauge `count`. If
+   * `age` is set, the query must also select the timestamp `since_ms`.
+   */
   rows(store: Store): Sql
 }
 

@@ -38,7 +38,7 @@ export interface Sample {
 
 type Row = Readonly<Record<string, unknown>>
 
-/** Reads the gauges of a store, on one connection at a time. */
+/** Reads the gauges of a store. Uses at most one connection at a time. */
 export class StoreGauges {
   readonly #store: Store
   readonly #options: v.InferOutput<typeof MetricsSchema>
@@ -85,7 +85,7 @@ export class StoreGauges {
     }
   }
 
-  /** Returns undefined after a failure. */
+  /** Runs a read-only query. Returns undefined if the query fails. */
   async #query(statement: Sql, signal: AbortSignal): Promise<Row[] | undefined> {
     const { timeoutMs, log } = this.#options
     const options = { readOnly: true, isolation: 'read-committed', retries: 0, timeoutMs, signal } as const

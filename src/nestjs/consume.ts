@@ -44,12 +44,15 @@ interface Declaration {
   readonly options: ConsumeOptions & Partial<Batched>
 }
 
-/** Keyed by the class prototype, not by the method, because another decorator may replace the method. */
+/**
+ * The `@Consume` declarations of each class. The key is the class prototype instead of the method, because
+ * another decorator may replace the method.
+ */
 const declarations = new WeakMap<object, readonly Declaration[]>()
 
 /**
- * Makes a method of a provider or controller the handler of `outbox.consumer(name, options)`.
- * The name is stored in the database. It is explicit, so that renaming the class does not change it.
+ * Makes a method of a provider or controller the handler of `outbox.consumer(name, options)`. The name is
+ * stored in the database. You pass the name explicitly, so that it stays the same if you rename the class.
  * @throws CONFIG_INVALID. The options are checked when the application starts.
  */
 export function Consume(name: string, options: Declaration['options']): Decorates<never> {

@@ -12,15 +12,18 @@ export class HoldfastHealthIndicator {
   }
 
   /**
-   * For a liveness probe. Reports `down` only if a part has failed permanently. During an outage it reports
-   * `up`, because restarting the process would not help.
+   * Use this method for a liveness probe. It reports `down` only if the relay or a consumer has failed
+   * permanently. During an outage it reports `up`, because restarting the process would not help.
    */
   isLive(key = 'holdfast'): IndicatorResult {
     const health = this.#group.health()
     return { [key]: { status: health.state === 'failed' ? 'down' : 'up', ...health } }
   }
 
-  /** For a startup probe or an alert. Reports `up` only while all parts are working. */
+  /**
+   * Use this method for a startup probe or an alert. It reports `up` only while the relay and all consumers
+   * are working.
+   */
   isWorking(key = 'holdfast'): IndicatorResult {
     const health = this.#group.health()
     return { [key]: { status: health.state === 'working' ? 'up' : 'down', ...health } }

@@ -16,11 +16,14 @@ import type { ConsumerTuning } from './consume.ts'
 /** Extends the options of `managedOutbox`. `log` defaults to the NestJS logger. */
 export interface HoldfastModuleOptions extends ManagedOutboxOptions {
   readonly store: Store
-  /** Defaults for every `@Consume`. Set options here that need injected providers, such as `transaction`. */
+  /**
+   * Defaults for every `@Consume`. If an option such as `transaction` needs an injected provider, set it
+   * here.
+   */
   readonly consumers?: ConsumerTuning | undefined
   /** If false, the relay and consumers wait for `outbox.start()`. Publishing still works. Default true. */
   readonly autostart?: boolean | undefined
-  /** How long the shutdown waits for the work in flight of each part. Default 5,000. */
+  /** How long the shutdown waits for the relay and for each consumer to finish their work. Default 5,000. */
   readonly drainMs?: number | undefined
   /** Closes the store, the broker and their connections. Runs after the HTTP server has closed. */
   readonly onShutdown?: (() => unknown) | undefined

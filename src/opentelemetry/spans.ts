@@ -125,7 +125,8 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
   function handle(call: ChannelCalls['holdfast:handle']): () => void {
     const { messages } = call
     const single = messages.length === 1 ? messages[0] : undefined
-    // `inbox.handle` (no broker) inherits the context of its caller. A consumer starts from the root.
+    // A direct call of `inbox.handle` has no broker, and inherits the trace context of its caller. A consumer
+    // starts with an empty context.
     const ambient = call.broker === undefined ? context.active() : ROOT_CONTEXT
     const parent = contextOf(single, ambient)
     const links = [...messages.map((message) => contextOf(message)), ambient].flatMap(linksTo)

@@ -3,7 +3,10 @@ import type { OutOfOrderCode } from './errors.ts'
 import { decodeRefusal, decodeResult, decodeStepState, UNDONE_MARK } from './result-encoding.ts'
 import { describeStepCall, forwardOf, type StepCall, type StepPhase } from './step.ts'
 
-/** Returns the rows that a call tries to insert. A compensation also marks its forward phase as undone. */
+/**
+ * Returns the rows that a call tries to insert. An `undo` or `cancel` also tries to insert the row of its
+ * `do` or `try`, marked as undone.
+ */
 export function stepRowsToInsert(
   phase: StepPhase,
 ): readonly { readonly phase: StepPhase; readonly result: string | null }[] {
@@ -24,7 +27,10 @@ export type BarrierVerdict =
   /** The conflicting row was pruned between the insert and the read. The transaction must be retried. */
   | { readonly kind: 'again' }
 
-/** Returns the verdict if the inserts alone determine it, or undefined if existing rows must be read. */
+/**
+ * Decides how to handle a call, based only on which rows it has inserted. Returns undefined if the decision
+ * also depends on the existing rows.
+ */
 export function verdictFromInserts(
   phase: StepPhase,
   inserted: ReadonlySet<StepPhase>,

@@ -3,7 +3,10 @@ import { HoldfastError } from '../core/errors.ts'
 import { type Sql, type Store, sql, type Transaction } from '../store/index.ts'
 import { describeStepCall, type StepCall, type StepPhase } from './step.ts'
 
-/** A call refreshes a gate row that is older than this, so that pruning skips the gates of active sagas. */
+/**
+ * A call updates the timestamp of the gate row (the row with the saga's highest epoch) if the timestamp is
+ * older than this. Pruning then keeps the gate rows of active sagas.
+ */
 const REFRESH_MS = 3_600_000
 
 /** Returns the value of the `phase` column. It is unambiguous, because a phase never contains a slash. */
@@ -12,15 +15,17 @@ export function stepRowKey(step: string, phase: StepPhase): string {
 }
 
 /**
- * Locks the saga's gate row and inserts those `rows` that do not exist yet. Returns the inserted phases.
+ * Locks the saga's gate row, which stores its highest epoch, and inserts the `rows` that do not exist yet.
+ * Returns the inserted phases.
  *
  * A single upsert does both. It inserts the gate, or updates it unless the stored epoch is newer. Either way,
  * the gate stays locked until COMMIT. If a stale attempt waits here for a newer attempt, PostgreSQL checks
  * the WHERE clause again after the wait, so the stale attempt is rejected. At stricter isolation levels it
- * fails with 40001 and is retried. The same WHERE clause skips existing step rows, so RETURNING omits them.
+ * fails with a serialization failure (40001) and is retried. The same WHERE clause skips existing step rows,
+ * so RETURNING omits them.
  *
- * Calls of one saga cannot deadlock here, because they all lock the gate first. The update changes no
- * indexed column, so it adds no index entries. Two inserts in a WITH query would take twice as long.
+ * Calls of one saga cannot deadlock here, because they all lock the gate first. The update changes no indexed
+ * column, so it adds no index entries. Two inserts in a WITH query would take twice as long.
  * @throws STALE_EPOCH if the gate has a newer epoch. The inserted rows are deleted first.
  */
 export async function passGate(
@@ -42,7 +47,10 @@ export async function passGate(
   return inserted
 }
 
-/** The common case of one step row uses a single template, so that its SQL text is built only once. */
+/**
+ * Builds the upsert for `passGate`. Most calls insert exactly one step row. That case has its own template,
+ * so that its SQL text is built only once.
+ */
 function gateStatement(
   { table, dialect: { nowMs } }: Store,
   scope: string,
@@ -87,7 +95,10 @@ export async function deleteStepRows(
   )
 }
 
-/** Returns the stored result of each of `phases` that has a row. The caller must have locked the gate. */
+/**
+ * Returns the stored results of the given phases, and omits phases without a row. The caller must first lock
+ * the saga with `passGate`.
+ */
 export async function findPhaseRows(
   tx: Transaction,
   scope: string,

@@ -40,11 +40,12 @@ import { describeStepCall, isForward, STEP_PHASES, type StepCall, type StepPhase
 import { storeResults } from './store-results.ts'
 
 export interface ParticipantOptions {
-  /** Distinguishes participants that share a database. Default `default`. */
+  /** Distinguishes participants that share a database. The default name is "default". */
   readonly name?: string
   /**
    * How long step rows are kept, by the store's clock. After a row is pruned, a duplicate runs again and an
-   * undo has no effect. The window must exceed the longest saga, including delays. Default 30 days.
+   * undo has no effect. The value must exceed the duration of the longest saga, including delays. Default 30
+   * days.
    */
   readonly windowMs?: number
 }
@@ -76,7 +77,10 @@ export interface StepContext extends StepCall {
   readonly signal: AbortSignal
 }
 
-/** Applies the steps of sagas to one database: at most once, in order, and never after a newer epoch. */
+/**
+ * Applies the steps of sagas to one database, at most once and in order. Rejects a call if the same saga has
+ * already sent a newer epoch.
+ */
 export interface Participant {
   readonly store: Store
   readonly name: string
@@ -86,11 +90,13 @@ export interface Participant {
    * Runs `work` in your open transaction, unless the call was already handled.
    *
    * Among all calls with the same saga, step and phase, at most one commits the writes of `work`. Duplicates
-   * receive the stored result. A step that arrives after its undo is rejected. So is a call whose epoch is
-   * older than the highest epoch seen for the saga. Other calls of the saga wait until this transaction ends.
+   * receive the stored result. A step that arrives after its undo is rejected. A call is also rejected if its
+   * epoch is older than the highest epoch seen for the saga. Other calls of the saga wait until this
+   * transaction ends.
    *
-   * If `work` throws, the call is not recorded and the error is rethrown. Let it roll your transaction back.
-   * A first `do` or `try` costs one extra statement, and a second one if it returns a result.
+   * If `work` throws, the call is not recorded and the error is rethrown. Let the error roll your transaction
+   * back. A `do` or `try` that is not a duplicate costs one extra statement, and a second one if it returns a
+   * result.
    * @throws STALE_EPOCH, STEP_UNDONE, STEP_CONFIRMED, STEP_NOT_TRIED
    * @throws STEP_REFUSED if the step was refused earlier
    * @throws PAYLOAD_INVALID if the result cannot be encoded as JSON or exceeds 1,000,000 bytes
@@ -179,7 +185,10 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
     }
   }
 
-  /** Inserts the call's rows. Reads the step's other rows only if needed, while the gate is locked. */
+  /**
+   * Locks the saga, inserts the call's rows, and decides how to handle the call. Reads the step's other rows
+   * only if the decision needs them.
+   */
   async function enter(
     tx: Transaction,
     call: StepCall,
@@ -212,8 +221,8 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
       return await store.transaction(
         (tx) =>
           runIn(tx, call, (context) => {
-            // The signal can fire during the barrier's statement. The caller may then already have
-            // compensated the step.
+            // Check the signal again, because it might have aborted during the barrier's statement. In that
+            // case, the caller might already have compensated the step.
             given.signal?.throwIfAborted()
             return work(tx, context)
           }),

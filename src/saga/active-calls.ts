@@ -11,9 +11,9 @@ interface Wait {
 
 interface ActivityEvents {
   nowMs(): number
-  /** No call of the saga has been active for one turn of the event loop. */
+  /** Called when no call of the saga has been active for one turn of the event loop. */
   onQuiet(): void
-  /** A call is active again after `becomeIdle`. */
+  /** Called when a call becomes active again after `becomeIdle`. */
   onBusy(): void
 }
 

@@ -4,7 +4,10 @@ import type { Store } from '../store/store.ts'
 
 const NAME = 'saga'
 
-/** Keeps one participant barrier per store, for transaction steps outside the journal's store. */
+/**
+ * Keeps one participant barrier per store. The barriers detect duplicates of transaction steps that cannot
+ * commit together with the saga's journal.
+ */
 export class Barriers {
   readonly #participants = new Map<Store, Participant>()
 

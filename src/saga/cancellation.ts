@@ -21,7 +21,7 @@ export class Cancellation {
   readonly #controller = new AbortController()
   #pivot: 'ahead' | 'begun' | 'passed' = 'ahead'
   #cancelled: CompensationCause | undefined
-  /** The reason of a request that arrived while the pivot was running. */
+  /** The reason of a cancellation request that arrived while the pivot was running. */
   #deferredReason: string | undefined
   #isDisabled = false
   #deadlineTimer: NodeJS.Timeout | undefined

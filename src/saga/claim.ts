@@ -18,7 +18,10 @@ export interface ClaimedSaga {
 
 export interface Claim {
   readonly claimed: readonly ClaimedSaga[]
-  /** True if the batch was full. Sagas that a concurrency or rate limit held back count towards the batch. */
+  /**
+   * True if the query found `limit` due sagas, so there might be more. This count includes sagas that were
+   * not loaded because of a concurrency or rate limit.
+   */
   readonly hasMore: boolean
 }
 
@@ -54,7 +57,10 @@ export async function pollPartitions(store: Store, partitions: readonly string[]
 
 const EVENTS_MAX = 1_000
 
-/** Includes `ended_at_ms is null`, so that the planner can use the partial index `saga_unfinished`. */
+/**
+ * Matches sagas that a runner has in memory. Includes `ended_at_ms is null`, so that the planner can use the
+ * partial index `saga_unfinished`.
+ */
 const IN_MEMORY = sql.raw('held_epoch is not null and ended_at_ms is null')
 
 /** Reads the events of sagas in memory. They stay unread until `markRead`. */
@@ -216,8 +222,8 @@ export async function readHeld(store: Store, partitions: readonly string[]): Pro
 
 /**
  * Releases sagas that are marked as held but are not in any runner's memory, so that they can be loaded
- * again. Marks the outcome of their open calls as unknown. Without `ids`, releases all held sagas of the
- * partitions, as needed after a takeover.
+ * again. Marks the outcome of their unfinished calls as unknown. Without `ids`, releases all held sagas of
+ * the partitions, as needed after a takeover.
  */
 export async function release(
   store: Store,
@@ -250,8 +256,8 @@ export async function release(
 }
 
 /**
- * Restricts a statement to partitions that the runner still owns, in case it has lost a lease without
- * noticing. The lock makes a takeover wait for the statement.
+ * Restricts a statement to partitions that the runner still owns, because a runner might not know that it has
+ * lost a lease. The lock on the lease rows makes a takeover wait for the statement.
  */
 function inOwned(store: Store, held: readonly HeldLease[]): Sql {
   return sql`partition_name in (select name from ${ownedLeases(store, held)}${store.dialect.forKeyShare})`

@@ -2,10 +2,14 @@
  * Compensation: runs the `undo` of a saga's calls, in the reverse of the order in which the calls began.
  *
  * A saga compensates in three situations:
- * - Its code throws, or it is cancelled before its pivot. execute.ts calls `compensateSaga`.
- * - A branch loses a race. calls/branches.ts calls `compensate` for the calls of that branch.
+ * - Before its pivot, its code throws or the saga is cancelled. execute.ts calls `compensateSaga`.
+ * - A branch of `s.race` loses to a competing branch. calls/branches.ts calls `compensate` for the calls of
+ *   that branch.
  * - A call fails with an unknown outcome. calls/perform.ts calls `compensate` for that call, even if the
  *   saga's code catches the error.
+ *
+ * If the code throws after the pivot, the saga does not compensate. It becomes stuck and waits for an
+ * operator, who can retry the saga or force its compensation.
  *
  * Undo functions are not stored. Each call registers its undo in `run.reversals` when the code reaches the
  * call, so a saga that resumes after a crash first replays its code and then continues to compensate.
@@ -36,17 +40,20 @@ export interface Reversal {
   readonly timeoutMs: number
   /** If true, the saga's code does not wait for the compensation of a call whose outcome is unknown. */
   readonly undoLater: boolean
-  /** True if no barrier protects the call, so that a late attempt can take effect after its compensation. */
+  /** True if no barrier protects the call. A late attempt can then take effect after the compensation. */
   readonly lacksBarrier: boolean
   readonly phase: 'undo' | 'cancel'
   /**
-   * Undefined if the call has no compensation. `result` is undefined if the call's outcome is unknown.
-   * Returns the updated row if the undo wrote it in its own transaction.
+   * Compensates the call. This field is undefined if the call has no compensation. The argument `result` is
+   * undefined if the call's outcome is unknown. Returns the call's updated row if the compensation has
+   * written that row in its own transaction.
    */
   readonly undo:
     | ((context: AttemptContext, result: unknown, row: CallRow) => Promise<CallRow | undefined>)
     | undefined
-  /** Runs before `undo`, without a time limit. Returns the result to compensate, or false to skip `undo`. */
+  /**
+   * Runs before `undo`, without a time limit. Returns the result to pass to `undo`, or false to skip `undo`.
+   */
   readonly prepare?: (row: CallRow) => Promise<false | { readonly result: unknown }>
   readonly confirm?: (context: AttemptContext, result: unknown) => unknown
 }
@@ -75,7 +82,7 @@ export async function compensateUnknownCalls(run: SagaRun): Promise<boolean> {
   )
 }
 
-/** Records an unknown outcome for calls that were still open when the saga's code ended. */
+/** Records an unknown outcome for calls that were unfinished when the saga's code ended. */
 function abandonOpenCalls(run: SagaRun): void {
   for (const row of [...run.calls])
     if (row.stage === STAGE.begun && run.reversals.has(row.position))
@@ -127,7 +134,7 @@ export async function compensate(
   return !run.over
 }
 
-/** Waits for every compensation that the code did not wait for. */
+/** Waits for all compensations, including those that run in the background because of `undoLater`. */
 async function awaitCompensations(run: SagaRun): Promise<boolean> {
   for (const compensation of run.compensations.values()) if (!(await run.pause(compensation))) return false
   return !run.over

@@ -14,26 +14,27 @@ import type { AttemptContext } from './single-attempt.ts'
 export interface UndoContext<Input, Result> extends AttemptContext {
   /** The step's declared input, or undefined if it has none. */
   readonly input: Input
-  /** The step's result after a JSON round trip. Undefined if the step's outcome is unknown. */
+  /** The step's result, converted to JSON and back. Undefined if the step's outcome is unknown. */
   readonly result: Result | undefined
 }
 
 export interface StepOptions<Input, Result> {
   /**
    * Compensates the step. Runs only if the step succeeded or its outcome is unknown, never if the step did
-   * not run. May be called more than once, always with the same key.
+   * not run. It can be called more than once, always with the same idempotency key.
    */
   readonly undo?: (context: UndoContext<Input, Result>) => unknown
   /**
-   * If the step fails with an unknown outcome, throw immediately and compensate in the background. By default
-   * the step is compensated first, because the code might use the same seat, account or row next.
+   * Applies if the step fails with an unknown outcome. If true, the step throws immediately and is
+   * compensated in the background. By default, the step throws only after its compensation, because the
+   * saga's next step might use the same resource, such as a seat or an account.
    */
   readonly undoLater?: boolean
   readonly retry?: RetryPolicy
   readonly undoRetry?: RetryPolicy
   /**
-   * The time limit per attempt (default 60,000). After a timeout, the outcome is unknown and the step
-   * retries.
+   * The time limit per attempt (default 60,000). After a timeout, the outcome is unknown and the step is
+   * retried.
    */
   readonly timeoutMs?: number
 }
@@ -51,7 +52,7 @@ export type TwoPhaseForwardOptions = ForwardOptions & Pick<RunOptions, 'isolatio
 export interface TwoPhaseStepOptions<Stores extends readonly Store[], Result>
   extends Omit<StepOptions<undefined, Result>, 'undo'>,
     Pick<RunOptions, 'isolation'> {
-  /** Runs in a transaction over the same stores and takes effect exactly once. */
+  /** Compensates the step in a transaction over the same stores. Takes effect exactly once. */
   readonly undo?: (
     transactions: TransactionsOf<Stores>,
     context: UndoContext<undefined, Result>,
@@ -62,7 +63,8 @@ export interface Tcc<Tried> {
   /** Makes a reservation. */
   readonly try: (context: AttemptContext) => Tried | Promise<Tried>
   /**
-   * Makes the reservation final. Runs after the pivot or when the code returns. Retries follow `undoRetry`.
+   * Makes the reservation final. Runs after the pivot, or when the saga's function returns if there is no
+   * pivot. The option `undoRetry` controls the retries.
    */
   readonly confirm: (context: UndoContext<undefined, Tried>) => unknown
   /** Releases the reservation. */
@@ -89,15 +91,18 @@ export interface HttpCall<Result> {
   readonly fetch?: typeof fetch
 }
 
-/** `url` is `thrift://HOST:PORT/ACTION`, or `thrifts://…` for TLS. */
+/** The options of `s.thrift`. `url` has the form `thrift://HOST:PORT/ACTION`, or `thrifts://…` for TLS. */
 export interface ThriftCall<Result> extends Omit<HttpCall<Result>, 'headers' | 'fetch'> {
-  /** The participant's token. The journal does not store it. */
+  /** The secret token that the participant requires. The journal does not store the token. */
   readonly token?: string | undefined
   readonly tls?: ThriftClientTls | undefined
 }
 
 export interface MessageCall<Reply> {
-  /** Must use the journal's store, so that the message commits together with the journal entry. */
+  /**
+   * The outbox must use the same store as the saga's journal, so that the message commits together with the
+   * journal entry.
+   */
   readonly outbox: Outbox
   readonly topic: string
   readonly key?: string
@@ -143,7 +148,10 @@ interface Common<Self> {
     name: string,
     branches: B,
   ): Promise<Results<B>>
-  /** Settles like the first branch to finish, after the other branches have been aborted and compensated. */
+  /**
+   * Runs the branches concurrently. When the first branch finishes, aborts and compensates the other
+   * branches. Then returns the result of that first branch, or throws its error.
+   */
   race<const B extends Readonly<Record<string, (s: Self) => Promise<unknown>>>>(
     name: string,
     branches: B,
@@ -154,7 +162,7 @@ interface Common<Self> {
 export interface SagaContext extends Common<SagaContext> {
   /**
    * Runs a function that has a side effect, at least once. Every attempt receives the same `key`, so that the
-   * called service can detect duplicates. Returns the result after a JSON round trip.
+   * called service can detect duplicates. Returns the result, converted to JSON and back.
    * @throws SAGA_STEP_FAILED if the step fails permanently
    */
   step<Result>(
@@ -170,8 +178,9 @@ export interface SagaContext extends Common<SagaContext> {
     options?: StepOptions<Input, Result>,
   ): Promise<Result>
   /**
-   * Runs a transaction that takes effect exactly once. On the journal's store, it commits together with the
-   * journal entry. On any other store, a participant barrier detects duplicates.
+   * Runs a transaction that takes effect exactly once. If `store` also holds the saga's journal, the
+   * transaction commits together with the journal entry. On any other store, a participant barrier detects
+   * duplicates.
    */
   transaction<Result>(
     name: string,
@@ -180,12 +189,13 @@ export interface SagaContext extends Common<SagaContext> {
     options?: TransactionStepOptions<Result>,
   ): Promise<Result>
   /**
-   * Runs a transaction over several stores with two-phase commit. It takes effect exactly once, because a
-   * barrier row commits together with the decision. The decision store therefore needs the effects tables.
+   * Runs a transaction over several stores with two-phase commit. It takes effect exactly once, because a row
+   * that marks the step as done commits together with the commit decision. The store of the decision log
+   * therefore needs the effects tables.
    *
    * After a crash, the next attempt resolves the transactions that were left prepared. You must still run
-   * `twoPhase.recovery()`, because there may be no further attempt, or a participant may be down.
-   * An attempt must reach its decision within `timeoutMs` or 30 s, whichever is shorter.
+   * `twoPhase.recovery()`, because there may be no further attempt, or a participant may be down. An attempt
+   * must reach its decision within `timeoutMs` or 30 s, whichever is shorter.
    */
   twoPhase<const Stores extends readonly Store[], Result>(
     name: string,

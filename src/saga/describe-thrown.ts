@@ -21,7 +21,7 @@ export function describeThrown(thrown: unknown): ErrorRecord {
     details?: { reason?: unknown }
   }
   const { code, outcome } = fields
-  // These two codes have a machine-readable reason, on which the code of a saga can branch.
+  // These two errors have a machine-readable reason. Keep it, so that the saga's code can check it.
   const hasReason = code === 'STEP_REFUSED' || code === 'TWO_PHASE_ABORTED'
   const reason = fields.reason ?? (hasReason ? fields.details?.reason : undefined)
   return {

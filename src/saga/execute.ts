@@ -6,7 +6,7 @@ import { describeThrown } from './describe-thrown.ts'
 import type { CompensationCause, SagaRun } from './saga-run.ts'
 import { encodeSagaValue } from './value.ts'
 
-/** A saga becomes stuck after this many consecutive crashes without progress. */
+/** A saga becomes stuck if its runner crashes this many times in a row while the saga makes no progress. */
 const CRASHES_MAX = 6
 
 type Settled =

@@ -6,14 +6,16 @@ import { readStepMs, type StepMs } from './step-durations.ts'
 
 /** The sagas that have not ended. */
 export interface SagasInFlight {
-  /** Sagas that run, wait or compensate. */
+  /** The number of sagas that are running, waiting or compensating. */
   readonly inFlight: number
   readonly stuck: number
   /** The age of the oldest saga that has not ended, including stuck ones. 0 if none exists. */
   readonly oldestAgeMs: number
-  /** Sagas in flight whose partition no runner holds. */
+  /** The number of sagas in flight that cannot continue, because no runner holds their partition. */
   readonly unheld: number
-  /** Sagas that have been due for more than a minute although a runner holds their partition. */
+  /**
+   * The number of sagas that have been due for more than a minute although a runner holds their partition.
+   */
   readonly overdue: number
   /** How long the oldest due saga has waited for a runner to load it. 0 if none waits. */
   readonly oldestDueMs: number
@@ -54,7 +56,10 @@ export async function readInFlight(store: Store): Promise<SagasInFlight> {
 
 const ENDED_CHECKED = 10_000
 
-/** Returns the ids of recently ended sagas with a call that may have had its effect and was never settled. */
+/**
+ * Returns the ids of recently ended sagas that have a call without a recorded outcome. Such a call may have
+ * taken effect.
+ */
 export async function readUnsettled(store: Store): Promise<string[]> {
   const rows = await store.read<{ id: string }>(
     sql`select s.id from (select id, incarnation from ${store.table('saga')} where ended_at_ms is not null

@@ -8,8 +8,8 @@ import { ownedLeases } from './owned-leases.ts'
 import { type CallRow, type NewSaga, type SagaChange, STAGE } from './rows.ts'
 
 /**
- * The lease under which a run writes. Includes the owner, because a store that was restored from a backup can
- * assign the same epoch to another runner.
+ * Identifies the lease under which a runner writes. The epoch alone is not enough, because a store that was
+ * restored from a backup can assign the same epoch to another runner.
  */
 export interface Guard {
   readonly partition: string
@@ -18,12 +18,13 @@ export interface Guard {
 }
 
 /**
- * An earlier write on which a run's next write depends: a version of a call's row, or `held` for the saga's
- * start or claim. A missing premise means that the store has lost commits, for example in a failover.
+ * An earlier write that must exist in the store before the saga's next write is accepted. It is either a
+ * version of a call's row, or `held`, the write that marked the saga as being in a runner's memory. If the
+ * earlier write is missing, the store has lost commits, for example in a failover.
  */
 export type Premise = Pick<CallRow, 'position' | 'stage' | 'attempts'> | 'held'
 
-/** The writes of one run within a batch. */
+/** The writes of one saga within a batch. */
 export interface SagaWrites {
   readonly guard: Guard
   readonly id: string
@@ -36,11 +37,17 @@ export interface SagaWrites {
 }
 
 export interface BatchResult {
-  /** True if the partition still has this owner and epoch. Otherwise nothing was written under it. */
+  /**
+   * True if the partition still has the owner and epoch of `guard`. If false, the batch skipped all writes
+   * that were made under this lease.
+   */
   holds(guard: Guard): boolean
-  /** The incarnations of the sagas that this batch has started. */
+  /** The sagas that this batch has started, identified by their `incarnation` numbers. */
   readonly started: ReadonlySet<number>
-  /** The incarnations of the sagas with a missing premise. Nothing was written for them. */
+  /**
+   * The `incarnation` numbers of sagas whose earlier writes the store has lost. The batch wrote nothing for
+   * these sagas.
+   */
   readonly ahead: ReadonlySet<number>
 }
 
@@ -67,7 +74,7 @@ const CHANGE = columns(
 const CALL = columns(
   'incarnation position begin_order stage kind step input_hash ids_drawn outcome result error attempts failures due_at_ms began_at_ms settled_at_ms finished_at_ms caller',
 )
-/** The id of the saga if its start is in the same batch. */
+/** This column contains the saga's id if the same batch also starts the saga. Otherwise it is null. */
 const STARTS = columns('starts')
 const PREMISE = columns('id incarnation position stage attempts')
 
@@ -138,7 +145,8 @@ function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
 }
 
 /**
- * The no-op update makes a resent batch return the row again. No row is returned if another saga has the id.
+ * If a batch is sent twice, the saga's row already exists. The update changes nothing, but makes RETURNING
+ * include that row. No row is returned if the id belongs to another saga.
  */
 const UNLESS_TAKEN = sql.raw(`on conflict (id) do update set incarnation = current.incarnation
   where current.incarnation = excluded.incarnation returning id, incarnation, started_at_ms`)
@@ -157,7 +165,7 @@ export async function insertSagas(
   return new Map(rows.map((row) => [row.id, Number(row.started_at_ms)]))
 }
 
-/** Returns the time of the start, or undefined if the id exists. */
+/** Inserts a saga and returns its start time. Returns undefined if the id belongs to another saga. */
 export function* insertSaga(tx: Transaction, saga: NewSaga): Steps<number | undefined> {
   const [row] = yield* query<{ started_at_ms: unknown }>(tx, startStatement(tx.store, [saga]))
   return row && Number(row.started_at_ms)
@@ -176,9 +184,9 @@ export function insertSagaSync(tx: SyncTransaction, saga: NewSaga): boolean {
  * finds a different epoch and writes nothing, because all rows are joined with the leases. The next holder of
  * a partition therefore sees every write of the previous epoch.
  *
- * The statement is idempotent, so a batch that got no reply can be resent: call rows only advance, and a
- * saga's row changes only while the saga is held. Updates use INSERT … ON CONFLICT, which always uses the
- * primary key, even if the planner's statistics are out of date.
+ * The statement is idempotent, so a batch that got no reply can be resent: a call's row never returns to an
+ * earlier stage, and a saga's row changes only while it is marked as held by a runner. Updates use INSERT …
+ * ON CONFLICT, which always uses the primary key, even if the planner's statistics are out of date.
  */
 function batchStatement(store: Store, batch: readonly SagaWrites[]): Sql {
   const parts: Sql[] = [sql`held as (${selectHeld(store, batch)}${store.dialect.forKeyShare})`]
@@ -203,8 +211,8 @@ function batchStatement(store: Store, batch: readonly SagaWrites[]): Sql {
 }
 
 /**
- * Selects the incarnations with a missing premise, at the cost of one primary key lookup per premise. Returns
- * undefined if the batch has no premises.
+ * Selects the sagas whose earlier writes (`premises`) are missing from the store. Checking one earlier write
+ * costs one primary key lookup. Returns undefined if there is nothing to check.
  */
 function selectAhead(
   { dialect, table }: Store,
@@ -231,7 +239,7 @@ const HELD = sql.raw(' join held on held.name = g.guard and held.epoch = g.guard
 const HELD_AND_NOT_AHEAD = sql`${HELD} and g.incarnation <> all (array(select incarnation from ahead))`
 const NOTHING = sql.raw('')
 
-/** Selects the leases of the batch that its runner still owns. */
+/** Selects the leases that the batch uses and that the runner still owns. */
 function selectHeld(store: Store, batch: readonly { readonly guard: Guard }[]): Sql {
   const leases = batch.map(({ guard }) => ({ name: guard.partition, owner: guard.owner }))
   return sql`select name, epoch from ${ownedLeases(store, leases)}`
@@ -250,7 +258,10 @@ function upsertCalls(store: Store, batch: readonly SagaWrites[], joinAndWhere: S
     select ${columnsOf(CALL)} from ${rows}${joinAndWhere} ${FORWARD}`
 }
 
-/** Updates a call's row only if it advances, so that a late or repeated write changes nothing. */
+/**
+ * Updates a call's row only if the new row has a later stage, or more attempts in the same stage. A late or
+ * repeated write therefore changes nothing.
+ */
 const FORWARD =
   sql.raw(`on conflict (incarnation, position) do update set stage = excluded.stage, outcome = excluded.outcome,
   result = excluded.result, error = excluded.error, attempts = excluded.attempts, failures = excluded.failures, due_at_ms = excluded.due_at_ms,
@@ -258,7 +269,8 @@ const FORWARD =
   where (current.stage, current.attempts) < (excluded.stage, excluded.attempts)`)
 
 /**
- * Updates the rows of held sagas. A change that releases a saga therefore has no effect if it is repeated.
+ * Updates a saga's row only while the row is marked as held by a runner. If a change removes that mark,
+ * repeating the change has no effect.
  */
 function upsertChanges(store: Store, changes: readonly SagaWrites[], join: Sql): Sql {
   const rows = guarded(store, CHANGE, changes, (written) => [changeValues(written)])
@@ -309,7 +321,8 @@ function rowsOf(
 }
 
 /**
- * A result row of a batch. If `epoch` is set, the row is a lease. Otherwise `name` is `started` or `ahead`.
+ * A row that the batch statement returns. If `epoch` is set, the row describes a lease. Otherwise it
+ * describes a saga, and `name` selects a field of `BatchResult`: `started` or `ahead`.
  */
 interface HeldRow {
   readonly incarnation?: unknown
@@ -358,7 +371,8 @@ export async function writeBatch(tx: Transaction, batch: readonly SagaWrites[]):
 
 /**
  * Writes the row of one call. Returns `conflict` if another transaction has already advanced the row to this
- * stage. Returns `stale` if the partition has a different owner or epoch, or if a premise is missing.
+ * stage. Returns `stale` if the partition has a different owner or epoch, or if the store has lost an earlier
+ * write of the saga.
  */
 export async function writeCall(
   tx: Transaction,
@@ -387,7 +401,7 @@ export async function writeCall(
   return Number(found?.written) > 0 ? 'written' : 'conflict'
 }
 
-/** Records that the open calls of these sagas may have had their effect. */
+/** Records that the unfinished calls of these sagas may have taken effect. */
 export function markUnknown(tx: Transaction, incarnations: readonly number[]): Promise<number> {
   const { table, dialect } = tx.store
   return tx.execute(
@@ -430,7 +444,7 @@ interface StoredCall {
 
 const numberOrNull = (value: unknown): number | null => (value === null ? null : Number(value))
 
-/** Returns the calls of these sagas in the order in which they began, by incarnation. */
+/** Returns a map from each saga's `incarnation` to its calls, in the order in which the calls began. */
 export async function readCalls(
   tx: Pick<TransactionBase, 'store' | 'query'>,
   incarnations: readonly number[],

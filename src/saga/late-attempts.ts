@@ -1,6 +1,7 @@
 /**
- * Tracks attempts that outlive their run, for example after a lost lease. If the saga resumes in the same
- * process, the next run waits for such an attempt instead of starting a second one concurrently.
+ * Tracks attempts that are still running when their saga leaves memory, for example after a lost lease. If
+ * the saga resumes in the same process, it waits for such an attempt instead of starting a second attempt
+ * concurrently.
  */
 
 const KEEP_MS = 600_000
@@ -25,7 +26,10 @@ export function takeAttempt(incarnation: number, position: string): Promise<unkn
   return attempt
 }
 
-/** Attempts that keep running after an abort. Stored outside the run, because the saga may be parked. */
+/**
+ * Attempts that keep running after an abort. They are not stored in `SagaRun`, because that object is
+ * discarded when the saga is parked.
+ */
 const abandoned = new Map<string, Set<Promise<unknown>>>()
 
 /** An abandoned attempt is tracked for at most one day. */

@@ -19,7 +19,10 @@ import type { Saga } from './saga.ts'
 
 type Limits = Saga<never, unknown>['options']
 
-/** Returns the sagas that may run now. The others are queued, or postponed until the next rate window. */
+/**
+ * Returns the sagas that the limits allow to run now. The other sagas are queued, or postponed until the next
+ * window of the rate limit.
+ */
 export async function admit(
   tx: OwnTransaction,
   rows: readonly SagaRow[],
@@ -121,7 +124,10 @@ async function takeFromRate(
   return undefined
 }
 
-/** Dequeues the oldest sagas, one per free slot. If `key` is given, considers only sagas with that key. */
+/**
+ * Takes the oldest sagas out of the queue, as many as the concurrency limit allows. If `key` is given,
+ * considers only sagas with that key.
+ */
 export async function fillFreeSlots(
   tx: Transaction,
   name: string,

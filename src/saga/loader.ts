@@ -33,7 +33,10 @@ interface LoaderOptions {
 /** How often to search for sagas that this runner should have in memory but does not. */
 const SWEEP_MS = 5_000
 
-/** A saga with this many consecutive crashes may be causing them. Such suspects run one at a time. */
+/**
+ * If a saga was in memory during this many consecutive runner crashes, it might be their cause. A runner runs
+ * only one such saga at a time.
+ */
 const SUSPECT_CRASHES = 2
 
 /** Loads sagas that are due in the partitions of a runner, and delivers events to those in memory. */
@@ -59,12 +62,15 @@ export class SagaLoader {
     return Math.floor(this.#offsetMs === undefined ? clock.now() : clock.monotonic() + this.#offsetMs)
   }
 
-  /** Requests a sweep at the next poll. Call it if a saga may be marked as held without being in memory. */
+  /**
+   * Makes the next poll release the sagas that the store marks as held by this runner but that are not in
+   * memory. Call it after a failure that might have left such a saga.
+   */
   sweepSoon(): void {
     this.#sweepAtMs = 0
   }
 
-  /** Polls once. Returns whether there may be more to load. */
+  /** Polls once. Returns true if there might be more sagas to load. */
   async poll(): Promise<boolean> {
     const { store, partitions, runs } = this.#parts
     const held = partitions.open()
@@ -102,9 +108,9 @@ export class SagaLoader {
   }
 
   /**
-   * Releases sagas that are marked as held by this runner but are not in its memory, so that no failure
-   * leaves a saga without an owner. Reads the rows before checking memory, so that a saga that has just
-   * started is not released.
+   * Releases sagas that are marked as held by this runner but are not in its memory. Otherwise these sagas
+   * would not be loaded again. Reads the rows before checking memory, so that a saga that has just started is
+   * not released.
    */
   async #sweep(held: readonly HeldLease[]): Promise<void> {
     const { store, runs } = this.#parts
@@ -115,7 +121,10 @@ export class SagaLoader {
     this.#wasClockSetBack = false
   }
 
-  /** The events of a saga that is being parked stay unread, so that the saga is loaded again. */
+  /**
+   * Delivers signals and other events to the sagas in memory. If a saga is being parked, its events stay
+   * unread, so that a later poll loads the saga again.
+   */
   async #deliverEvents(held: readonly HeldLease[]): Promise<void> {
     const { store, runs } = this.#parts
     const names = held.map(({ name }) => name)

@@ -21,7 +21,7 @@ export interface LocalRunner {
    * - `unknown`: the lease expired before the store replied.
    */
   startSaga(saga: NewSaga, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'>
-  /** Runs a saga that another transaction has committed. */
+  /** Offers the runner a new saga, after the transaction that inserted the saga has committed. */
   offer(saga: NewSaga, guard: Guard | undefined): void
   /** Polls without a delay, because something has changed for this saga. */
   wake(id: string): void
@@ -31,7 +31,7 @@ export interface LocalRunner {
 
 const runners = new WeakMap<Store, Set<LocalRunner>>()
 
-/** Returns a function that removes the runner. */
+/** Registers a runner for the store. Returns a function that unregisters the runner. */
 export function addRunner(store: Store, runner: LocalRunner): () => void {
   const list = runners.get(store) ?? new Set()
   runners.set(store, list)

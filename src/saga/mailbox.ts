@@ -5,7 +5,8 @@ import type { Signal } from './signals.ts'
 export class Mailbox {
   readonly #signals = new Map<string, Signal>()
   /**
-   * Maps a signal's key to the positions of the calls that received it. Calls that lose a race are removed.
+   * Maps a signal's key to the positions of the calls that received it. A call is removed if a competing
+   * branch of `s.race` wins.
    */
   readonly #receivers = new Map<string, Set<string>>()
 
@@ -33,7 +34,10 @@ export class Mailbox {
     return first
   }
 
-  /** Makes signals available again that the losers of a race had received. Returns true if there were any. */
+  /**
+   * Puts back the signals that the losing branches of `s.race` have received, so that other calls can receive
+   * them. Returns true if there were any such signals.
+   */
   requeue(lost: readonly CallRow[]): boolean {
     const received = lost.filter(({ kind, inputHash }) => kind === 'receive' && inputHash !== null)
     for (const { inputHash, position } of received) this.#receivers.get(inputHash as string)?.delete(position)

@@ -46,7 +46,7 @@ export interface SagaOperations {
 /** Returns the operator API. A method that throws SAGA_NOT_FOUND or SAGA_STATE has changed nothing. */
 export function sagaOperations(store: Store): SagaOperations {
   checkArguments('sagaOperations', isStore(store))
-  /** Asynchronous, so that invalid arguments cause a rejection, like all other errors. */
+  /** This function is async, so that an invalid id rejects the promise instead of throwing synchronously. */
   async function withValidId<T>(method: string, id: string, work: () => Promise<T>): Promise<T> {
     checkArguments(`sagas.${method}`, isName('id', id, SAGA_ID_LENGTH_MAX))
     return work()

@@ -45,7 +45,7 @@ export function skipStep(store: Store, id: string, options: { result?: unknown }
     const { position, phase } = JSON.parse(saga.reason ?? '{}') as Partial<StuckReason>
     if (position === undefined)
       throw new HoldfastError('SAGA_STATE', {
-        reason: `saga "${id}" is not stuck on a call; retry it, or force its compensation`,
+        reason: `saga "${id}" does not have a failed call to skip; retry the saga, or force its compensation`,
       })
     const at = sql`incarnation = ${saga.incarnation} and position = ${position}`
     const { table, dialect } = tx.store
@@ -101,7 +101,7 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
     const { continuedAs } = JSON.parse(saga.reason ?? '{}') as { continuedAs?: string }
     if (continuedAs !== undefined)
       throw new HoldfastError('SAGA_STATE', {
-        reason: `saga "${id}" was already continued as "${continuedAs}"`,
+        reason: `saga "${id}" was already forked and continued as "${continuedAs}"`,
       })
     const calls = (await readCalls(tx, [saga.incarnation])).get(saga.incarnation) ?? []
     const hasCompensated = calls.some(({ kind }) => kind === 'compensate')
@@ -133,8 +133,9 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
     ])
     if (inserted.size === 0)
       throw new HoldfastError('SAGA_STATE', { reason: `a saga "${newId}" already exists` })
-    // If the saga as a whole did not compensate, its compensated calls are caught failures or losers of
-    // races. Keep their rows, so that the replay takes the same path.
+    // A saga that did not compensate as a whole can still have compensated calls: failed calls whose error
+    // the code caught, and calls in losing branches of `s.race`. Keep their rows, so that the replay takes
+    // the same path.
     const kept = calls.filter(
       ({ beginOrder, stage, kind }) =>
         beginOrder < first.beginOrder &&
@@ -202,6 +203,6 @@ async function resume(tx: OwnTransaction, { id, incarnation }: Found): Promise<v
 function noStep(id: string, step: string, calls: readonly CallRow[]): HoldfastError<'SAGA_STATE'> {
   const steps = [...new Set(calls.filter(({ step }) => step !== '').map(({ step }) => `"${step}"`))]
   return new HoldfastError('SAGA_STATE', {
-    reason: `saga "${id}" has not made a call "${step}"; its calls are ${steps.join(', ') || 'none yet'}`,
+    reason: `saga "${id}" has not made a call named "${step}"; its calls are ${steps.join(', ') || 'none yet'}`,
   })
 }

@@ -14,7 +14,7 @@ import type { ResolvedRunner } from './runner-options.ts'
 import { wakeMisdated } from './wake-misdated.ts'
 
 interface PartitionEvents {
-  /** Called when a takeover is complete, so that the runner may load the partition's sagas. */
+  /** Called when the runner has taken over a partition and can start to load its sagas. */
   onOpen(): void
   /** Called before the runner releases a partition. Resolves when the partition's sagas have left memory. */
   onDrain(partition: string): Promise<void>
@@ -41,7 +41,10 @@ export class Partitions {
   readonly #events: PartitionEvents
   readonly #leases = new Map<string, HeldLease>()
   readonly #draining = new Set<string>()
-  /** Unfinished start-up work: scopes whose partitions are not assigned yet, and takeovers in progress. */
+  /**
+   * The unfinished start-up work. Contains the lease scope of each saga definition that is still waiting for
+   * partitions, and the name of each partition that is being taken over.
+   */
   readonly #pending = new Set<string>()
 
   constructor(life: Life, store: Store, options: ResolvedRunner, events: PartitionEvents) {
@@ -95,7 +98,7 @@ export class Partitions {
     return this.#leases.size
   }
 
-  /** True if this runner holds its share of the partitions of each saga. */
+  /** True if this runner has acquired its share of the partitions of every saga definition. */
   get isReady(): boolean {
     return this.#pending.size === 0
   }
@@ -111,7 +114,8 @@ export class Partitions {
   }
 
   /**
-   * Picks a partition for a new saga. Always prefers the same partition, so that commits check few leases.
+   * Picks a partition for a new saga. Always picks the first available partition, so that a journal commit
+   * has to check only a few leases.
    */
   pick(saga: string): Guard | undefined {
     for (const name of partitionsOf(saga)) {

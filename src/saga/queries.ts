@@ -21,13 +21,13 @@ export interface SagaInfo {
   readonly endedAtMs: number | null
   /** The time at which the saga resumes. Null if it waits for an event, is in memory, or has ended. */
   readonly dueAtMs: number | null
-  /** A runner has the saga in memory. */
+  /** True if a runner has the saga in memory. */
   readonly inMemory: boolean
-  /** The saga is waiting for a free slot under its concurrency limit. */
+  /** True if the saga is waiting for a free slot under its concurrency limit. */
   readonly isQueued: boolean
   readonly cancelRequested: boolean
   readonly parentId: string | null
-  /** The error of a failed or stuck saga, or a description of the wait of a parked saga. */
+  /** The error of a failed or stuck saga. For a parked saga, describes what the saga is waiting for. */
   readonly reason: string | null
 }
 
@@ -35,7 +35,7 @@ export interface SagaFilter {
   readonly ids?: readonly string[]
   readonly name?: string
   readonly state?: SagaState
-  /** Sagas that started longer ago than this. */
+  /** Selects only sagas that started more than this many milliseconds ago. */
   readonly olderThanMs?: number
 }
 
@@ -88,7 +88,8 @@ export async function listSagas(
 }
 
 /**
- * Selects `InfoRow` and `columns` from sagas aliased as `s`. With a limit, stuck and unfinished come first.
+ * Selects the columns of `InfoRow` and the extra `columns`. The saga table has the alias `s`. If `limit` is
+ * set, stuck sagas come first, followed by the other unfinished sagas.
  */
 export function selectSagas(store: Store, filter: SagaFilter, columns: readonly Sql[], limit?: number): Sql {
   const all = sql`select ${sql.join([INFO, ...columns], ', ')} from ${store.table('saga')} as s where ${filterSql(store, filter)}`
@@ -235,7 +236,7 @@ export interface WhyRow {
   readonly failure: string | null
 }
 
-/** The columns of a `WhyRow` for the saga `s`. */
+/** Returns the SQL for the columns of `WhyRow`. The outer query must give the saga table the alias `s`. */
 export function whyColumns(store: Store): Sql {
   return sql`(select l.owner from ${store.table('lease')} as l where l.scope = 'saga/' || s.name and l.name = s.partition_name
       and l.until_ms > ${store.dialect.nowMs}) as runner,
@@ -243,7 +244,10 @@ export function whyColumns(store: Store): Sql {
     ${failureOf(store)} as failure`
 }
 
-/** A subquery for the latest error of a call that saga `s` is retrying. Null if there is no such call. */
+/**
+ * Returns a subquery for the latest error of a call that is being retried, or for null if there is no such
+ * call. The outer query must give the saga table the alias `s`.
+ */
 export function failureOf(store: Store): Sql {
   return sql`(select c.error from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.attempts > 0
     and c.stage < ${STAGE.compensated} and c.error is not null limit 1)`

@@ -42,7 +42,10 @@ export class RecordedCalls {
     return this.#rows.get(position)
   }
 
-  /** Returns a call in this branch that was not replayed. Ignores compensated and confirmed calls. */
+  /**
+   * Returns the first recorded call in the branch `path` that the replay has not reached. Ignores calls that
+   * are already compensated or confirmed.
+   */
   firstUnreplayed(path: string): CallRow | undefined {
     for (const position of this.#unreplayed) {
       const row = this.#rows.get(position) as CallRow

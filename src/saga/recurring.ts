@@ -7,16 +7,16 @@ import type { Store } from '../store/store.ts'
 import type { Life } from '../worker/background.ts'
 import type { AnySaga } from './runner-options.ts'
 
-/** A saga that starts by schedule. */
+/** A saga that starts on a schedule. Each scheduled time is called a tick. */
 export interface Recurring {
-  /** Unique in the database. The ids of the started sagas begin with it. */
+  /** The schedule's name, which must be unique in the database. It is the prefix of the sagas' ids. */
   readonly name: string
-  /** Five or six fields, or a name such as `@daily`. */
+  /** A cron expression with five or six fields, or a shortcut such as `@daily`. */
   readonly cron: string
-  /** An IANA name. Default: UTC. */
+  /** An IANA time zone, such as `Europe/Berlin`. Default: UTC. */
   readonly timezone?: string
   readonly saga: AnySaga
-  /** Returns the input for the saga of a tick. Default: no input. */
+  /** Returns the input for the saga that is scheduled at the time `tick`. Default: no input. */
   readonly input?: (tick: Date) => unknown
 }
 
@@ -46,12 +46,12 @@ function canParse(cron: string, timezone: string | undefined): boolean {
   }
 }
 
-/** Returns the first tick after `after`, or null if none exists. */
+/** Returns the first scheduled time after `after`, or null if none exists. */
 export function nextTick(cron: string, timezone: string | undefined, after: Date): Date | null {
   return new Cron(cron, { timezone: timezone ?? 'UTC', paused: true }).nextRun(after)
 }
 
-/** Returns the latest tick in (`afterMs`, `nowMs`], or undefined if none exists. */
+/** Returns the latest scheduled time after `afterMs` and up to `nowMs`, or undefined if none exists. */
 export function latestTick(
   { cron, timezone }: Pick<Recurring, 'cron' | 'timezone'>,
   afterMs: number,
@@ -63,7 +63,8 @@ export function latestTick(
   }
   let latest = next(afterMs)
   if (latest === undefined) return undefined
-  // Look back from now in growing steps, because a long outage may have missed millions of ticks.
+  // Search backwards from now, doubling the distance each time. Visiting every missed tick would be too slow,
+  // because a long outage can span millions of them.
   for (let backMs = 1_000; nowMs - backMs > afterMs; backMs *= 2) {
     const recent = next(nowMs - backMs)
     if (recent === undefined) continue
@@ -99,8 +100,8 @@ export async function startRecurring(life: Life, store: Store, recurring: Recurr
       if (tick !== undefined) {
         const id = `${name}@${tick.toISOString()}`
         await saga.start(store, input?.(tick), { id }).catch((error: unknown) => {
-          // Another process started this tick with a different input, perhaps because `input` reads the
-          // clock.
+          // SAGA_ID_TAKEN is harmless here: another process has already started this saga with a different
+          // input, perhaps because `input` reads the clock.
           if ((error as { code?: string }).code !== 'SAGA_ID_TAKEN') throw error
         })
         await writeLastTick(store, name, tick)
@@ -118,7 +119,7 @@ export async function startRecurring(life: Life, store: Store, recurring: Recurr
   }
 }
 
-/** Reads the last tick. For a new schedule, stores the current time as the last tick. */
+/** Reads the latest scheduled time that was handled. For a new schedule, stores the current time instead. */
 async function readLastTick(store: Store, name: string): Promise<{ lastMs: number; nowMs: number }> {
   const { dialect } = store
   const schedule = store.table('saga_schedule')
@@ -147,8 +148,8 @@ async function writeLastTick(store: Store, name: string, tick: Date): Promise<vo
 }
 
 /**
- * Resets a last tick that was stored while the clock was ahead, because it would suspend the schedule. Does
- * nothing if another process has already reset it.
+ * Corrects a `last_tick_ms` that is in the future because the clock was ahead. Otherwise no saga would start
+ * until that time. Does nothing if another process has already corrected the value.
  */
 async function rewindLastTick(
   store: Store,

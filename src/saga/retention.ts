@@ -9,7 +9,7 @@ import type { AnySaga } from './runner-options.ts'
 const EVERY_MS = 60_000
 const BATCH = 1_000
 
-/** The minimum retention of barrier rows, which are needed to reject late attempts. */
+/** The minimum time for which barrier rows are kept. The barrier needs them to reject late attempts. */
 const PARTICIPANT_MS = 30 * 86_400_000
 
 interface SagaRetentionOptions {
@@ -32,8 +32,9 @@ export function deleteOldSagas(life: Life, store: Store, options: SagaRetentionO
 }
 
 /**
- * Prunes old barrier rows. Their age is measured from the start of the oldest unfinished saga, because the
- * barrier would skip a compensation whose step's row has been deleted.
+ * Deletes barrier rows that were already older than `olderThanMs` when the oldest unfinished saga started.
+ * Unfinished sagas still need their rows: if the row of a step is missing, the barrier skips the compensation
+ * of that step.
  */
 export async function pruneBarriers(
   store: Store,

@@ -112,7 +112,8 @@ async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
 }
 
 /**
- * True if the retry is not due yet. Ignores delays above `capMs`: they were set while the clock was ahead.
+ * True if the retry is not due yet. If the remaining delay is far above `capMs`, it was set while the clock
+ * was ahead, and the retry counts as due.
  */
 function isPending(leftMs: number, { capMs }: { readonly capMs: number }): boolean {
   return leftMs > 0 && leftMs <= capMs + CLOCK_TOLERANCE_MS

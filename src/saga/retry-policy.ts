@@ -93,7 +93,10 @@ export function isUnavailable(error: unknown): boolean {
   return retryHintsOf(error).isUnavailable === true || code === 'STORE_UNAVAILABLE'
 }
 
-/** STEP_UNANSWERED has these fields in `details`. An application sets them on the error itself. */
+/**
+ * Returns the fields of an error that control retries. STEP_UNANSWERED has them in `details`. An
+ * application's error has them as its own properties.
+ */
 function retryHintsOf(error: unknown): { retryAfterMs?: unknown; isUnavailable?: unknown } {
   return (isHoldfastError(error, 'STEP_UNANSWERED') ? error.details : error) ?? {}
 }

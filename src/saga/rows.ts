@@ -1,13 +1,16 @@
 /** The row types of the journal, and the constants and naming rules that all processes must share. */
 import { createHash, randomInt } from 'node:crypto'
 
-/** Leaves room for the incarnation suffix within the 400 characters that participants accept. */
+/** Participants accept 400 characters. This limit leaves room for the suffix that `sagaIdentity` adds. */
 export const SAGA_ID_LENGTH_MAX = 380
 
 /** The number of partitions per saga definition. Each partition is held by one runner at a time. */
 export const SAGA_PARTITIONS = 16
 
-/** Returns the lease scope of a saga definition. Only runners with that definition compete in the scope. */
+/**
+ * Returns the lease scope of a saga definition. Only runners with that definition compete for the leases in
+ * this scope.
+ */
 export function scopeOf(name: string): string {
   return `saga/${name}`
 }
@@ -50,9 +53,9 @@ export type CallKind =
   /** The decision of the saga to confirm its try-confirm-cancel calls. */
   | 'confirm'
 
-/** A row only moves to a higher stage. */
+/** The stages of a call. A call never returns to a lower stage. */
 export const STAGE = {
-  /** Attempts may run, so the call may already have taken effect. */
+  /** Attempts are allowed to run, so the call might already have taken effect. */
   begun: 0,
   /** The outcome is recorded. No further attempt begins. */
   settled: 1,
@@ -62,8 +65,9 @@ export const STAGE = {
 export type Stage = (typeof STAGE)[keyof typeof STAGE]
 
 /**
- * One call of a saga's code. The row is durable before the call can have an effect, except for a transaction
- * on the journal's store, whose row commits with its effect.
+ * The journal row of one call that a saga's code makes. The row is durable before the call can have an
+ * effect. The exception is a transaction on the store that holds the journal: it commits the row together
+ * with its effect.
  */
 export interface CallRow {
   /** The branch and the number of the call, such as `2` or `book/flight/0`. */
@@ -85,7 +89,7 @@ export interface CallRow {
   readonly outcome: 'done' | 'refused' | 'failed' | null
   /** The result as JSON. `race` stores the winning branch, and `all` stores the branch that failed first. */
   readonly result: string | null
-  /** The error that failed the call, or else the latest error in the current stage. */
+  /** If the call has failed, the error that caused the failure. Otherwise the latest error in this stage. */
   readonly error: string | null
   /** The number of failed attempts in the current stage. */
   readonly attempts: number
@@ -120,7 +124,9 @@ export interface SagaRow {
   readonly parentId: string | null
   readonly flowKey: string | null
   readonly input: string | null
-  /** For a fork, the identity of the original saga. It seeds `s.id()` and `s.random()`. */
+  /**
+   * If this saga is a fork, the identity of the original saga. `s.id()` and `s.random()` use it as a seed.
+   */
   readonly continues: string | null
 }
 
@@ -161,7 +167,8 @@ export function newIncarnation(): number {
 }
 
 /**
- * Deterministic, so that a child keeps its idempotency keys if the store loses it and it is started again.
+ * Derives a child saga's `incarnation` from its parent instead of choosing a random number. If the store
+ * loses the child and the parent starts it again, the child then has the same idempotency keys.
  */
 export function incarnationOfChild(parentIncarnation: number, id: string): number {
   return createHash('sha256').update(sagaIdentity(id, parentIncarnation)).digest().readUIntBE(0, 6)

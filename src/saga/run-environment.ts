@@ -22,14 +22,14 @@ export interface RunEnvironment {
   readonly dry: boolean
   /** Returns the current time on the store's clock. */
   nowMs(): number
-  /** Raises the partition's epoch beyond `above`, if this runner still holds the partition. */
+  /** Raises the partition's epoch to a value greater than `above`, if this runner still holds the lease. */
   raiseEpoch(above: bigint): Promise<void>
-  /** Called when the run has left memory. The saga itself may continue. */
+  /** Called when the saga has left memory. The saga has not necessarily ended: it can resume later. */
   onOver(run: SagaRun, ended: SagaEnd | undefined): void
-  /** Called when the run leaves memory while the saga's row may still be marked as held. */
+  /** Called when the saga leaves memory but the store might still mark it as held by this runner. */
   onDropped(): void
   /** Called when all calls of the run start waiting, and again when a call becomes active. */
   onIdle(run: SagaRun, idle: boolean): void
-  /** Statements for the transaction in which the saga leaves memory. */
+  /** Returns extra statements for the transaction that parks the saga, ends it, or marks it as stuck. */
   statementsOnLeaving(run: SagaRun, state: SagaState): NamedStatements
 }

@@ -31,15 +31,15 @@ export interface SagaRunnerOptions {
    * `ttlMs` + 1 s + `pollMs`.
    */
   readonly ttlMs?: number | undefined
-  /** A label, shown in `holdfast status`. Default: host and process id. */
+  /** A label for this runner, shown in `holdfast status`. Default: the host name and the process id. */
   readonly owner?: string | undefined
   /** A waiting saga is parked (removed from memory) after this time. Default 500. */
   readonly parkAfterMs?: number | undefined
-  /** How long an aborted step may take to end before its outcome counts as unknown. Default 5,000. */
+  /** How long to wait for an aborted step to end. After that, its outcome is unknown. Default 5,000. */
   readonly abandonMs?: number | undefined
-  /** Sagas that start on a schedule. Each tick starts one saga, however many processes run. */
+  /** Sagas that start on a schedule. One saga starts per scheduled time, even if there are many runners. */
   readonly recurring?: readonly Recurring[] | undefined
-  /** Ended sagas are deleted after this time. Default: 30 days; `false`: never. */
+  /** Ended sagas are deleted after this time (default 30 days). Pass `false` to keep them forever. */
   readonly retentionMs?: number | false | undefined
   /** Replays every saga after each call. Use it in tests, to find code that is not deterministic. */
   readonly alwaysReplay?: boolean | undefined

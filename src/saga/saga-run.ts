@@ -1,7 +1,7 @@
 /**
- * A `SagaRun` is one stay of a saga in a runner's memory. A saga can last for months and outlive many
- * processes, so it usually has several runs. Each run executes the code from the start and replays the calls
- * that the journal has recorded.
+ * A `SagaRun` represents a saga from the moment a runner loads it until it leaves the runner's memory. A saga
+ * can last for months and outlive many processes, so it usually has several runs. Each run executes the code
+ * from the start and replays the calls that the journal has recorded.
  *
  * States:
  * - active: at least one call is working. The run counts towards the runner's `concurrency`.
@@ -9,12 +9,12 @@
  *   after `parkAfterMs`.
  * - yielding: the runner is releasing the partition. Active calls finish, no new call begins, and then the
  *   saga is parked.
- * - over: entered through `end`, `park`, `stuck` or `lose`, and never left.
+ * - over: the final state, after a call of `end`, `park`, `stuck` or `lose`.
  *
  * Invariants:
  * - `put` only queues a write. Callers await `durable` before they start an effect.
  * - `end`, `park` and `stuck` write the saga's row before the run leaves memory. `lose` cannot write, so the
- *   runner's sweep or the partition's next holder releases the row.
+ *   runner's periodic cleanup (see loader.ts) or the partition's next holder releases the row.
  * - Once the run has ended, its calls never settle, and the suspended code is garbage-collected. Throwing
  *   would be wrong: the saga's code could catch the error and take a path that no replay takes.
  *
@@ -264,7 +264,10 @@ export class SagaRun {
     return this.#activity.quiet()
   }
 
-  /** Remembers the attempt, in case this run loses its lease before the result is durable. */
+  /**
+   * Keeps the attempt's promise. If the lease is lost before the result is durable and this process loads the
+   * saga again, the result can still be used.
+   */
   trackAttempt(position: string, attempt: Promise<unknown>): void {
     this.#attempts.set(position, attempt)
     attempt.catch(() => {
@@ -276,7 +279,7 @@ export class SagaRun {
    * Tracks an attempt that ignores its abort signal, so that the undo is repeated if the attempt ends late.
    */
   abandon(position: string, running: Promise<unknown>): void {
-    this.env.log.warn('an attempt ignores its signal', {
+    this.env.log.warn('an attempt of a step ignores its abort signal and is still running', {
       saga: this.id,
       step: this.calls.get(position)?.step,
     })
@@ -311,7 +314,10 @@ export class SagaRun {
     if (this.idle && !this.#over) void this.park(this.env.nowMs())
   }
 
-  /** Resolves if a new call may begin. Never settles if the run has ended, is yielding or is a dry run. */
+  /**
+   * Resolves if a new call is allowed to begin. Never settles if the run has ended, if the saga is about to
+   * be parked, or in a dry run.
+   */
   async mayBegin(): Promise<void> {
     if (this.#over || this.env.dry) await never()
     if (!this.#yielding) return
@@ -319,7 +325,7 @@ export class SagaRun {
     await never()
   }
 
-  /** Parks the saga and returns true if the run is yielding. Called between compensations. */
+  /** If the saga was asked to stop (see `yield`), parks it and returns true. Called between compensations. */
   parkIfYielding(): boolean {
     if (!this.#yielding || this.env.alwaysReplay) return false
     void this.park(this.env.nowMs())
@@ -328,7 +334,7 @@ export class SagaRun {
 
   // --- how a run ends --------------------------------------------------------------------------------------
 
-  /** Writes the saga's own row. The run leaves memory only after that. */
+  /** Writes `change` to the saga's row, and removes the saga from memory after the commit. */
   async #leaveWith(change: SagaChange, ended: SagaEnd | undefined): Promise<boolean> {
     this.#stop()
     try {
@@ -396,7 +402,10 @@ export class SagaRun {
     if (isWritten) this.env.log.error('saga is stuck', { saga: this.id, reason: reason.message })
   }
 
-  /** Marks the saga as stuck after a rejected write. Needs a new writer: the old one rejects all writes. */
+  /**
+   * Marks the saga as stuck after the journal has rejected a write. Uses a new writer, because the old writer
+   * now rejects all writes.
+   */
   async #writeStuck(record: ErrorRecord): Promise<void> {
     const reason = JSON.stringify(record)
     const writes = this.env.journal.writer(this.author).pending()
@@ -469,7 +478,10 @@ export class SagaRun {
     this.#activity.wake()
   }
 
-  /** Disables cancellation and clears the park timer. Called when the code or the run has ended. */
+  /**
+   * Disables cancellation and clears the park timer. Called when the saga's function has ended or the saga
+   * leaves memory.
+   */
   disarm(): void {
     this.cancellation.disable()
     clearTimeout(this.#parkTimer)
@@ -483,7 +495,9 @@ export class SagaRun {
     if (writes.start === undefined) writes.change = this.#change({ reason: cause.error.message })
   }
 
-  /** Records the decision to confirm. Like a pivot, this decision rules out cancellation. */
+  /**
+   * Records the decision to confirm the try-confirm-cancel calls. After that, the saga cannot be cancelled.
+   */
   decideToConfirm(): void {
     if (this.cancellation.pivotPassed) return
     this.cancellation.endPivot(true)

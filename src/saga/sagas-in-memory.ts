@@ -13,7 +13,7 @@ export class SagasInMemory {
   readonly #concurrency: number
   #active = 0
   #onRemoved: (() => void)[] = []
-  /** True if due sagas may be waiting in the store because the runner had no capacity. */
+  /** True if the store may contain due sagas that the runner has not loaded because it had no capacity. */
   isBehind = false
   readonly counts = { completed: 0, failed: 0, cancelled: 0, stuck: 0 }
 
@@ -62,7 +62,10 @@ export class SagasInMemory {
     this.#active += idle ? -1 : 1
   }
 
-  /** Removes a run, or returns false if it is already gone. `ended` is undefined for a parked or lost run. */
+  /**
+   * Removes a saga from memory. Returns false if it was already removed. `ended` is undefined if the saga was
+   * parked or dropped, for example because the runner lost its lease.
+   */
   remove(run: SagaRun, ended: SagaEnd | undefined): boolean {
     const held = this.#held.get(run.id)
     if (held?.run !== run) return false

@@ -4,7 +4,10 @@ import { sql } from '../store/sql.ts'
 import type { Transaction } from '../store/transaction.ts'
 
 export interface Signal {
-  /** Orders the signals. Use `key` to identify a signal, because a restored store reuses numbers. */
+  /**
+   * The sequence number, which defines the order of signals. Use `key` to identify a signal, because a store
+   * that was restored from a backup reuses numbers.
+   */
   readonly number: number
   readonly key: string
   readonly name: string
@@ -20,7 +23,10 @@ export async function insertSignal(
   tx: Transaction,
   signal: {
     readonly sagaId: string
-    /** If set, only this incarnation receives the signal, not a later saga with the same id. */
+    /**
+     * If set, the saga must also have this `incarnation` number. A later saga that reuses the id then does
+     * not receive the signal.
+     */
     readonly incarnation?: number
     readonly name: string
     readonly id?: string

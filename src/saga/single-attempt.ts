@@ -17,7 +17,7 @@ export interface AttemptContext {
   readonly key: string
   /** The epoch of the runner's lease. Attempts made after a takeover have a higher epoch. */
   readonly epoch: bigint
-  /** 1 for the first attempt. */
+  /** The number of this attempt, starting at 1. */
   readonly attempt: number
   readonly signal: AbortSignal
 }
@@ -104,7 +104,7 @@ export async function attemptOnce<T>(
 /** The attempt was aborted, so its outcome is unknown. */
 export class AbortedError extends Error {
   override readonly cause: unknown
-  /** The attempt itself, if it ignores its signal and still runs. */
+  /** The attempt's promise. Set only if the attempt ignores its abort signal and is still running. */
   readonly running: Promise<unknown> | undefined
 
   constructor(cause: unknown, running: Promise<unknown> | undefined) {

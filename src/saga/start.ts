@@ -109,7 +109,7 @@ export function prepareStart<Input>(
 /**
  * Starts a saga in the caller's transaction. If a local runner has capacity, the row is inserted as held by
  * that runner, and the saga begins right after the commit. If the after-commit hook never runs, the runner's
- * sweep finds the row and releases it.
+ * periodic cleanup finds the row and releases it.
  */
 export function* startSteps(tx: Transaction, row: NewSaga): Steps<void> {
   const guard = tx.joined ? undefined : roomFor(tx.store, row)
@@ -141,9 +141,9 @@ export function startSync(tx: SyncTransaction, row: NewSaga): void {
 }
 
 /**
- * Starts a saga outside a caller's transaction. If a local runner holds one of its partitions, the start
- * joins the journal's next commit, so that thousands of starts need few commits. Otherwise uses a new
- * transaction.
+ * Starts a saga outside a caller's transaction. If a local runner holds a partition of this saga definition,
+ * the start becomes part of the journal's next commit, so that thousands of starts need few commits.
+ * Otherwise uses a new transaction.
  */
 export async function startOnStore(store: Store, row: NewSaga): Promise<void> {
   for (const runner of runnersOf(store)) {
@@ -221,7 +221,7 @@ function assertSameSaga(row: NewSaga, found: Existing | undefined): void {
   if (found.name !== row.name)
     throw new HoldfastError('SAGA_ID_TAKEN', {
       sagaId: row.id,
-      reason: `it is a saga "${found.name}", not "${row.name}"`,
+      reason: `the existing saga has the name "${found.name}", not "${row.name}"`,
     })
   if (found.input_hash !== row.inputHash)
     throw new HoldfastError('SAGA_ID_TAKEN', { sagaId: row.id, reason: 'it was started with another input' })

@@ -9,7 +9,8 @@ const AUTO_INCREMENT = {
 }
 
 /**
- * Each priority level moves `poll_at_ms` back by this much, so that one index orders by priority and time.
+ * For each priority level, this amount is subtracted from `poll_at_ms`. A single index on that column then
+ * sorts sagas by priority first and by time second.
  */
 const PRIORITY_MS = '1000000000000'
 
@@ -18,16 +19,18 @@ const PRIORITY_MS = '1000000000000'
  * - `due_at_ms`: the time at which the saga resumes. Null if it waits for an event.
  * - `events`: the number of unread events (signals, cancellations, ended children). Signals do not count
  *   until the saga has `begun`, because they must not start it early.
- * - `held_epoch`: the epoch under which a runner has the saga in memory.
+ * - `held_epoch`: the lease epoch of the runner that has the saga in memory, or null.
  * - `queued`: the saga is due but waits for a free slot under its concurrency limit.
  * - `poll_at_ms`: the time at which a runner must load the saga. Generated from the columns above.
- * - `standing`: the state and what the saga waits for, for operators. It relies on the texts that calls pass to `run.wait`.
- *   Its index has a condition only so that the planner cannot choose it for the statements of runners.
+ * - `standing`: a summary for operators that combines the saga's state with the reason why it waits. For
+ *   example, `running/signal` is a running saga that waits for a signal. An ended saga has only its state,
+ *   such as `completed`. The column's expression depends on the descriptions that calls pass to `run.wait`.
+ *   Its index has a WHERE clause only to keep the query planner from using it for the runners' statements.
  *
  * `saga_call`: one row per call of a saga's code (see `CallRow`).
  * `saga_signal`: the signals sent to sagas.
  * `saga_flow`: one row per concurrency or rate limit, locked while its slots are counted.
- * `saga_schedule`: the last tick of each recurring saga.
+ * `saga_schedule`: the latest scheduled time for which each recurring saga was started.
  */
 export const sagaTables: TableSet = {
   capability: 'saga',

@@ -12,7 +12,7 @@ export const standardSchema = valueThat<StandardSchemaV1<unknown, unknown>>(
   (value) => isSchema('schema', value) === true,
 )
 
-/** The largest input or result, as JSON. */
+/** The maximum size of an input or a result, encoded as JSON. */
 const VALUE_LIMIT_BYTES = 1_048_576
 
 /**
@@ -43,7 +43,10 @@ export function hashValue(text: string | null): string | null {
   return crypto.createHash('sha1').update(ordered).digest('base64url').slice(0, 16)
 }
 
-/** Throws if the value contains a Date. Stops at depth 200 and leaves circular values to `encodeJson`. */
+/**
+ * Throws if the value contains a Date. The search stops at depth 200, so that it also ends for a circular
+ * value, which `encodeJson` rejects later.
+ */
 function refuseDates(subject: string, value: object, path: string, depth: number): void {
   if (value instanceof Date) {
     throw new HoldfastError('PAYLOAD_INVALID', {

@@ -5,9 +5,13 @@ import type { Store } from '../store/store.ts'
 const BATCH = 1_000
 
 /**
- * Wakes sagas whose due time may have been set while the clock was ahead. These are sagas that are due in the
- * future and that were started without a delay, wait for a retry, or have a call dated in the future. If the
- * wait was intended, the replay parks the saga again.
+ * Wakes sagas whose due time might have been set while the clock was ahead. A saga is woken if it is due in
+ * the future and one of these conditions is true:
+ * - It was started without a delay.
+ * - It waits for a retry.
+ * - One of its calls has a start time in the future.
+ *
+ * If the due time was correct, the replay parks the saga again.
  */
 export async function wakeMisdated(store: Store, partition: string): Promise<void> {
   const { dialect, table } = store

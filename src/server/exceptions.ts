@@ -32,9 +32,11 @@ export function exceptionOf(error: unknown): Exceptions {
   if (isHoldfastError(error)) {
     const { code, message } = error
     const outcome = error.outcome === 'not-applied' ? error.outcome : 'unknown'
-    // The original message can name a saga that the server does not offer.
+    // Replace the message, because it can reveal the name of a saga that clients must not see.
     if (code === 'SAGA_ID_TAKEN')
-      return { conflict: { code, message: 'the id belongs to another saga or input' } }
+      return {
+        conflict: { code, message: 'a saga with this id already exists, with a different name or input' },
+      }
     const field = SHOWN.get(code)
     if (field !== undefined)
       return { [field]: { code, outcome, message: firstLine(message.replaceAll('\n', ' ')) } }

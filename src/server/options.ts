@@ -17,9 +17,11 @@ import type { AnySaga } from '../saga/index.ts'
 import { pem, token } from '../thrift/secret-options.ts'
 
 const Options = v.object({
-  /** 0 selects a free port. */
+  /** The port to listen on. Pass 0 to get a free port. */
   port: count(0, 65_535),
-  /** An address other than loopback needs `token`, and `tls` or `allowPlaintext`. */
+  /**
+   * The address to listen on. A non-loopback address requires `token`, and either `tls` or `allowPlaintext`.
+   */
   host: v.optional(storedName(253), '127.0.0.1'),
   token: v.optional(token(16)),
   tls: v.optional(v.object({ cert: pem, key: pem }, 'must be { cert, key }')),
@@ -33,9 +35,12 @@ const Options = v.object({
     ),
     [],
   ),
-  /** Default: locks in the store. */
+  /** The engine that stores the clients' locks. By default, locks are kept in the store. */
   lockEngine: v.optional(objectWith<LockEngine>('a lock engine', 'enqueue', 'renew', 'release')),
-  /** Default: a counter in the store, instance 0 and the public permutation. */
+  /**
+   * The id generator. The default generator keeps its counter in the store, has the instance number 0, and
+   * uses the default permutation keys, which are not secret.
+   */
   ids: v.optional(objectWith<PermutedIds>('an id generator', 'fill', 'next')),
   /** The maximum size of a request. */
   limitBytes: v.optional(count(4_096, 100_000_000), 2_000_000),
@@ -43,7 +48,7 @@ const Options = v.object({
   /** The maximum number of locks that clients hold or wait for through this server. */
   locksMax: v.optional(count(1, 1_000_000), 10_000),
   idleMs: v.optional(durationMs(), 60_000),
-  /** The time that a client has to authenticate, to send one request, and to read one reply. */
+  /** The time limit for each of these client actions: authenticating, sending a request, reading a reply. */
   transferMs: v.optional(durationMs(), 10_000),
   /** The time limit for one call, in addition to its `waitMs`. */
   callMs: v.optional(durationMs({ max: 3_600_000 }), 30_000),

@@ -7,9 +7,9 @@
  * name is not enough to renew or release a lock, and clients cannot affect holders outside Thrift.
  *
  * `sweep` checks the locks that were not renewed through this server within their `ttlMs`. If the engine
- * reports remaining time, the client is renewing at another server. Otherwise `sweep` releases the lock. This
- * is necessary for ZooKeeper, whose locks last as long as the server's session. It also frees the memory that
- * engines keep for each holder.
+ * reports that such a lock has not expired, the client is renewing at another server. Otherwise `sweep`
+ * releases the lock. This is necessary for ZooKeeper, whose locks last as long as the server's session. It
+ * also frees the memory that engines keep for each holder.
  *
  * `renew` postpones the sweep before it calls the engine. In the opposite order, the sweep could release a
  * lock whose renewal had just been confirmed.
@@ -67,7 +67,8 @@ export class RemoteLocks {
       return { ...lock, holder: request.holder, token, validMs: Math.floor(validUntilMs - receivedAtMs) }
     } catch (error) {
       entry.state = 'abandoned'
-      // If the release fails too, throw its error, because the lock may stay held until a sweep succeeds.
+      // If the release fails too, the client receives that error instead, because the lock might stay held
+      // until `sweep` releases it.
       await this.#remove(request)
       throw error
     }
@@ -152,7 +153,8 @@ export class RemoteLocks {
     checkArguments(
       'lock',
       isName('name', name),
-      /^[\w.:@-]{1,100}$/.test(owner) || 'owner must have 1 to 100 letters, digits or characters of _.:@-',
+      /^[\w.:@-]{1,100}$/.test(owner) ||
+        'owner must have 1 to 100 characters, using only letters, digits, "_", ".", ":", "@" and "-"',
       isCount('ttlMs', ttlMs, minMs, Math.min(maxMs, DURATION_MAX_MS)),
     )
     const digest = createHash('sha256').update(`${name}\0${ttlMs}\0${secret}`).digest('hex').slice(0, 32)
@@ -164,7 +166,10 @@ export class RemoteLocks {
   }
 }
 
-/** Returns the label in a holder's name. The hash after it is not trusted; the server recomputes it. */
+/**
+ * Returns the owner from a holder name of the form `owner/hash`. Ignores the hash, because it comes from the
+ * client. The server computes the hash again.
+ */
 function ownerOf({ holder }: WireLock): string {
   return holder.split('/', 1).join('')
 }

@@ -28,7 +28,7 @@ const PROBE_LIMIT_MS = 5_000
 /**
  * Serves sagas, locks and ids as the service `Holdfast` of holdfast.thrift. Resolves when the server is
  * listening. The server's `ready` promise resolves when the store and the lock engine are usable too.
- * @throws CONFIG_INVALID, also if the port is in use
+ * @throws CONFIG_INVALID if an option is invalid or the port is in use
  */
 export async function serveThrift(store: Store, options: ThriftServerOptions): Promise<ThriftServer> {
   checkArguments('serveThrift', isStore(store))
@@ -37,7 +37,10 @@ export async function serveThrift(store: Store, options: ThriftServerOptions): P
   const locks = new RemoteLocks(lockEngine, settings.locksMax)
   let ownIds: PermutedIds | undefined
 
-  /** The default generator is created on first use, because it logs a warning about its public keys. */
+  /**
+   * Returns the id generator. The default generator is created on first use, because it logs a warning that
+   * its permutation keys are not secret.
+   */
   function generator(): PermutedIds {
     if (settings.ids !== undefined) return settings.ids
     ownIds ??= permutedIds({ instance: 0, source: storeCounter(store), log })

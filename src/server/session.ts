@@ -49,7 +49,10 @@ export class ThriftSession {
     return this.state === 'authenticated' ? this.#service.settings.limitBytes : UNAUTHENTICATED_LIMIT_BYTES
   }
 
-  /** @throws THRIFT_MALFORMED before anything has run */
+  /**
+   * Handles one request and returns the encoded reply.
+   * @throws THRIFT_MALFORMED if the request cannot be decoded. No handler has run in that case.
+   */
   async answer(frame: Buffer, signal: AbortSignal): Promise<Buffer> {
     const request = decodeThriftMessage(frame)
     if (request.kind !== KIND.call) throw malformedFrame('it is not a call')
@@ -100,7 +103,7 @@ function reply<Result>(request: Header, method: Method<unknown, Result>, value: 
   return encodeThriftMessage({ ...request, kind: KIND.reply }, method.reply, value)
 }
 
-/** Digests have equal lengths, so the comparison does not reveal the length of the token. */
+/** Hashes a token. All hashes have the same length, so comparing them does not reveal the token's length. */
 function digest(token: string): Buffer {
   return createHash('sha256').update(token).digest()
 }

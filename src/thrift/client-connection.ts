@@ -5,13 +5,13 @@ import { decodeThriftMessage, encodeThriftMessage, KIND, malformedFrame } from '
 import { Frames } from './frames.ts'
 import { applicationException, type Method, type Reply, UNKNOWN_METHOD } from './idl.ts'
 
-/** Certificates and keys are PEM. */
+/** The TLS settings of a Thrift client. Certificates and keys must be in PEM format. */
 export interface ThriftClientTls {
-  /** Default: the certificate authorities that Node trusts. */
+  /** The trusted certificate authorities. Default: the authorities that Node trusts. */
   readonly ca?: string | Buffer | undefined
   readonly cert?: string | Buffer | undefined
   readonly key?: string | Buffer | undefined
-  /** The name that the certificate must have. Default: the host. */
+  /** The name that the server's certificate must contain. Default: the host name. */
   readonly servername?: string | undefined
 }
 
@@ -52,7 +52,10 @@ export class ClientConnection {
       .on('close', () => fail(new Error('the connection was closed')))
   }
 
-  /** Sends a call without a time limit; use `close` to abort it. If it throws, the outcome is unknown. */
+  /**
+   * Sends a call and waits for the reply without a time limit. Use `close` to abort the call. If this method
+   * throws, the call's outcome is unknown.
+   */
   async call<Args, Result>(
     method: Method<Args, Result>,
     args: NoInfer<Args>,
@@ -89,7 +92,8 @@ export class ClientConnection {
 
   #receive(chunk: Buffer): void {
     try {
-      if (this.#waiting === undefined) throw malformedFrame('it was not requested')
+      if (this.#waiting === undefined)
+        throw malformedFrame('it arrived while no call was waiting for a reply')
       this.#frames.push(chunk)
       const frame = this.#frames.next(this.#waiting.limitBytes)
       if (frame === undefined) return

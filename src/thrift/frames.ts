@@ -2,7 +2,10 @@ import { malformedFrame } from './binary.ts'
 
 const EMPTY = Buffer.alloc(0)
 
-/** Splits a stream into Thrift frames. Allocates memory for received bytes, not for announced lengths. */
+/**
+ * Splits a stream into Thrift frames. Allocates memory only as bytes arrive, regardless of the length that a
+ * frame's header claims.
+ */
 export class Frames {
   #buffer: Buffer = EMPTY
   #bytes = 0
@@ -15,7 +18,7 @@ export class Frames {
     const bytes = this.#bytes + chunk.length
     if (this.isEmpty) this.#buffer = chunk
     else {
-      // Doubling keeps the cost linear if a frame arrives byte by byte.
+      // Doubling the buffer keeps the copying cost linear, even if a frame arrives byte by byte.
       if (bytes > this.#buffer.length) this.#buffer = Buffer.concat([this.#buffer], bytes * 2)
       chunk.copy(this.#buffer, this.#bytes)
     }

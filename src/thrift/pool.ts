@@ -1,9 +1,14 @@
-/** A process-wide pool of idle Thrift connections. They do not prevent the process from exiting. */
+/**
+ * A process-wide pool of idle Thrift connections. Idle connections do not prevent the process from exiting.
+ */
 import { systemClock } from '../core/clock.ts'
 import { type Alarm, after } from '../core/timer.ts'
 import { ClientConnection, type ThriftAddress } from './client-connection.ts'
 
-/** Must be less than 3 seconds, after which a thriftpy2 server closes an idle connection by default. */
+/**
+ * How long an idle connection is kept. It must be less than 3 seconds, because a thriftpy2 server closes idle
+ * connections after that time by default.
+ */
 const IDLE_MS = 2_000
 /** The maximum number of idle connections per address. */
 const IDLE_MAX = 100
@@ -42,7 +47,7 @@ export function returnConnection(address: ThriftAddress, connection: ClientConne
   idle.set(key, entries)
 }
 
-/** Calls with different certificates never share a connection. */
+/** The key includes the TLS settings, so that calls with different certificates never share a connection. */
 function keyOf({ host, port, tls }: ThriftAddress): string {
   return [host, port, ...(tls ? [tls.ca, tls.cert, tls.key, tls.servername] : [])].join('\0')
 }

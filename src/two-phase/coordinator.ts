@@ -13,7 +13,7 @@
  * back, the coordinator could resume and commit the other branches. So recovery first inserts an `abort` row
  * with the same primary key, and only one of the two inserts can succeed. Old `abort` rows are pruned, so the
  * `commit` insert also has a deadline. If the reply to step 3 is lost, the coordinator itself tries to insert
- * an `abort` row, which reveals the decision.
+ * an `abort` row. That insert either aborts the transaction or finds the stored decision.
  *
  * If the log's store is a participant, it does not prepare. The decision is the last statement of its own
  * transaction, which commits after all other branches have prepared (the last resource optimization).
@@ -39,7 +39,10 @@ import { formatGid, newTransactionId } from './gid.ts'
 import type { ResolvedTwoPhase } from './options.ts'
 import type { LogIdentity } from './setup.ts'
 
-/** How long after the transaction's timeout the log still accepts a commit decision, by the log's clock. */
+/**
+ * The decision log accepts a commit decision until this long after the transaction's timeout. The clock of
+ * the log's store measures the time.
+ */
 const DECISION_GRACE_MS = 60_000
 
 /** The limits for looking up a decision after its insert has failed or its reply was lost. */
@@ -82,7 +85,7 @@ export async function runTwoPhase<Result>(
   const failed = deferred<never>()
   const preparing: { member: NamedStore; running: Promise<PreparedWork<void>> }[] = []
   let deciding: Promise<void> | undefined
-  /** The participants that have a prepared branch. A participant that ran no statement has none. */
+  /** The participants that have a prepared transaction. Excludes participants that ran no statement. */
   const preparedNames: string[] = []
 
   const txs: OwnTransaction[] = []
@@ -176,7 +179,10 @@ export async function runTwoPhase<Result>(
     if (hookError !== undefined) throw hookError
   }
 
-  /** Writes the decision if the log is not a participant. A single statement needs no BEGIN or COMMIT. */
+  /**
+   * Writes the commit decision if the store of the decision log is not a participant. This is a single
+   * statement, so it needs no BEGIN or COMMIT.
+   */
   async function decideSeparately(): Promise<void> {
     if (preparedNames.length === 0) return
     await failpoint('two-phase.deciding')
@@ -229,7 +235,10 @@ export async function runTwoPhase<Result>(
     throw new HoldfastError('TWO_PHASE_ABORTED', { id, reason: 'lost' })
   }
 
-  /** Tries to insert an abort. A plain read could miss a commit decision that is still in flight. */
+  /**
+   * Finds out the decision by trying to insert an abort decision. A plain read could miss a commit decision
+   * whose insert is still in flight.
+   */
   async function resolveDecision(): Promise<Decision> {
     const { clock } = logStore
     for (let attempt = 1; ; attempt++) {
@@ -242,7 +251,10 @@ export async function runTwoPhase<Result>(
     }
   }
 
-  /** If a branch cannot commit now, it stays prepared and the decision is kept for recovery. */
+  /**
+   * Commits all prepared branches. If a branch cannot commit now, it stays prepared and the decision is kept
+   * for recovery.
+   */
   async function commitBranches(branches: readonly PreparedWork<void>[]): Promise<void> {
     const ends = await Promise.allSettled(
       branches.map(async (branch) => {
@@ -257,20 +269,26 @@ export async function runTwoPhase<Result>(
         : [],
     )
     for (const { participant, error } of incomplete) {
-      options.log.warn('a participant has not committed yet; recovery will do it', { id, participant, error })
+      options.log.warn('a participant has not committed yet; recovery will commit its transaction', {
+        id,
+        participant,
+        error,
+      })
     }
     if (incomplete.length === 0 && preparedNames.length > 0) context.finished(id)
     const hook = ends.find((end) => end.status === 'rejected' && codeOf(end.reason) === 'AFTER_COMMIT_FAILED')
     if (hook?.status === 'rejected') throw hook.reason
   }
 
-  /** If a branch cannot roll back now, recovery aborts it after `inDoubtMs`. */
+  /**
+   * Rolls back all prepared branches. If a branch cannot roll back now, recovery aborts it after `inDoubtMs`.
+   */
   async function rollBackBranches(branches: readonly PreparedWork<void>[]): Promise<void> {
     await branchFailpoint(branches, 'two-phase.giving-up')
     const ends = await Promise.allSettled(branches.map((branch) => branch.rollback()))
     for (const end of ends) {
       if (end.status === 'rejected')
-        options.log.warn('a participant has not rolled back yet; recovery will do it', {
+        options.log.warn('a participant has not rolled back yet; recovery will roll back its transaction', {
           id,
           error: end.reason,
         })
@@ -292,7 +310,10 @@ async function branchFailpoint(branches: readonly PreparedWork<void>[], name: st
   }
 }
 
-/** Also true if the signal fired after COMMIT was sent, because the store then throws COMMIT_UNKNOWN. */
+/**
+ * Returns whether the error's outcome is unknown. This includes an abort after COMMIT was sent, because the
+ * store then throws COMMIT_UNKNOWN.
+ */
 function isUnknown(error: unknown): boolean {
   return isHoldfastError(error) && error.outcome === 'unknown'
 }
@@ -301,7 +322,10 @@ function codeOf(error: unknown): string | undefined {
   return isHoldfastError(error) ? error.code : undefined
 }
 
-/** Returns whether the decision missed its deadline. Before the timeout, this means that a clock jumped. */
+/**
+ * Returns whether the commit decision missed its deadline. If this happens before the transaction's timeout
+ * has passed, a clock must have jumped.
+ */
 export function isLateDecision(error: unknown): boolean {
   return isHoldfastError(error, 'TWO_PHASE_ABORTED') && error.details.reason === 'late'
 }

@@ -55,14 +55,17 @@ export async function ensureLogId(store: Store, name: string): Promise<{ id: str
 
 const COLUMNS = ['id', 'log', 'decision', 'participants', 'decided_by', 'decided_at_ms']
 
-/** The SELECT also forces a durable commit, because participants act on the decision immediately. */
+/**
+ * Returns a SELECT that produces the decision's row. The SELECT also forces a durable commit, because
+ * participants act on the decision immediately.
+ */
 function decisionRow(store: Store, decision: Decision, row: NewDecision, atMs: Sql): Sql {
   const { id, log, participants, decidedBy } = row
   return sql`select ${id}, ${log}, ${decision}, ${JSON.stringify(participants)}, ${decidedBy}, ${atMs}
     from (select ${store.dialect.forceDurableCommit} as durable) as setting where coalesce(setting.durable, 'on') <> ''`
 }
 
-/** A commit decision. `notAfterMs` is its deadline, by the log's clock. */
+/** A commit decision. `notAfterMs` is its deadline, measured by the clock of the decision log's store. */
 export interface CommitDecision extends NewDecision {
   readonly notAfterMs: number
 }
@@ -122,12 +125,12 @@ export async function decideAbort(
         if (decision !== undefined) return { decision, first: false }
       }
     },
-    // At stricter levels, the read would not see a row that was committed while the insert waited.
+    // At stricter isolation levels, the read would not see a row that was committed while the insert waited.
     { isolation: 'read-committed', timeoutMs, urgent: true, ...(signal && { signal }) },
   )
 }
 
-/** The limits for one request to the log. */
+/** The limits for one request to the decision log. */
 interface LogRequestLimits {
   readonly timeoutMs?: number | undefined
   readonly signal?: AbortSignal | undefined
@@ -208,7 +211,10 @@ export async function deleteDecisions(
   )
 }
 
-/** Deletes finished decisions older than `windowMs`. By then, the coordinator's deadline has passed. */
+/**
+ * Deletes finished decisions older than `windowMs`. This is safe, because the deadline for inserting a commit
+ * decision has passed by then.
+ */
 export async function pruneDecisions(
   store: Store,
   log: string,

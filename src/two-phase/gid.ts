@@ -22,7 +22,7 @@ export function parseGid(text: string): Gid | undefined {
   return { log, id, participant }
 }
 
-/** Returns the prefix that all gids of one log share. */
+/** Returns the prefix that all global transaction ids of one decision log share. */
 export function gidPrefix(log: string): string {
   return `holdfast:${log}:`
 }
@@ -31,7 +31,10 @@ export function newLogId(): string {
   return randomBytes(8).toString('hex')
 }
 
-/** Returns a random id. With `attemptOf`, the first half is its hash, so `takeOver` can find the id. */
+/**
+ * Returns a random transaction id. If `attemptOf` is given, the first half of the id is a hash of
+ * `attemptOf`, so that `takeOver` can find the transaction.
+ */
 export function newTransactionId(attemptOf?: string): string {
   // randomUUID is faster than randomBytes, because Node caches random bytes for it.
   const digits = randomUUID().replaceAll('-', '')

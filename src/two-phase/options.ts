@@ -24,16 +24,18 @@ export interface TwoPhaseOptions<
 > {
   /**
    * The stores that can take part, by name. Recovery depends on the names, so use the same names in every
-   * process and do not change them. A store that cannot prepare transactions (SQLite) must be the log.
+   * process and do not change them. A store that cannot prepare transactions (SQLite) can take part only if
+   * it also holds the decision log.
    */
   readonly participants: Participants
-  /** Distinguishes decision logs that share a database. Default `default`. */
+  /** Distinguishes decision logs that share a database. The default name is "default". */
   readonly name?: string
   /** A label that is stored with each decision, such as host and process id. Default: a random UUID. */
   readonly owner?: string
   /**
    * How long recovery keeps finished decisions. It must exceed the longest `timeoutMs` by more than a minute.
-   * A coordinator deletes its own finished decisions without this delay. Default 7 days, at least one hour.
+   * A coordinator deletes its own finished decisions without this delay. The default is 7 days, and the
+   * minimum is one hour.
    */
   readonly windowMs?: number
   readonly log?: Logger

@@ -7,7 +7,7 @@ const CHECK_TIMEOUT_MS = 5_000
 
 export interface LogIdentity {
   readonly id: string
-  /** The log's clock minus the local clock, measured when the log was opened. */
+  /** The clock of the decision log's store minus the local clock, measured when the log was opened. */
   readonly clockDifferenceMs: number
 }
 

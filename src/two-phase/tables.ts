@@ -3,9 +3,9 @@ import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
 /**
- * The decision log. `two_phase_log` stores the id of each log, which is part of every gid. `two_phase` stores
- * the decisions; its primary key allows only one decision per transaction. `finished_at_ms` stays null until
- * all participants are known to have applied the decision.
+ * The decision log. `two_phase_log` stores the id of each log, which is part of the global id of every
+ * prepared transaction. `two_phase` stores the decisions; its primary key allows only one decision per
+ * transaction. `finished_at_ms` stays null until all participants are known to have applied the decision.
  */
 export const twoPhaseTables: TableSet = {
   capability: 'two-phase',

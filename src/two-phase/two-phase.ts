@@ -56,7 +56,8 @@ export interface TwoPhase extends AsyncDisposable {
    * The commits are not simultaneous: a reader can see the changes in one store before those in another.
    * `work` receives the transactions in the order of `stores`, and runs at most `1 + retries` times.
    * @throws TWO_PHASE_SETUP before any transaction starts
-   * @throws TWO_PHASE_ABORTED if the commit decision was not stored, for example because recovery was first
+   * @throws TWO_PHASE_ABORTED if the commit decision was not stored, for example because recovery had already
+   * aborted the transaction
    * @throws TWO_PHASE_IN_DOUBT (outcome `unknown`) if the log became unreachable during the decision
    */
   <const Stores extends readonly Store[], Result>(
@@ -98,7 +99,7 @@ export interface TwoPhase extends AsyncDisposable {
   close(): Promise<void>
 }
 
-/** The minimum interval between two prunings of old decisions. */
+/** Old decisions are pruned at most once in this interval. */
 const PRUNE_EVERY_MS = 600_000
 
 /**
@@ -125,7 +126,7 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
   let opening: Promise<LogIdentity> | undefined
   let prunedAtMs = Number.NEGATIVE_INFINITY
 
-  /** Opens the log and caches the result. A failure is not cached. */
+  /** Opens the decision log and caches the result. A failure is not cached. */
   function identity(): Promise<LogIdentity> {
     opening ??= openLog(log, options.name).catch((error: unknown) => {
       opening = undefined
@@ -190,7 +191,8 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
   }
 
   function nameStores(stores: readonly Store[]): NamedStore[] {
-    // The log needs no participant name, because it never has a prepared branch for recovery to find.
+    // The store of the decision log needs no participant name. Recovery uses the names to find prepared
+    // transactions, and this store never prepares.
     const members = stores.map((store) => ({
       store,
       name: names.get(store) ?? (store === log ? '' : undefined),
@@ -223,7 +225,7 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
   async function takeOver(given: TakeOverOptions): Promise<RecoveryReport> {
     resolveOptions('takeOver', takeOverSchema, given)
     const { stores, attemptOf, ...limits } = given
-    // Skip the log, which never has prepared branches.
+    // Skip the store of the decision log, which never prepares a transaction.
     const members = nameStores(stores).filter(({ store }) => store !== log)
     const own = Object.fromEntries(members.map(({ name, store }) => [name, store]))
     return recover({ ...(await context({ ...limits, inDoubtMs: 0 })), participants: own, attemptOf })

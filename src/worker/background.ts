@@ -29,11 +29,17 @@ import { FailureLogLimiter } from './failure-log-limiter.ts'
 import type { Health, HealthState } from './health.ts'
 
 export interface Background extends AsyncDisposable {
-  /** Resolves when the part first works. Stays pending during retries. Rejects if the part ends first. */
+  /**
+   * Resolves when this worker reaches the state `working` for the first time. Stays pending while the
+   * start-up is retried. Rejects if the worker stops or fails before that.
+   */
   readonly ready: Promise<void>
-  /** Resolves after `stop`. Rejects if the part fails with an error that a retry cannot fix. */
+  /** Resolves after `stop`. Rejects if the worker fails with an error that a retry cannot fix. */
   readonly done: Promise<void>
-  /** Starts a part that was created with `autostart: false`. Does nothing if it has started or stopped. */
+  /**
+   * Starts a worker that was created with `autostart: false`. Does nothing if the worker was already started
+   * or stopped.
+   */
   start(): void
   health(): Health
   /**
@@ -44,27 +50,27 @@ export interface Background extends AsyncDisposable {
 }
 
 interface BackgroundOptions {
-  /** The subject of log lines, such as "relay". */
+  /** The worker's name in log messages, such as "relay". */
   readonly name: string
-  /** Added to each log line. */
+  /** Fields that are added to each log line. */
   readonly fields?: LogFields
   readonly clock: Clock
   readonly log: Log
   /** The `drainMs` that `stop` uses by default. */
   readonly drainMs: number
   readonly autostart?: boolean | undefined
-  /** Aborting this signal stops the part. */
+  /** Aborting this signal stops the worker. */
   readonly signal?: AbortSignal | undefined
 }
 
-/** The signals, clock and log of a running part. */
+/** The abort signals, clock and log of a running background worker. */
 export interface Life {
-  /** Aborts when the part must stop accepting new work. */
+  /** Aborts when the worker must stop accepting new work. */
   readonly stopping: AbortSignal
-  /** Aborts when the part must cancel its work in flight. */
+  /** Aborts when the worker must cancel its work in flight. */
   readonly aborting: AbortSignal
   readonly clock: Clock
-  /** Adds the fields of the part to each line. */
+  /** A log that adds `BackgroundOptions.fields` to each line. */
   readonly log: Log
   /** Reports that startup is complete. `ready` resolves as soon as no activity is failing. */
   started(): void
@@ -78,7 +84,7 @@ export interface Life {
 }
 
 export interface Activity {
-  /** Failures since the last success. */
+  /** The number of failures since the last success. */
   readonly failures: number
   succeeded(): void
   /** Records a failure and logs it with `fields`. Returns the milliseconds to wait before retrying. */

@@ -21,7 +21,7 @@ export class FailureLogLimiter {
     return true
   }
 
-  /** Returns whether to log the recovery. Only a logged failure needs a recovery line. */
+  /** Returns whether to log that the activity works again. True only if its failure was logged. */
   recovered(): boolean {
     const shouldLog = this.#isLastLineWarning
     this.#isLastLineWarning = false

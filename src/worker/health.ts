@@ -1,5 +1,6 @@
 /**
- * - `starting`: the part has not worked yet, for example because the database is unavailable.
+ * The state of a background part, such as a relay or a consumer:
+ * - `starting`: the part has not completed its start-up yet, for example because the database is unavailable.
  * - `working`: the part is processing work, or is idle and ready.
  * - `waiting`: the part worked earlier, and is now retrying after a failure.
  * - `failed`: the part has ended with an error that a retry cannot fix.
@@ -9,7 +10,7 @@ export type HealthState = 'starting' | 'working' | 'waiting' | 'failed' | 'stopp
 
 export interface Health {
   readonly state: HealthState
-  /** The time at which the part entered this state. */
+  /** The time at which the background part entered this state. */
   readonly since: Date
   readonly lastSuccess: Date | undefined
   /** The code and message of the last failure. Remains set after the part has recovered. */

@@ -2,8 +2,8 @@ import { setMaxListeners } from 'node:events'
 import type { Life } from './background.ts'
 
 /**
- * Runs the tasks of one background part concurrently. If a task throws, the other tasks are aborted without
- * draining. Always waits until all tasks have ended.
+ * Runs the tasks of one background part concurrently. If a task throws, the other tasks are aborted
+ * immediately. Always waits until all tasks have ended.
  * @throws the first error
  */
 export async function runTogether(

@@ -160,7 +160,7 @@ describe.each(stores)('ids and names on $name', ({ open }) => {
       })
     })
     await using _runner = await startRunner(store, [nested])
-    await expect(nested.run(store, undefined)).rejects.toThrow('inside the work of a step')
+    await expect(nested.run(store, undefined)).rejects.toThrow('inside the callback of a step')
     expect(ids[1]).toBe(ids[2])
   })
 

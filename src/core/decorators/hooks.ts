@@ -1,4 +1,7 @@
-/** Node's module loader hooks. They need their own file, because Node before 22.15 runs them in a thread. */
+/**
+ * Node's module loader hooks. They need their own file, because Node before 22.15 runs them in a separate
+ * thread.
+ */
 import { fileURLToPath } from 'node:url'
 import { compileDecorated, formatOf } from './compile.ts'
 

@@ -7,7 +7,7 @@ type Any = any
 
 let registered = false
 
-/** Makes this thread compile files that use decorators with TypeScript. Call it after registering `tsx`. */
+/** Makes this thread use the TypeScript compiler for files with decorators. Register `tsx` first. */
 export function registerDecorators(): void {
   if (registered) return
   registered = true

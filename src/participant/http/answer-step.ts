@@ -40,7 +40,7 @@ export interface HttpStep<Input = unknown> {
   readonly limitBytes?: number
   /** The time limit for the transaction. Default 10,000. */
   readonly timeoutMs?: number
-  /** Receives the causes of 5xx responses, which the caller does not see. */
+  /** Logs the errors that cause 5xx responses. The responses do not reveal these errors to the caller. */
   readonly log?: Logger
 }
 

@@ -113,7 +113,7 @@ function unanswered(subject: string, url: string | URL, cause: unknown): Error {
   const reason = ((cause as Error).cause ?? cause) as Error & { code?: unknown; syscall?: unknown }
   const isUnavailable = NOT_CONNECTED.has(reason.code)
   const text = reason.message || String(reason.code ?? reason.name)
-  // A host can also become unreachable after the request was sent.
+  // The same codes can occur after the request was sent. The failed system call is then a read or a write.
   const isUnsent = isUnavailable && reason.syscall !== 'read' && reason.syscall !== 'write'
   return new HoldfastError(
     'STEP_UNANSWERED',
@@ -139,7 +139,10 @@ async function readText(response: Response, limitBytes: number): Promise<string>
   return Buffer.concat(chunks).toString('utf8')
 }
 
-/** Converts an error response to an error. A code in the body counts only if it matches the HTTP status. */
+/**
+ * Converts an error response to an error. The error code in the body is trusted only if it matches the HTTP
+ * status.
+ */
 function errorOf(
   subject: string,
   url: string | URL,

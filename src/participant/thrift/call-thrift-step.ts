@@ -62,7 +62,8 @@ export async function callThriftStep<Result = unknown>(
   const { resultJson, repeated } = reply.success
   const kind = repeated ? 'repeated' : 'done'
   try {
-    // A compensation must not fail because of a result that the saga does not use.
+    // Parse the result of `undo`, `confirm` and `cancel` without further checks. These phases must not fail
+    // because of a result that the saga does not use.
     if (!isForward(resolved.phase)) return { kind, result: JSON.parse(resultJson) ?? undefined }
     const result = parseExactJson('result', resultJson)
     if (options.schema === undefined) return { kind, result: (result ?? undefined) as Result | undefined }
@@ -98,7 +99,8 @@ async function send(
     if (!isSent) throwIfAborted(signal)
     const { code, message } = (cause ?? {}) as { code?: string; message?: string }
     const reason = `no answer from ${target.label}: ${message || code || 'aborted'}`
-    // An error without a code is a timeout. Waiting does not fix other errors, such as a wrong certificate.
+    // The participant counts as unavailable only if it was unreachable or connecting timed out (a timeout has
+    // no code). Waiting would not fix other errors, such as a wrong certificate.
     const isUnavailable = !isSent && (code === undefined || UNREACHABLE_CODES.has(code))
     throw new HoldfastError(
       'STEP_UNANSWERED',

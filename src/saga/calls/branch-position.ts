@@ -7,7 +7,7 @@ import { type CallKind, type CallRow, STAGE } from '../rows.ts'
 import type { SagaRun } from '../saga-run.ts'
 import { runningStep } from '../single-attempt.ts'
 
-/** One call of a saga's code. */
+/** One call that a saga's code makes, such as `s.step(…)`, with its position in the journal. */
 export interface PositionedCall {
   readonly kind: CallKind
   readonly step: string
@@ -23,11 +23,14 @@ const NAME_MAX = 100
 const CALLS_MAX = 10_000
 
 interface BranchPositionOptions {
-  /** Empty for the saga itself, `book/flight/` for a branch. */
+  /** The path of the branch, such as `book/flight/`. Empty for code outside any branch. */
   readonly path: string
-  /** Aborts when the branch is closed. Recorded calls still return their results, but no new call begins. */
+  /**
+   * Aborts when the branch must stop. After that, recorded calls still return their results, but no new call
+   * begins.
+   */
   readonly signal: AbortSignal
-  /** The pivot has been passed. */
+  /** True if the saga has passed its pivot. */
   readonly forward: boolean
   readonly lastMs: number
 }
@@ -109,22 +112,24 @@ export class BranchPosition {
     if (runningStep.getStore()?.saga === this.run.identity)
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `"${name}"`,
-        problems: ['it is called inside the work of a step; call it before or after the step'],
+        problems: [
+          'this call is not allowed inside the callback of a step; move it before or after the step',
+        ],
       })
     if (this.#closed === 'pivot') throw new HoldfastError('PIVOT_PASSED', { step: name })
     if (this.#closed === 'ended')
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `"${name}"`,
-        problems: ['the code of the saga has ended'],
+        problems: ['this call was made after the saga function had ended'],
       })
   }
 
-  /** @throws CONFIG_INVALID in a branch, because the call concerns the whole saga */
+  /** @throws CONFIG_INVALID if a call that affects the whole saga is made inside `s.all` or `s.race` */
   assertRoot(kind: string, name: string): void {
     if (this.path !== '')
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `${kind} "${name}"`,
-        problems: ['call it on the saga itself, not on a branch'],
+        problems: ['this call is not allowed inside a branch of s.all or s.race'],
       })
   }
 
@@ -141,12 +146,15 @@ export class BranchPosition {
     const same = row.kind === call.kind && row.step === call.step
     if (same && row.idsDrawn === call.idsDrawn) return true
     const drawn = ({ kind, step, idsDrawn }: PositionedCall | CallRow): string =>
-      `${kind} "${step}"${same ? ` after ${idsDrawn} ids or random numbers` : ''}`
+      `${kind} "${step}"${same ? ` after generating ${idsDrawn} ids or random numbers` : ''}`
     this.#changed(call, drawn(row), drawn(call))
     return false
   }
 
-  /** Returns true unless the input differs from the recorded input. If it differs, the saga becomes stuck. */
+  /**
+   * Returns true if the call is new or has the same input as the recorded call. Otherwise marks the saga as
+   * stuck and returns false.
+   */
   isSameInput(call: PositionedCall, hash: string | null): boolean {
     const { row } = call
     if (row === undefined || row.inputHash === hash) return true
@@ -222,7 +230,10 @@ export class BranchPosition {
     return true
   }
 
-  /** True if the journal has a call at or after this position, which means that older code has passed it. */
+  /**
+   * True if the journal has a call at or after the current position. In that case, the saga has already
+   * passed this point with an older version of its code.
+   */
   #isReplayed(): boolean {
     for (const { position } of this.run.calls) {
       if (!position.startsWith(this.path)) continue

@@ -1,6 +1,6 @@
 /**
- * `s.all` and `s.race`. Branches run concurrently, and each branch numbers its calls separately, so a replay
- * does not depend on timing. A *closed* branch has an aborted signal and cannot begin new calls.
+ * Implements `s.all` and `s.race`. Branches run concurrently, and each branch numbers its calls separately,
+ * so a replay does not depend on timing. A *closed* branch has an aborted signal and cannot begin new calls.
  */
 
 import { anySignal } from '../../core/abort.ts'
@@ -19,7 +19,7 @@ type Outcome =
   | { readonly ok: true; readonly value: unknown }
   | { readonly ok: false; readonly error: unknown }
 
-/** Runs all branches. If a branch fails, closes the other branches and throws its error. */
+/** Runs all branches. If a branch fails, aborts the other branches and throws its error. */
 export function callAll(branch: BranchPosition, name: string, branches: Branches): Promise<unknown> {
   return branch.begin('all', name, async (call) => {
     const { outcomes, decider } = await runBranches(branch, call, branches, 'all')
@@ -30,7 +30,7 @@ export function callAll(branch: BranchPosition, name: string, branches: Branches
   })
 }
 
-/** Runs all branches. The first branch to finish wins. The other branches are closed and compensated. */
+/** Runs all branches. The first branch to finish wins. The other branches are aborted and compensated. */
 export function callRace(branch: BranchPosition, name: string, branches: Branches): Promise<unknown> {
   return branch.begin('race', name, async (call) => {
     if (Object.keys(branches).length === 0)
@@ -47,9 +47,9 @@ export function callRace(branch: BranchPosition, name: string, branches: Branche
 }
 
 /**
- * Runs the branches and records the `decider`: the branch that won the race, or that failed first in `all`.
- * The decider is durable before any compensation starts. A replay closes the other branches before it runs
- * them, so it reaches the same decision.
+ * Runs the branches and records the `decider`: the branch that finished first in `s.race`, or failed first in
+ * `s.all`. This record is durable before any compensation starts. A replay aborts the other branches before
+ * it runs their code, so the same branch decides again.
  */
 async function runBranches(
   branch: BranchPosition,
@@ -110,7 +110,7 @@ async function runBranches(
   return { outcomes, decider }
 }
 
-/** The abort reason of a closed branch. */
+/** The reason with which a branch is aborted after another branch has won or failed. */
 class BranchClosedError extends Error {
   override readonly name = 'BranchClosedError'
   constructor(step: string, decider: string, kind: 'all' | 'race') {

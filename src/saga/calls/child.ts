@@ -117,7 +117,7 @@ async function readChild(
       sql`select state, output, reason, ended_at_ms, parent_incarnation from ${store.table('saga')} where id = ${childId}`,
     ),
   )
-  // The child may have ended during the read. That event is delivered only once, so read again.
+  // The child may have ended during the read. The parent is notified only once, so read again now.
   if (run.wakeCount !== wakeCount) return readChild(run, childId, row)
   if (found === undefined || Number(found.parent_incarnation) !== parentOf(run, row).incarnation)
     return 'taken'

@@ -1,5 +1,6 @@
 /**
- * The path of one step, shared by `step`, `transaction`, `twoPhase`, `http`, `thrift`, `tcc` and `pivot`.
+ * Runs one step. This code is shared by `step`, `transaction`, `twoPhase`, `http`, `thrift`, `tcc` and
+ * `pivot`.
  *
  * 1. If the journal already has the outcome, skip to 4. This is a replay.
  * 2. Write the call's row in stage `begun` and wait for the commit. If the effect came first, a crash could
@@ -7,7 +8,8 @@
  * 3. Run attempts, then record the outcome in stage `settled`.
  * 4. Return the result or throw the error. If the outcome is unknown, compensate the call before throwing.
  *
- * A transaction on the journal's store skips 2, because its row commits together with its effect.
+ * A transaction on the store that holds the journal skips point 2, because its row commits together with its
+ * effect.
  */
 import * as v from 'valibot'
 import { failpoint } from '../../core/failpoint.ts'
@@ -37,7 +39,7 @@ interface StepSpec extends Omit<Reversal, 'phase'> {
   readonly close?: (refused: CallRow) => Promise<CallRow>
 }
 
-/** Marks a row that an attempt has written itself. */
+/** The return value of an attempt that has already written the call's row in its own transaction. */
 export class RecordedByAttempt {
   readonly row: CallRow
   constructor(row: CallRow) {
@@ -47,7 +49,7 @@ export class RecordedByAttempt {
 
 export const STEP_TIMEOUT_MS = 60_000
 const ATTEMPTS = 5
-/** At the default maximum delay of 30 s, this many attempts last up to eight hours. */
+/** The default attempt limit of a compensation. With the default delays, the retries last up to 8 hours. */
 export const UNDO_ATTEMPTS = 1_000
 
 const STEP_POLICY = resolvePolicy(undefined, ATTEMPTS)
@@ -85,7 +87,11 @@ export function commonSpec(
   }
 }
 
-/** @throws SAGA_STEP_FAILED if the call failed permanently; the signal's reason if its branch was closed */
+/**
+ * Runs or replays a step, and returns its result.
+ * @throws SAGA_STEP_FAILED if the step failed permanently
+ * @throws the reason of `branch.signal` if the branch was aborted
+ */
 export async function perform(
   branch: BranchPosition,
   call: PositionedCall,
@@ -98,8 +104,8 @@ export async function perform(
   const settled = row.stage === STAGE.begun ? await settle(branch, row, spec) : row
   branch.advanceTime(settled)
   if (settled.outcome === 'done') return decodeSagaValue(settled.result)
-  // Compensate before throwing, because the code may catch the error and use the same seat or account again.
-  // A closed branch is compensated later, as a whole.
+  // Compensate before throwing, because the saga's code might catch the error and use the same resource
+  // again. If the branch was aborted, all its calls are compensated together later.
   if (!branch.signal.aborted && !(await compensate(run, [settled], { includeSucceeded: false })))
     return never()
   throw branch.failure(settled)
@@ -117,11 +123,11 @@ async function recordBegin(
   branch.run.put(row)
   await branch.run.durable()
   if (!branch.signal.aborted) return row
-  // The branch was closed before the first attempt.
+  // The branch was aborted before the first attempt.
   return branch.run.put(settledAs(branch, row, 'refused', branch.signal.reason))
 }
 
-/** Resolves if a new call may begin. Throws the abort reason if the branch is closed. */
+/** Resolves if a new call is allowed to begin. Throws the abort reason if the branch was aborted. */
 export async function mayBegin({ run, signal }: BranchPosition): Promise<void> {
   await run.mayBegin()
   signal.throwIfAborted()
@@ -131,7 +137,8 @@ async function settle(branch: BranchPosition, row: CallRow, spec: StepSpec): Pro
   const { run } = branch
   const { position } = row
   await run.mayBegin()
-  // An operator may have decided to compensate although the pivot had begun.
+  // A pivot normally cannot be aborted. But the branch can already be aborted here, if an operator forced the
+  // saga to compensate after the pivot had begun.
   const isPivot = row.kind === 'pivot' && !branch.signal.aborted
   if (isPivot) run.cancellation.beginPivot()
   const phase: AttemptPhase = row.kind === 'tcc' ? 'try' : 'do'
@@ -149,7 +156,7 @@ async function settle(branch: BranchPosition, row: CallRow, spec: StepSpec): Pro
     if (value instanceof RecordedByAttempt) run.adopt(value.row)
     else run.put({ ...settledAs(branch, current, 'done'), result: value as string | null })
   } else if (!branch.signal.aborted && (branch.forward || (isPivot && attempted.unknown))) {
-    // The call stays open, because an operator decides whether to retry it.
+    // Leave the call unfinished, because an operator decides whether to retry it.
     const error = JSON.stringify(describeThrown(attempted.error))
     const outcome = attempted.unknown ? 'failed' : null
     run.put({ ...current, attempts: current.attempts + 1, outcome, error, dueAtMs: null })
@@ -165,8 +172,8 @@ async function settle(branch: BranchPosition, row: CallRow, spec: StepSpec): Pro
 }
 
 /**
- * Waits up to `abandonMs` for an attempt that an earlier run in this process left in flight, for example
- * after losing its lease. Returns undefined unless such an attempt succeeds.
+ * Waits up to `abandonMs` for an earlier attempt of this call in this process. Such an attempt can exist if
+ * the runner lost its lease and then loaded the saga again. Returns undefined unless that attempt succeeds.
  */
 async function awaitLateAttempt(
   { run }: BranchPosition,
@@ -196,7 +203,10 @@ async function attemptAndEncode(spec: StepSpec, context: AttemptContext, row: Ca
   return value instanceof RecordedByAttempt ? value : encodeStepResult(context.step, value)
 }
 
-/** Encodes a step's result. The step has already run, so an encoding error must lead to its compensation. */
+/**
+ * Encodes a step's result. An encoding error gets the outcome `unknown`, because the step has already run and
+ * must be compensated.
+ */
 export function encodeStepResult(step: string, value: unknown): string | null {
   try {
     return encodeSagaValue(`result of step "${step}"`, value)

@@ -14,8 +14,9 @@ import { commonSpec, encodeStepResult, perform, RecordedByAttempt, settledAs } f
 type Work = (tx: OwnTransaction, context: AttemptContext) => Promise<unknown>
 
 /**
- * Runs a transaction that takes effect exactly once. On the journal's store, it commits together with the
- * call's row. On any other store, a participant barrier detects duplicates.
+ * Runs a transaction that takes effect exactly once. If `store` also holds the saga's journal, the
+ * transaction commits together with the call's row. On any other store, a participant barrier detects
+ * duplicates.
  */
 export function callTransaction(
   branch: BranchPosition,
@@ -85,7 +86,7 @@ async function throughBarrier(
   return result
 }
 
-/** The row was already written by another attempt, so this transaction is rolled back. */
+/** Thrown to roll the transaction back if another attempt has already written the call's row. */
 class Conflict extends Error {}
 
 /**
@@ -106,7 +107,8 @@ async function withRow(
     const earlier = await readCall(run, position)
     if (earlier !== undefined && earlier.stage >= stage) return new RecordedByAttempt(earlier)
   }
-  // Capture the premises before the transaction begins, because its snapshot may not include later writes.
+  // `writeCall` checks that these earlier writes exist. Take the list before the transaction begins, because
+  // the transaction's snapshot might not include writes that commit later.
   const { premises } = run.writer
   try {
     await store.transaction(

@@ -10,9 +10,9 @@ type Work = (txs: readonly OwnTransaction[], context: AttemptContext) => Promise
 
 /**
  * Runs one transaction over several stores. Each attempt is a separate global transaction, but all attempts
- * of a step insert the same barrier row, which commits with the decision. So at most one attempt can commit.
- * A later attempt finds the recorded result and skips the work. An attempt that was paused finds the row when
- * it tries to commit, and rolls back.
+ * of a step insert the same barrier row, which commits together with the commit decision. So at most one
+ * attempt can commit. A later attempt finds the recorded result and skips the work. An attempt that was
+ * paused finds the row when it tries to commit, and rolls back.
  *
  * Each retry first resolves the prepared transactions of earlier attempts, because they still hold row locks.
  */
@@ -47,12 +47,16 @@ export function callTwoPhase(
   })
 }
 
-/** All phases of a step share this label, so that a compensation also resolves late attempts of the step. */
+/**
+ * Returns the key by which `twoPhase.takeOver` finds the attempts of a step. All phases share the key, so
+ * that a compensation also ends the prepared transactions of the step itself.
+ */
 const attemptOf = ({ caller, step }: AttemptContext): string => `${caller}/${step}`
 
 /**
- * Resolves the prepared transactions of earlier attempts. The epoch is checked first, so that a stale runner
- * cannot abort an attempt of the next holder. Unreachable stores are left to two-phase recovery.
+ * Commits or rolls back the transactions that earlier attempts left prepared. The epoch is checked first, so
+ * that a runner that has lost its lease cannot abort an attempt of the new lease holder. If a store is
+ * unreachable, two-phase recovery handles it later.
  */
 async function takeOver(
   barrier: Participant,
@@ -67,7 +71,10 @@ async function takeOver(
   await twoPhase.takeOver({ stores, attemptOf: attemptOf(context), signal })
 }
 
-/** Runs one attempt. The decision store always takes part. It skips PREPARE: its COMMIT is the decision. */
+/**
+ * Runs one attempt. The store of the decision log always takes part. That store skips PREPARE, because its
+ * COMMIT decides the whole transaction.
+ */
 async function decideOnce(
   barrier: Participant,
   twoPhase: TwoPhase,

@@ -22,7 +22,7 @@ def encode_json(subject: str, value: object, limit_bytes: int) -> str:
         raise payload_invalid(subject, "$", "the value contains itself or is nested too deeply") from None
     size = len(text.encode())
     if size > limit_bytes:
-        raise payload_invalid(subject, "$", f"{size} bytes as JSON, the limit is {limit_bytes}")
+        raise payload_invalid(subject, "$", f"the value has {size} bytes as JSON; the limit is {limit_bytes}")
     return text
 
 
