@@ -11,17 +11,17 @@ import {
 } from '../core/option-schemas.ts'
 import type { Message, SubscribeOptions } from './broker.ts'
 
-const Topic = v.object({ topic: storedName() })
-const Group = v.object({ topic: storedName(), group: storedName() })
+const TopicSchema = v.object({ topic: storedName() })
+const GroupSchema = v.object({ topic: storedName(), group: storedName() })
 
 /** Validates options that consist of a topic. Throws CONFIG_INVALID if they are invalid. */
-export function resolveTopicOptions(subject: string, options: unknown): v.InferOutput<typeof Topic> {
-  return resolveOptions(subject, Topic, options)
+export function resolveTopicOptions(subject: string, options: unknown): v.InferOutput<typeof TopicSchema> {
+  return resolveOptions(subject, TopicSchema, options)
 }
 
 /** Validates options that consist of a topic and a group. Throws CONFIG_INVALID if they are invalid. */
-export function resolveGroupOptions(subject: string, options: unknown): v.InferOutput<typeof Group> {
-  return resolveOptions(subject, Group, options)
+export function resolveGroupOptions(subject: string, options: unknown): v.InferOutput<typeof GroupSchema> {
+  return resolveOptions(subject, GroupSchema, options)
 }
 
 /** Returns the schema of an adapter's `prefix` option. `characters` describes `pattern` in error messages. */
@@ -66,16 +66,16 @@ export function checkMessage(message: Message): Check {
     isName('id', id, 1_000),
     isName('topic', topic),
     key === null || key === '' || isName('key', key, 1_000),
-    isText('payload', payload),
+    isStorableText('payload', payload),
     ...Object.entries(headers).flatMap(([name, value]) => [
       isName('a header name', name, 1_000),
-      isText('a header value', value),
+      isStorableText('a header value', value),
     ]),
   ]
   return checks.find((check) => check !== true) ?? true
 }
 
-function isText(name: string, value: unknown): Check {
+function isStorableText(name: string, value: unknown): Check {
   if (typeof value !== 'string') return `${name} must be a string`
   if (value.includes('\0')) return `${name} must not contain a NUL character`
   return value.isWellFormed() || `${name} must not contain an unpaired surrogate`

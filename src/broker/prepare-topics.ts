@@ -26,12 +26,12 @@ export async function prepareTopics<T>(
     topics.map((topic, i): [string, PreparedTopic<T>] => {
       const result = results[i] as PromiseSettledResult<T>
       if (result.status === 'fulfilled') return [topic, { value: result.value }]
-      return [topic, { failure: failureOf(broker, result.reason) }]
+      return [topic, { failure: toPublishFailure(broker, result.reason) }]
     }),
   )
 }
 
-function failureOf(broker: string, error: unknown): PublishResult {
+function toPublishFailure(broker: string, error: unknown): PublishResult {
   if (!isPermanent(error)) return { kind: 'unknown', error }
   return refused(broker, (error as Error).message, { cause: error })
 }

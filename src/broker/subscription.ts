@@ -191,7 +191,7 @@ export class ServerSubscription implements Subscription {
 
   #accept(limit: ByteLimit, message: Message, redelivered: boolean, acknowledge: () => void): void {
     if (this.#ended.signal.aborted || limit.nextPrefetch !== undefined) return
-    const bytes = bytesOf(message)
+    const bytes = messageBytes(message)
     limit.add(bytes)
     if (limit.nextPrefetch !== undefined)
       this.#context.prefetches.set(this.#request.options.topic, limit.nextPrefetch)
@@ -230,7 +230,7 @@ export class ServerSubscription implements Subscription {
   }
 }
 
-function bytesOf({ payload, headers }: Message): number {
+function messageBytes({ payload, headers }: Message): number {
   let bytes = Buffer.byteLength(payload ?? '') // a message from another program may lack a payload
   for (const name in headers) bytes += name.length + String(headers[name]).length
   return bytes

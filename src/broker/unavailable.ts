@@ -6,7 +6,7 @@ import { HoldfastError, isHoldfastError, isPermanent } from '../core/errors.ts'
  */
 export function brokerUnavailable(broker: string, cause: unknown): Error {
   if (isHoldfastError(cause, 'BROKER_UNAVAILABLE') || isPermanent(cause)) return cause as Error
-  const reason = reasonOf(cause)
+  const reason = describeCause(cause)
   return new HoldfastError('BROKER_UNAVAILABLE', { broker, ...(reason !== '' && { reason }) }, { cause })
 }
 
@@ -14,8 +14,8 @@ export function brokerUnavailable(broker: string, cause: unknown): Error {
  * Returns an error's message. If connecting fails for all addresses of a host, Node throws an AggregateError
  * with an empty message, so the inner messages are used.
  */
-function reasonOf(cause: unknown): string {
-  if (cause instanceof AggregateError) return cause.errors.map(reasonOf).join('; ')
+function describeCause(cause: unknown): string {
+  if (cause instanceof AggregateError) return cause.errors.map(describeCause).join('; ')
   if (cause instanceof Error) return cause.message
   return cause === undefined ? '' : String(cause)
 }

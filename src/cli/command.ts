@@ -35,7 +35,7 @@ export interface Command {
   readonly positionals?: readonly string[]
   readonly options: Readonly<Record<string, OptionSpec>>
   readonly examples: readonly Example[]
-  run(given: Given): Promise<Report>
+  run(invocation: Invocation): Promise<Report>
 }
 
 interface Example {
@@ -44,7 +44,7 @@ interface Example {
 }
 
 /** The parsed arguments of a command, with its output streams and environment. */
-export interface Given {
+export interface Invocation {
   readonly values: Readonly<Record<string, string | boolean | undefined>>
   readonly positionals: readonly string[]
   readonly io: Io
@@ -59,11 +59,11 @@ export interface Report {
   readonly data: unknown
 }
 
-export function textValue(given: Given, name: string): string | undefined {
-  const value = given.values[name]
+export function textValue(invocation: Invocation, name: string): string | undefined {
+  const value = invocation.values[name]
   return typeof value === 'string' ? value : undefined
 }
 
-export function hasFlag(given: Given, name: string): boolean {
-  return given.values[name] === true
+export function hasFlag(invocation: Invocation, name: string): boolean {
+  return invocation.values[name] === true
 }

@@ -1,18 +1,18 @@
 import type { Command } from './command.ts'
-import { check } from './commands/check.ts'
+import { checkCommand } from './commands/check.ts'
 import { deadLetterCommands } from './commands/dead-letters.ts'
-import { doctor } from './commands/doctor.ts'
+import { doctorCommand } from './commands/doctor.ts'
 import { fenceCommands } from './commands/fences.ts'
 import { huntCommand } from './commands/hunt.ts'
 import { idCommands } from './commands/id.ts'
 import { lockCommands } from './commands/locks.ts'
 import { migrateCommand } from './commands/migrate.ts'
-import { participantCheck } from './commands/participant.ts'
+import { participantCheckCommand } from './commands/participant.ts'
 import { raceCommand } from './commands/race.ts'
 import { replicaCommands } from './commands/replicas.ts'
 import { sagaCommands } from './commands/sagas.ts'
-import { serve } from './commands/serve.ts'
-import { status } from './commands/status.ts'
+import { serveCommand } from './commands/serve.ts'
+import { statusCommand } from './commands/status.ts'
 import { studioCommand } from './commands/studio.ts'
 import { twoPhaseCommands } from './commands/two-phase.ts'
 
@@ -38,7 +38,7 @@ export const commands: readonly Command[] = [
   migrateCommand,
   huntCommand,
   raceCommand,
-  status,
+  statusCommand,
   studioCommand,
   ...deadLetterCommands,
   ...sagaCommands,
@@ -46,9 +46,9 @@ export const commands: readonly Command[] = [
   ...lockCommands,
   ...fenceCommands,
   ...replicaCommands,
-  participantCheck,
-  serve,
+  participantCheckCommand,
+  serveCommand,
   ...idCommands,
-  check,
-  doctor,
+  checkCommand,
+  doctorCommand,
 ]

@@ -6,7 +6,7 @@ import { sqlite } from '../store/sqlite/index.ts'
 import type { Store } from '../store/store.ts'
 import { allTables } from '../tables/index.ts'
 import { CliError, usageError } from './cli-error.ts'
-import { EXIT, type Given, type OptionSpec, textValue } from './command.ts'
+import { EXIT, type Invocation, type OptionSpec, textValue } from './command.ts'
 import { loadDriver } from './load-driver.ts'
 import { checkInstalledRevisions } from './revisions.ts'
 import { loadSqlite } from './sqlite-driver.ts'
@@ -52,7 +52,7 @@ const CONNECT_MS = 8_000
  * @throws SCHEMA_REVISION if tables are too old or too new for this version, unless `anyRevision` is set
  */
 export async function withStore<T>(
-  given: Given,
+  invocation: Invocation,
   use: (opened: OpenedStore) => Promise<T>,
   {
     create = false,
@@ -60,11 +60,11 @@ export async function withStore<T>(
     poolMax = POOL_MAX,
   }: { create?: boolean; anyRevision?: boolean; poolMax?: number } = {},
 ): Promise<T> {
-  const address = storeAddress(given)
+  const address = storeAddress(invocation)
   const opened =
     address.kind === 'sqlite'
-      ? await openSqlite(address, given, create)
-      : await openPostgres(address, given, poolMax)
+      ? await openSqlite(address, invocation, create)
+      : await openPostgres(address, invocation, poolMax)
   try {
     if (!anyRevision) await checkInstalledRevisions(opened.store, allTables)
     return await use(opened)
@@ -77,9 +77,9 @@ export async function withStore<T>(
 /** Opens an additional PostgreSQL store, such as a two-phase participant. The caller must close it. */
 export async function openStoreAt(
   url: string,
-  given: Given,
+  invocation: Invocation,
 ): Promise<{ store: Store; close(): Promise<void> }> {
-  const opened = await openPostgres({ url }, given)
+  const opened = await openPostgres({ url }, invocation)
   return {
     store: opened.store,
     close: async () => {
@@ -89,19 +89,19 @@ export async function openStoreAt(
 }
 
 /** Returns a store for generating SQL. It has the right dialect and table names, but cannot connect. */
-export function unconnectedStore(given: Given): Store {
+export function unconnectedStore(invocation: Invocation): Store {
   const never = (): never => {
     throw new Error('this store only generates SQL and cannot connect')
   }
-  return storeAddress(given).kind === 'sqlite'
-    ? sqlite({ open: never, ...sqliteNames(given) })
-    : postgres({ connect: never }, postgresNames(given))
+  return storeAddress(invocation).kind === 'sqlite'
+    ? sqlite({ open: never, ...sqliteNames(invocation) })
+    : postgres({ connect: never }, postgresNames(invocation))
 }
 
 /** Parses --store or HOLDFAST_STORE. Its usage errors never contain the password. */
-export function storeAddress(given: Given): StoreAddress {
-  const option = textValue(given, 'store')
-  const text = option ?? given.io.env.HOLDFAST_STORE
+export function storeAddress(invocation: Invocation): StoreAddress {
+  const option = textValue(invocation, 'store')
+  const text = option ?? invocation.io.env.HOLDFAST_STORE
   if (text === undefined || text === '') {
     throw usageError(
       'no store is specified: pass --store sqlite:PATH or --store postgres://…, or set HOLDFAST_STORE',
@@ -122,7 +122,11 @@ export function storeAddress(given: Given): StoreAddress {
   )
 }
 
-async function openSqlite({ path }: { path: string }, given: Given, create: boolean): Promise<OpenedStore> {
+async function openSqlite(
+  { path }: { path: string },
+  invocation: Invocation,
+  create: boolean,
+): Promise<OpenedStore> {
   if (!create && !existsSync(path)) {
     throw new CliError(
       'STORE_UNAVAILABLE',
@@ -132,11 +136,15 @@ async function openSqlite({ path }: { path: string }, given: Given, create: bool
   }
   if (existsSync(path) && !statSync(path).isFile()) throw usageError(`${path} is not a file`)
   const open = await loadSqlite()
-  const store = sqlite({ open: () => open(path), ...sqliteNames(given) })
+  const store = sqlite({ open: () => open(path), ...sqliteNames(invocation) })
   return { kind: 'sqlite', store, path, label: `sqlite:${path}` }
 }
 
-async function openPostgres({ url }: { url: string }, given: Given, max = POOL_MAX): Promise<OpenedStore> {
+async function openPostgres(
+  { url }: { url: string },
+  invocation: Invocation,
+  max = POOL_MAX,
+): Promise<OpenedStore> {
   const { Pool } = await loadPg()
   const pool = new Pool({
     connectionString: url,
@@ -145,7 +153,7 @@ async function openPostgres({ url }: { url: string }, given: Given, max = POOL_M
     application_name: 'holdfast-cli',
   })
   // Prepared statements can fail behind a pooling proxy, and gain little in a short command.
-  const store = postgres(pool, { prepare: false, ...postgresNames(given) })
+  const store = postgres(pool, { prepare: false, ...postgresNames(invocation) })
   return { kind: 'postgres', store, pool, label: withoutPassword(url) }
 }
 
@@ -160,16 +168,16 @@ export function loadPg(): Promise<PgDriver> {
   return loadDriver<PgDriver>('pg', 'PostgreSQL')
 }
 
-function sqliteNames(given: Given): { prefix?: string } {
-  if (textValue(given, 'schema') !== undefined)
+function sqliteNames(invocation: Invocation): { prefix?: string } {
+  if (textValue(invocation, 'schema') !== undefined)
     throw usageError('--schema is for PostgreSQL; SQLite has --prefix')
-  const prefix = textValue(given, 'prefix')
+  const prefix = textValue(invocation, 'prefix')
   return prefix === undefined ? {} : { prefix }
 }
 
-function postgresNames(given: Given): { prefix?: string; schema?: string } {
-  const prefix = textValue(given, 'prefix')
-  const schema = textValue(given, 'schema')
+function postgresNames(invocation: Invocation): { prefix?: string; schema?: string } {
+  const prefix = textValue(invocation, 'prefix')
+  const schema = textValue(invocation, 'schema')
   return { ...(prefix === undefined ? {} : { prefix }), ...(schema === undefined ? {} : { schema }) }
 }
 

@@ -26,13 +26,13 @@ type Parsed =
  * Finds the command that `argv` selects, and parses its arguments.
  * @throws CliError with exit code 64 if the arguments are invalid
  */
-export function parse(argv: readonly string[], commands: readonly Command[]): Parsed {
+export function parseCommandLine(argv: readonly string[], commands: readonly Command[]): Parsed {
   argv = moveCommandFirst(argv, commands)
   const [first, second] = argv
   if (first === undefined) return { kind: 'overview', asked: false }
   if (first === '--version' || first === '-v') return { kind: 'version' }
   if (first === '--help' || first === '-h') return { kind: 'overview', asked: true }
-  if (first === 'help') return parse([...argv.slice(1), '--help'], commands)
+  if (first === 'help') return parseCommandLine([...argv.slice(1), '--help'], commands)
 
   const exact = commands.find((c) => c.name === first)
   const group = commands.filter((c) => c.name.startsWith(`${first} `))
@@ -41,14 +41,14 @@ export function parse(argv: readonly string[], commands: readonly Command[]): Pa
     const asked = second === '--help' || second === '-h'
     if (second !== undefined && !asked) {
       throw usageError(
-        `"${first}" has no command "${second}": choose ${list(group.map((c) => c.name.slice(first.length + 1)))}`,
+        `"${first}" has no command "${second}": choose ${joinWithOr(group.map((c) => c.name.slice(first.length + 1)))}`,
       )
     }
     return { kind: 'overview', group: first, asked }
   }
   if (command === undefined) {
     const names = [...new Set(commands.map((c) => c.name.split(' ')[0] as string))]
-    throw usageError(`there is no command "${first}": choose ${list(names)}, or run "holdfast --help"`)
+    throw usageError(`there is no command "${first}": choose ${joinWithOr(names)}, or run "holdfast --help"`)
   }
   return parseCommand(command, argv.slice(command.name.split(' ').length))
 }
@@ -120,6 +120,6 @@ function describeParseError(message: string): string {
   return `${sentence[0]?.toLowerCase() ?? ''}${sentence.slice(1)}`
 }
 
-function list(names: readonly string[]): string {
+function joinWithOr(names: readonly string[]): string {
   return names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} or ${names.at(-1)}`
 }

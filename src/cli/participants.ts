@@ -1,11 +1,11 @@
 import type { Store } from '../store/store.ts'
 import { usageError } from './cli-error.ts'
-import type { Given } from './command.ts'
+import type { Invocation } from './command.ts'
 import { openStoreAt } from './open-store.ts'
 
 /** Opens the participants that are given as `NAME=postgres://…`, passes them to `use`, and closes them. */
 export async function withParticipants<T>(
-  given: Given,
+  invocation: Invocation,
   participants: readonly string[],
   use: (stores: Record<string, Store>) => Promise<T>,
 ): Promise<T> {
@@ -14,7 +14,7 @@ export async function withParticipants<T>(
   if (twice !== undefined) throw usageError(`participant "${twice.name}" is given twice`)
   const opened: { name: string; store: Store; close(): Promise<void> }[] = []
   try {
-    for (const { name, url } of addresses) opened.push({ name, ...(await openStoreAt(url, given)) })
+    for (const { name, url } of addresses) opened.push({ name, ...(await openStoreAt(url, invocation)) })
     return await use(Object.fromEntries(opened.map(({ name, store }) => [name, store])))
   } finally {
     for (const one of opened) await one.close()

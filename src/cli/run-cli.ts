@@ -3,7 +3,7 @@ import { type Command, EXIT } from './command.ts'
 import { commands } from './commands.ts'
 import { commandHelp, overview } from './help.ts'
 import type { Io } from './io.ts'
-import { parse } from './parse.ts'
+import { parseCommandLine } from './parse.ts'
 import { printCommandError, toJson } from './print-error.ts'
 import { escaping, terminalText } from './terminal-text.ts'
 
@@ -20,7 +20,7 @@ export async function runCli(
   const own = argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv
   const json = own.includes('--json')
   try {
-    const parsed = parse(argv, table)
+    const parsed = parseCommandLine(argv, table)
     switch (parsed.kind) {
       case 'version':
         io.out(`${version()}\n`)

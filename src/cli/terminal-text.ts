@@ -31,6 +31,6 @@ export function indentStoredText(text: string): string[] {
 }
 
 /** Splits trusted text into lines. Use `indentStoredText` for untrusted text. */
-export function linesOf(text: string): string[] {
+export function splitLines(text: string): string[] {
   return text.replace(/\n$/, '').split('\n')
 }

@@ -1,5 +1,5 @@
 import { usageError } from './cli-error.ts'
-import { type Given, textValue } from './command.ts'
+import { type Invocation, textValue } from './command.ts'
 
 const LIMIT_MAX = 100_000
 
@@ -8,11 +8,11 @@ const LIMIT_MAX = 100_000
  * invalid.
  */
 export function wholeNumber(
-  given: Given,
+  invocation: Invocation,
   name: string,
   { min, max }: { readonly min: number; readonly max: number },
 ): number | undefined {
-  const text = textValue(given, name)
+  const text = textValue(invocation, name)
   if (text === undefined) return undefined
   const value = Number(text)
   if (/^\d+$/.test(text) && value >= min && value <= max) return value
@@ -20,6 +20,6 @@ export function wholeNumber(
 }
 
 /** Returns the value of `--limit`. Throws a usage error if it is invalid. */
-export function readLimit(given: Given, byDefault: number): number {
-  return wholeNumber(given, 'limit', { min: 1, max: LIMIT_MAX }) ?? byDefault
+export function readLimit(invocation: Invocation, byDefault: number): number {
+  return wholeNumber(invocation, 'limit', { min: 1, max: LIMIT_MAX }) ?? byDefault
 }

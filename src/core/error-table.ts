@@ -34,7 +34,7 @@ interface LeaseDetails {
   readonly reason: string
 }
 
-const general = {
+const generalErrors = {
   CONFIG_INVALID: {
     outcome: 'not-applied',
     message: (d: { readonly subject: string; readonly problems: readonly string[] }) =>
@@ -61,7 +61,7 @@ const general = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-const store = {
+const storeErrors = {
   SERIALIZATION_FAILURE: {
     outcome: 'not-applied',
     message: () =>
@@ -211,7 +211,7 @@ const store = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-const versions = {
+const versionErrors = {
   VERSION_CONFLICT: {
     outcome: 'not-applied',
     message: (d: {
@@ -241,7 +241,7 @@ const versions = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-const ownership = {
+const ownershipErrors = {
   LEASE_LOST: {
     outcome: 'not-applied',
     message: (d: LeaseDetails) =>
@@ -288,7 +288,7 @@ const ownership = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-const locks = {
+const lockErrors = {
   LOCK_NOT_ACQUIRED: {
     outcome: 'not-applied',
     message: (d: { readonly name: string; readonly waitMs: number }) =>
@@ -333,7 +333,7 @@ const locks = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-const messages = {
+const messageErrors = {
   MESSAGE_INVALID: {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,
@@ -396,7 +396,7 @@ const messages = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-const race = {
+const raceErrors = {
   RACE_FOUND: {
     outcome: 'unknown',
     message: (d: { readonly text: string; readonly report: object }) => d.text,
@@ -498,7 +498,7 @@ export interface ErrorRecord {
   readonly outcome?: Outcome
 }
 
-const ids = {
+const idErrors = {
   ID_STATE_INVALID: {
     outcome: 'not-applied',
     message: (d: { readonly kind: 'file' | 'key'; readonly path: string; readonly problem: string }) =>
@@ -536,7 +536,7 @@ const ids = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-const replicas = {
+const replicaErrors = {
   REPLICA_STALE_CONTEXT: {
     outcome: 'not-applied',
     message: (d: { readonly collection: string }) =>
@@ -585,7 +585,7 @@ const replicas = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-const histories = {
+const historyErrors = {
   HISTORY_MALFORMED: {
     outcome: 'not-applied',
     message: (d: { readonly line: number; readonly unit: string; readonly problem: string }) =>
@@ -607,7 +607,7 @@ const histories = {
   },
 } satisfies Record<string, ErrorKind>
 
-const causality = {
+const causalityErrors = {
   CLOCK_DRIFT: {
     outcome: 'not-applied',
     message: (d: { readonly replica: string; readonly aheadMs: number; readonly driftMaxMs: number }) =>
@@ -617,7 +617,7 @@ const causality = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-const sagas = {
+const sagaErrors = {
   SAGA_FAILED: {
     outcome: 'not-applied',
     message: (d: { readonly sagaId: string; readonly error: ErrorRecord }) =>
@@ -709,7 +709,7 @@ const sagas = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-const participants = {
+const participantErrors = {
   STEP_REFUSED: {
     outcome: 'not-applied',
     message: (d: {
@@ -784,7 +784,7 @@ const ABORT_REASONS = {
   lost: 'the connection to the decision log was lost before the commit decision was stored',
 } as const
 
-const twoPhase = {
+const twoPhaseErrors = {
   TWO_PHASE_ABORTED: {
     outcome: 'not-applied',
     message: (d: { readonly id: string; readonly reason: keyof typeof ABORT_REASONS }) =>
@@ -808,7 +808,7 @@ const twoPhase = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-const thrift = {
+const thriftErrors = {
   THRIFT_MALFORMED: {
     outcome: 'not-applied',
     message: (d: { reason: string }) => `cannot read the Thrift message: ${d.reason}`,
@@ -835,7 +835,7 @@ const thrift = {
   },
 } satisfies Record<string, ErrorKind>
 
-const testing = {
+const testingErrors = {
   FAILPOINT: {
     outcome: 'unknown',
     message: (d: { readonly failpoint: string }) =>
@@ -848,41 +848,41 @@ const testing = {
 
 /** The codes in each section of `docs/reference/errors.md`. `npm run errors-page` updates that page. */
 export const ERROR_SECTIONS = {
-  General: general,
-  Race: race,
-  Store: store,
-  'Versioned updates': versions,
-  'Leases, effects, fences': ownership,
-  Locks: locks,
-  'Outbox, inbox, brokers': messages,
-  Ids: ids,
-  Replicas: replicas,
-  Histories: histories,
-  'Values that merge': causality,
-  Sagas: sagas,
-  Participants: participants,
-  'Two-phase commit': twoPhase,
-  Thrift: thrift,
-  Testing: testing,
+  General: generalErrors,
+  Race: raceErrors,
+  Store: storeErrors,
+  'Versioned updates': versionErrors,
+  'Leases, effects, fences': ownershipErrors,
+  Locks: lockErrors,
+  'Outbox, inbox, brokers': messageErrors,
+  Ids: idErrors,
+  Replicas: replicaErrors,
+  Histories: historyErrors,
+  'Values that merge': causalityErrors,
+  Sagas: sagaErrors,
+  Participants: participantErrors,
+  'Two-phase commit': twoPhaseErrors,
+  Thrift: thriftErrors,
+  Testing: testingErrors,
 } as const
 
 export const ERRORS = {
-  ...general,
-  ...race,
-  ...store,
-  ...versions,
-  ...ownership,
-  ...locks,
-  ...messages,
-  ...ids,
-  ...replicas,
-  ...histories,
-  ...causality,
-  ...sagas,
-  ...participants,
-  ...twoPhase,
-  ...thrift,
-  ...testing,
+  ...generalErrors,
+  ...raceErrors,
+  ...storeErrors,
+  ...versionErrors,
+  ...ownershipErrors,
+  ...lockErrors,
+  ...messageErrors,
+  ...idErrors,
+  ...replicaErrors,
+  ...historyErrors,
+  ...causalityErrors,
+  ...sagaErrors,
+  ...participantErrors,
+  ...twoPhaseErrors,
+  ...thriftErrors,
+  ...testingErrors,
 } as const
 
 export type ErrorCode = keyof typeof ERRORS

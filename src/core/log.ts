@@ -27,8 +27,8 @@ export interface Logger {
 // biome-ignore lint/suspicious/noExplicitAny: the signatures of the loggers differ
 type LogMethod = (...args: any[]) => unknown
 
-type Level = keyof Log
-const LEVELS: readonly Level[] = ['debug', 'info', 'warn', 'error']
+type LogLevel = keyof Log
+const LOG_LEVELS: readonly LogLevel[] = ['debug', 'info', 'warn', 'error']
 const nothing = (): void => {}
 
 /** Discards everything. Pass it as `log` to switch off the warnings that are printed by default. */
@@ -54,7 +54,7 @@ export function toLog(logger: Logger = consoleLog): Log {
   if (logger === consoleLog) return consoleLog
   const known = converted.get(logger)
   if (known !== undefined) return known
-  const log = Object.fromEntries(LEVELS.map((level) => [level, writer(logger, level)])) as unknown as Log
+  const log = Object.fromEntries(LOG_LEVELS.map((level) => [level, writer(logger, level)])) as unknown as Log
   converted.set(logger, log)
   converted.set(log, log)
   return log
@@ -70,7 +70,7 @@ export function withInfoAsDebug(log: Log): Log {
   return quiet
 }
 
-function writer(logger: Logger, level: Level): Log[Level] {
+function writer(logger: Logger, level: LogLevel): Log[LogLevel] {
   const methods = logger as unknown as Record<string, ((...args: unknown[]) => unknown) | undefined>
   return (message, fields = {}) =>
     guarded(() => {
@@ -108,7 +108,7 @@ function toJsonValue(value: unknown, depth: number): unknown {
   if (typeof value === 'bigint' || typeof value === 'symbol') return String(value)
   if (typeof value !== 'object' || value === null || value instanceof Date) return value
   if (depth > DEPTH_MAX) return '…'
-  if (isError(value)) return describeThrown(value, depth)
+  if (isError(value)) return errorFields(value, depth)
   if (Array.isArray(value)) return value.map((item) => toJsonValue(item, depth + 1))
   return Object.fromEntries(
     Object.entries(value).map(([name, field]) => [name, toJsonValue(field, depth + 1)]),
@@ -116,7 +116,7 @@ function toJsonValue(value: unknown, depth: number): unknown {
 }
 
 /** Copies the standard fields of an error and its causes. Omits other fields, which may contain row data. */
-function describeThrown(thrown: Error, depth: number): object {
+function errorFields(thrown: Error, depth: number): object {
   const { name, message, stack, cause, code } = toInspectable(thrown) as Error & { readonly code?: unknown }
   return {
     __proto__: null, // without a constructor, pino reads the error type from `name`

@@ -12,7 +12,7 @@ import { type EffectOptions, recordEffect } from './record.ts'
 /** The maximum size of an effect's result, encoded as JSON. */
 const RESULT_LIMIT_BYTES = 1_000_000
 
-const Key = v.object(effectKeyEntries)
+const EffectKeySchema = v.object(effectKeyEntries)
 
 /**
  * Stores the result of an effect. Later calls that record the same effect receive this result. Call this
@@ -32,7 +32,7 @@ export function storeEffectResult(
 async function storeResult(tx: Transaction, effect: EffectKey, result: string | null): Promise<void> {
   checkArguments('storeEffectResult', isObject('effect', effect), result === null || isText('result', result))
   const { scope, id, phase = '' } = effect
-  resolveOptions('storeEffectResult', Key, { scope, id, phase })
+  resolveOptions('storeEffectResult', EffectKeySchema, { scope, id, phase })
   const changed = await tx.execute(
     sql`update ${tx.store.table('effect')} set result = ${result}
       where scope = ${scope} and id = ${id} and phase = ${phase}`,

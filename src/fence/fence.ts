@@ -54,7 +54,7 @@ export function fence(
 }
 
 function* presentAll(tx: Transaction, given: FenceOptions | FencedLock | readonly FencedLock[]): Steps<void> {
-  if (isList(given)) {
+  if (isLockList(given)) {
     checkArguments(
       'fence',
       given.length > 0 || 'pass at least one lock: an empty list would protect nothing',
@@ -78,7 +78,7 @@ function* presentOrThrow(tx: Transaction, options: FenceOptions): Steps<void> {
   throw new HoldfastError('STALE_FENCE', { resource, presented: token, current: BigInt(row?.token ?? token) })
 }
 
-function isList(given: object): given is readonly FencedLock[] {
+function isLockList(given: object): given is readonly FencedLock[] {
   return Array.isArray(given)
 }
 

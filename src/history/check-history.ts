@@ -83,8 +83,8 @@ export function checkHistory(source: HistorySource, options: CheckHistoryOptions
   resolveOptions('checkHistory', Options, options)
   checkArguments('checkHistory', isSource(source))
   const started = performance.now()
-  const format = formatOf(source, options)
-  const verdict = check(source, format, options)
+  const format = historyFormatOf(source, options)
+  const verdict = checkSource(source, format, options)
   return { ...verdict, seconds: (performance.now() - started) / 1000 }
 }
 
@@ -112,7 +112,7 @@ function isSource(source: HistorySource): Check {
   )
 }
 
-function check(
+function checkSource(
   source: HistorySource,
   format: Format | 'events',
   options: CheckHistoryOptions,
@@ -121,12 +121,12 @@ function check(
   const problems = MODEL_SPECIFIC_OPTIONS.flatMap(({ option, label, models }) =>
     (options[option] ?? false) === false || models.includes(model)
       ? []
-      : [`${label} is not supported by the model ${nameOf(model)}, only by: ${models.join(', ')}`],
+      : [`${label} is not supported by the model ${modelNameOf(model)}, only by: ${models.join(', ')}`],
   )
   checkArguments('check', ...problems)
   const transactional = transactionModel(model, level)
   if (transactional !== undefined) {
-    const input = readTransactions(source, format, transactional)
+    const input = readHistoryTransactions(source, format, transactional)
     const verdict = checkTransactions(input, {
       model: transactional,
       ...(level === undefined ? {} : { level }),
@@ -139,12 +139,12 @@ function check(
   if (level !== undefined) {
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'check',
-      problems: [`level ${level} is for transactional models, not for ${nameOf(model)}`],
+      problems: [`level ${level} is for transactional models, not for ${modelNameOf(model)}`],
     })
   }
-  const { events, initial } = readEvents(source, format, nameOf(model))
+  const { events, initial } = readHistoryEvents(source, format, modelNameOf(model))
   if (model === 'set' && events.some((event) => event.f === 'txn')) {
-    return check({ events }, 'events', { ...options, level: 'serializable' })
+    return checkSource({ events }, 'events', { ...options, level: 'serializable' })
   }
   if (model === 'delivery') {
     return checkDelivery(events, {
@@ -210,7 +210,7 @@ const MODEL_SPECIFIC_OPTIONS: readonly {
   { option: 'allowDuplicates', label: 'allowing duplicates', models: ['delivery'] },
 ]
 
-function nameOf(model: ModelName | Model): string {
+function modelNameOf(model: ModelName | Model): string {
   return typeof model === 'string' ? model : model.name
 }
 
@@ -220,7 +220,7 @@ function transactionModel(model: ModelName | Model, level: Level | undefined): T
   return TRANSACTION_MODELS.find((name) => name === model)
 }
 
-function formatOf(source: HistorySource, options: CheckHistoryOptions): Format | 'events' {
+function historyFormatOf(source: HistorySource, options: CheckHistoryOptions): Format | 'events' {
   if ('events' in source) return 'events'
   if (options.format !== undefined) return options.format
   if ('logs' in source) return 'cobra'
@@ -238,13 +238,13 @@ function formatOf(source: HistorySource, options: CheckHistoryOptions): Format |
   if (guessed === undefined) throw malformedHistory(1, 'cannot detect the format; specify it with --format')
   throw malformedHistory(
     1,
-    `the detected format ${guessed} contains transactions, but the model ${nameOf(model)} needs single operations`,
+    `the detected format ${guessed} contains transactions, but the model ${modelNameOf(model)} needs single operations`,
   )
 }
 
 const TRANSACTION_FORMATS: readonly Format[] = ['text', 'cobra', 'dbcop']
 
-function readEvents(
+function readHistoryEvents(
   source: HistorySource,
   format: Format | 'events',
   model: string,
@@ -261,7 +261,7 @@ function readEvents(
   })
 }
 
-function readTransactions(
+function readHistoryTransactions(
   source: HistorySource,
   format: Format | 'events',
   model: TransactionModel,
@@ -281,7 +281,7 @@ function readTransactions(
   if (format === 'jsonl' && model !== 'bank' && !beginsArray(new TextDecoder().decode(headOf(source)))) {
     return transactionsFromJsonLines(chunksOf(source), model === 'long-fork' ? 'rw-register' : model)
   }
-  return readEvents(source, format, model).events
+  return readHistoryEvents(source, format, model).events
 }
 
 function headOf(source: HistorySource): Uint8Array {

@@ -4,7 +4,7 @@ import { deserialize, serialize } from 'node:v8'
 
 export type Handlers = Readonly<Record<string, (argument: never) => unknown>>
 
-interface Message {
+interface ChannelMessage {
   readonly id?: number | undefined
   /** The name of the method to call. Undefined if the message is a reply. */
   readonly method?: string
@@ -18,10 +18,10 @@ const CLOSED = 'the application process has exited'
  * Two-way remote calls between the `holdfast` process and one application process. The socket keeps a process
  * alive only while it waits for a reply.
  */
-export class Channel {
+export class AgentChannel {
   readonly #socket: Socket
   readonly #handlers: Handlers
-  readonly #waiting = new Map<number | undefined, (reply: Message) => void>()
+  readonly #waiting = new Map<number | undefined, (reply: ChannelMessage) => void>()
   #calls = 0
 
   constructor(socket: Socket, handlers: Handlers) {
@@ -61,7 +61,7 @@ export class Channel {
   }
 
   async #receive(line: string): Promise<void> {
-    const message: Message = deserialize(Buffer.from(line, 'base64'))
+    const message: ChannelMessage = deserialize(Buffer.from(line, 'base64'))
     const { id, method } = message
     if (method === undefined) return this.#waiting.get(id)?.(message)
     try {
@@ -72,7 +72,7 @@ export class Channel {
     }
   }
 
-  #send(message: Message): void {
+  #send(message: ChannelMessage): void {
     this.#socket.write(`${serialize(message).toString('base64')}\n`)
   }
 }

@@ -92,7 +92,11 @@ export async function readDatabaseState(client: RawClient, cache: TableCache): P
       const table =
         known?.version === version
           ? known.table
-          : { columns, types, rows: versions[at]?.[0] === 0 ? [] : await readRows(client, name, columns) }
+          : {
+              columns,
+              types,
+              rows: versions[at]?.[0] === 0 ? [] : await readTableRows(client, name, columns),
+            }
       cache.set(name, { version, table })
       tables[name] = table
     }
@@ -152,7 +156,11 @@ export function filledTables({ tables }: DatabaseState): string[] {
   return Object.keys(tables).filter((name) => tables[name]?.rows.length)
 }
 
-function readRows(client: RawClient, name: string, columns: readonly string[]): Promise<TableState['rows']> {
+function readTableRows(
+  client: RawClient,
+  name: string,
+  columns: readonly string[],
+): Promise<TableState['rows']> {
   return json(
     client,
     `select json_agg(array[${columns.map((one) => `${one}::text`).join(', ')}]) from only ${name}`,

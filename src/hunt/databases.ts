@@ -69,7 +69,7 @@ export class Databases {
    * the hunt cannot intercept the connections of programs such as psql.
    */
   async admitUrl(url: string | undefined): Promise<void> {
-    const Client = driverOf([this.#rules.root])
+    const Client = findPgClient([this.#rules.root])
     if (Client === undefined || !/^postgres(ql)?:/.test(url ?? '')) return
     const { host, port, database, user = '', password, ssl } = new Client({ connectionString: url })
     await this.admit({ host, port, database, user, password, ssl }, [])
@@ -93,7 +93,7 @@ export class Databases {
 
   async #admit(name: string, address: DatabaseAddress, folders: readonly string[]): Promise<void> {
     const { root, cache, named, isTemporary, refusal } = this.#rules
-    const Client = driverOf([root, ...folders, import.meta.url])
+    const Client = findPgClient([root, ...folders, import.meta.url])
     if (Client === undefined) throw failure('the package pg cannot be found: run "npm install --save-dev pg"')
     const backup = cache.path(`restore-${digest(name).slice(0, 8)}.sql`)
     if (existsSync(backup))
@@ -340,7 +340,7 @@ function rowsDigest({ tables }: DatabaseState): string {
 }
 
 /** Returns the `Client` class of the first `pg` package that can be resolved from one of these paths. */
-function driverOf(places: readonly string[]): ClientClass | undefined {
+function findPgClient(places: readonly string[]): ClientClass | undefined {
   for (const place of places) {
     try {
       return createRequire(place.startsWith('file:') ? place : join(place, 'package.json'))('pg').Client

@@ -3,7 +3,7 @@
  * that process, which is called the host.
  */
 import { messageOf } from '../core/thrown.ts'
-import type { Channel } from './channel.ts'
+import type { AgentChannel } from './channel.ts'
 import { launch, orUndefinedAfter, type Project } from './launch.ts'
 import type { PairVerdict, Search, StopCondition } from './model.ts'
 
@@ -31,8 +31,8 @@ export async function withHost<T>(
   { entry, startMs, signal }: HostOptions,
   use: (host: Host) => Promise<T>,
 ): Promise<T> {
-  let arrive = (_: Channel): void => {}
-  const arrived = new Promise<Channel>((resolve) => {
+  let arrive = (_: AgentChannel): void => {}
+  const arrived = new Promise<AgentChannel>((resolve) => {
     arrive = resolve
   })
   const launched = await launch(project, entry, (channel) => ({

@@ -6,13 +6,13 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { HoldfastError } from '../core/errors.ts'
-import { Channel, type Handlers } from './channel.ts'
+import { AgentChannel, type Handlers } from './channel.ts'
 import type { Databases } from './databases.ts'
 import {
   type AgentSettings,
   type DatabaseAddress,
   OWN_SESSION,
-  SETTINGS,
+  SETTINGS_VARIABLE,
   type StopCondition,
 } from './model.ts'
 
@@ -30,7 +30,7 @@ interface Launched {
    * database is refused.
    */
   readonly ended: Promise<number | null>
-  readonly channels: ReadonlySet<Channel>
+  readonly channels: ReadonlySet<AgentChannel>
   /** Returns the last part of the command's output. The output is not captured while recording. */
   output(): string
   /** Ends all processes of the command. They get `graceMs` to react to SIGINT. */
@@ -43,17 +43,17 @@ const KILL_MS = 5_000
 export async function launch(
   { command: [program = '', ...args], root, env, allow, databases }: Project,
   entry: StopCondition | undefined,
-  handlersOf: (channel: () => Channel) => Handlers,
+  handlersOf: (channel: () => AgentChannel) => Handlers,
 ): Promise<Launched> {
   // Passwords pass through the socket, so it is in a folder that only this user can access.
   const folder = mkdtempSync(join(tmpdir(), 'holdfast-hunt-'))
   const settings: AgentSettings = { socket: join(folder, 'socket'), root, allow, entry }
-  const channels = new Set<Channel>()
+  const channels = new Set<AgentChannel>()
   const pids = new Set<number>()
   const closed: Promise<unknown>[] = []
   let fail = (_: unknown): void => {}
   const server = createServer((socket) => {
-    const channel: Channel = new Channel(socket, {
+    const channel: AgentChannel = new AgentChannel(socket, {
       ...handlersOf(() => channel),
       hello(pid: number) {
         pids.add(pid)
@@ -73,7 +73,7 @@ export async function launch(
     detached: true,
     env: {
       ...env,
-      [SETTINGS]: JSON.stringify(settings),
+      [SETTINGS_VARIABLE]: JSON.stringify(settings),
       ...(entry !== undefined && { PGOPTIONS: `${env.PGOPTIONS ?? ''} ${OWN_SESSION}` }),
       NODE_OPTIONS: `--import=${agent} ${env.NODE_OPTIONS ?? ''}`,
     },

@@ -5,7 +5,7 @@ import type { StepStatement } from '../race/suggest-preemptions.ts'
 import type { DatabaseState } from './database-state.ts'
 
 /** The environment variable that holds the `AgentSettings`. */
-export const SETTINGS = 'HOLDFAST_HUNT'
+export const SETTINGS_VARIABLE = 'HOLDFAST_HUNT'
 
 /**
  * A PostgreSQL connection option that marks the application's sessions during a search. The `WriteGuard`

@@ -43,7 +43,7 @@ export function readCounterFile(path: string): bigint {
     )
   const next = BigInt(trimmed || 0)
   if (next > SEQUENCE_MAX + 1n) throw invalidState(path, 'holds a number above 2^48; is it the right file?')
-  const known = readRecord(path)
+  const known = readCounterRecord(path)
   if (next < known)
     throw invalidState(
       path,
@@ -65,7 +65,7 @@ export function recordPath(path: string): string {
   return `${path}.reserved`
 }
 
-function readRecord(path: string): bigint {
+function readCounterRecord(path: string): bigint {
   const text = readOrEmpty(recordPath(path))
   if (text === '') return 0n
   const values = [text.slice(0, SLOT_BYTES), text.slice(SLOT_BYTES)].flatMap((slot) => {
@@ -119,13 +119,13 @@ export function writeCounterFile(path: string, next: bigint): void {
     }
     renameSync(temporary, path)
     syncFolder(path)
-    writeRecord(path, next)
+    writeCounterRecord(path, next)
   } catch (error) {
     throw invalidState(path, `cannot be written: ${(error as Error).message}`, { cause: error })
   }
 }
 
-function writeRecord(path: string, next: bigint): void {
+function writeCounterRecord(path: string, next: bigint): void {
   const { file, created } = openRecord(recordPath(path))
   try {
     const slot = created ? 0 : otherSlot(file)

@@ -203,7 +203,7 @@ class ConsumerRun {
       this.#life,
       ...options.topics.map((topic) => (life: Life) => this.#readTopic(life, topic)),
       (life) => retryDeadLetters(life, store, options, this.scheduler, () => this.sources()),
-      (life) => prune(life, store, `inbox/${options.group}`, windowMs),
+      (life) => keepPruningEffects(life, store, `inbox/${options.group}`, windowMs),
       ({ stopping }) => Promise.race([this.#failed.promise, aborted(stopping)]),
     )
   }
@@ -270,7 +270,7 @@ class ConsumerRun {
 }
 
 /** Periodically deletes effect rows and attempt counters that are older than `windowMs`. */
-function prune(life: Life, store: Store, scope: string, windowMs: number): Promise<void> {
+function keepPruningEffects(life: Life, store: Store, scope: string, windowMs: number): Promise<void> {
   const everyMs = Math.min(600_000, Math.max(1_000, windowMs / 20))
   const limits = { scope, olderThanMs: windowMs, limit: PRUNE_MAX }
   return every(life, { name: 'delete old effects', everyMs, isDelayed: true }, async (signal) => {

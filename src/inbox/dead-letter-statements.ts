@@ -8,7 +8,7 @@ import { effectOf } from './handle.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow, PAGE_MAX } from './page.ts'
 
 /** Returns the `source` column of this group's dead letters. */
-function sourceOf(group: string): string {
+function inboxSource(group: string): string {
   return `inbox/${group}`
 }
 
@@ -36,7 +36,7 @@ export async function storeDeadLetter(
   const { kind } = await recordEffect(tx, { ...effectOf(group, message), lease })
   if (kind === 'repeated') return false
   await putDeadLetter(tx, {
-    source: sourceOf(group),
+    source: inboxSource(group),
     message,
     attempts,
     error,
@@ -74,7 +74,7 @@ export async function findRequested(
   const places = held.map(({ topic, partition }) => `${partition} ${topic}`)
   const sizes = await tx.query<{ id: string; bytes: number }>(
     sql`select id, ${MESSAGE_BYTES} as bytes from ${tx.store.table('dead_letter')}
-      where source = ${sourceOf(group)} and retry_requested = 1 and ${tx.store.dialect.isOneOf(place, 'text', places)}
+      where source = ${inboxSource(group)} and retry_requested = 1 and ${tx.store.dialect.isOneOf(place, 'text', places)}
       order by failed_at_ms limit ${PAGE_MAX}`,
   )
   const ids = fittingIds(sizes)

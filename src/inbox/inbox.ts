@@ -141,7 +141,7 @@ export const inboxEntries = {
 
 const Options = v.object(inboxEntries)
 
-const HandleOptions = v.object({
+const HandleSchema = v.object({
   group: v.optional(storedName(150), 'default'),
   lease: v.optional(valueThat<LeaseRef>('a lease', (lease) => isObject('lease', lease) === true)),
 } satisfies EntriesOf<HandleMessageOptions>)
@@ -175,7 +175,7 @@ export function createInbox<const Topics extends InboxTopics = InboxTopics>(
     handle: (target, message, work, given) =>
       callIn(target, { subject: 'inbox.handle', store, hasCallback: true }, (tx) => {
         checkArguments('inbox.handle', isObject('message', message), isFunction('the work', work))
-        const { group, lease } = resolveOptions('inbox.handle', HandleOptions, given)
+        const { group, lease } = resolveOptions('inbox.handle', HandleSchema, given)
         type Work = (message: ReceivedMessage) => ReturnType<typeof work>
         const call = {
           group,

@@ -30,7 +30,7 @@ export function* receive(
   topic: TopicOptions | undefined,
   limitBytes: number,
 ): Steps<ReceivedMessage> {
-  const parsed = parse(message, limitBytes)
+  const parsed = parsePayload(message, limitBytes)
   if (topic?.schema === undefined) return { ...message, payload: parsed }
   try {
     return {
@@ -43,7 +43,7 @@ export function* receive(
   }
 }
 
-function parse({ topic, payload }: Message, limitBytes: number): unknown {
+function parsePayload({ topic, payload }: Message, limitBytes: number): unknown {
   if (typeof payload !== 'string') {
     throw new HoldfastError('MESSAGE_INVALID', {
       reason: `message of ${topic}: payload must be JSON text, got ${typeof payload}`,
@@ -101,12 +101,12 @@ export function toStorableMessage(message: Message): {
 
 function checkContent(message: Message): true | string {
   const headers = JSON.stringify(message.headers ?? {})
-  if (!isText(message.payload) || !isText(headers) || headers.includes('\\u0000'))
+  if (!isStorableText(message.payload) || !isStorableText(headers) || headers.includes('\\u0000'))
     return 'the payload or a header contains a NUL or an unpaired surrogate'
   return Number.isFinite(message.publishedAtMs) || 'publishedAtMs is not a number'
 }
 
-function isText(text: unknown): boolean {
+function isStorableText(text: unknown): boolean {
   return typeof text === 'string' && !text.includes('\0') && text.isWellFormed()
 }
 

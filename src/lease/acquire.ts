@@ -99,7 +99,7 @@ interface Names {
   readonly names: readonly string[]
 }
 
-interface Grant extends Names {
+interface LeaseGrant extends Names {
   readonly owner: string
   readonly ttlMs: number
 }
@@ -108,7 +108,7 @@ interface Grant extends Names {
  * Renews the leases that the owner still holds. This UPDATE does not wait for the owner's open transactions,
  * because it does not conflict with their KEY SHARE locks.
  */
-function renewOwn(tx: Transaction, { scope, names, owner, ttlMs }: Grant): Promise<number> {
+function renewOwn(tx: Transaction, { scope, names, owner, ttlMs }: LeaseGrant): Promise<number> {
   const { store } = tx
   return tx.execute(
     sql`update ${store.table('lease')} set until_ms = ${store.dialect.nowMs} + ${ttlMs}, ttl_ms = ${ttlMs}
@@ -138,7 +138,7 @@ async function lockExpired(tx: Transaction, { scope, names }: Names, skipLocked:
   return rows.map((row) => row.name)
 }
 
-async function takeOver(tx: Transaction, { scope, names, owner, ttlMs }: Grant): Promise<void> {
+async function takeOver(tx: Transaction, { scope, names, owner, ttlMs }: LeaseGrant): Promise<void> {
   const { store } = tx
   await tx.execute(
     sql`update ${store.table('lease')} set epoch = epoch + 1, owner = ${owner}, until_ms = ${store.dialect.nowMs} + ${ttlMs}, ttl_ms = ${ttlMs}
@@ -150,7 +150,7 @@ async function takeOver(tx: Transaction, { scope, names, owner, ttlMs }: Grant):
  * Creates the leases that do not have a row yet. If two processes insert the same lease concurrently, the
  * second waits for the first and then inserts nothing.
  */
-async function insertMissing(tx: Transaction, { scope, names, owner, ttlMs }: Grant): Promise<void> {
+async function insertMissing(tx: Transaction, { scope, names, owner, ttlMs }: LeaseGrant): Promise<void> {
   const { store } = tx
   const { dialect } = store
   const wanted = dialect.rowsAs(
@@ -171,7 +171,7 @@ async function insertMissing(tx: Transaction, { scope, names, owner, ttlMs }: Gr
 /** Returns the leases of `names` that this owner now holds, sorted by name. */
 async function readOwn(
   tx: Transaction,
-  { scope, names, owner, ttlMs }: Grant,
+  { scope, names, owner, ttlMs }: LeaseGrant,
   sentAtMs: number,
 ): Promise<Lease[]> {
   const { store } = tx

@@ -308,7 +308,7 @@ export class KeptLeases {
     return { waiting: step.waiting || gained.length < wanted.length }
   }
 
-  async #poll(renew: boolean): Promise<PollResult> {
+  async #poll(renew: boolean): Promise<LeasePollResult> {
     const { scope, owner, ttlMs, names, renewEveryMs } = this.#options
     const { clock } = this.#life
     const { dialect } = this.#store
@@ -370,7 +370,7 @@ export class KeptLeases {
    * Extends or ends each held lease to match the store. Returns the leases that the store lists for this
    * owner, but that this keeper does not hold.
    */
-  #reconcile({ mine }: PollResult): Lease[] {
+  #reconcile({ mine }: LeasePollResult): Lease[] {
     const stored = new Map(mine.map((lease) => [lease.name, lease]))
     for (const held of [...this.#leases.values()]) {
       const lease = stored.get(held.name)
@@ -483,7 +483,7 @@ export class KeptLeases {
   }
 }
 
-interface PollResult {
+interface LeasePollResult {
   readonly mine: readonly Lease[]
   readonly holders: Map<string, string>
   readonly members: Set<string>

@@ -116,7 +116,7 @@ const PermitOptions = v.object({
   ...WaitOptions.entries,
   ...TryPermitOptions.entries,
 } satisfies EntriesOf<SemaphoreOptions>)
-const ReleaseOptions = v.object({ holder: v.optional(storedName(1_000)) })
+const ReleaseLockSchema = v.object({ holder: v.optional(storedName(1_000)) })
 const ListOptions = v.object({ limit: v.optional(count(1, 1_000_000), 1_000) })
 
 /** @throws CONFIG_INVALID */
@@ -204,7 +204,7 @@ class EngineLocks implements Locks {
 
   async forceRelease(name: string, given?: { readonly holder?: string }): Promise<LockInfo | undefined> {
     checkArguments('locks.forceRelease', isName('name', name))
-    const { holder } = resolveOptions('locks.forceRelease', ReleaseOptions, given)
+    const { holder } = resolveOptions('locks.forceRelease', ReleaseLockSchema, given)
     return this.#administer({ action: 'release', name }, this.engine.forceRelease(name, holder))
   }
 

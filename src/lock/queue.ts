@@ -19,7 +19,7 @@ export interface QueueEntry {
  */
 export const ENTRIES_MAX = 1_000
 /** Engines store this number in place of a limit of `Infinity`. */
-export const LIMIT_MAX = 1_000_000_000
+export const LOCK_LIMIT_MAX = 1_000_000_000
 
 /**
  * Returns true if the entry at `index` holds the lock: all earlier entries have the same mode, and their

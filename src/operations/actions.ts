@@ -19,7 +19,7 @@ import type { ActionBatch, ActionPlan, ActionRequest, ItemResult } from './model
 import { COUNT_MAX, type Context, capped, createContext, exactReader, storeIn } from './reader.ts'
 import { type Item, type Targets, targetsOf } from './targets.ts'
 
-interface Selection {
+interface ActionSelection {
   readonly request: ActionRequest
   readonly asOfMs: number
   /** Null if too many items match. Each batch then queries its own items. */
@@ -58,14 +58,14 @@ export async function actOnBatch(
   for (;;) {
     const row = await readPlan(store, plan, actor)
     if (row.selection === null) return { results: [], totals: JSON.parse(row.totals), isDone: true }
-    const selection = JSON.parse(row.selection) as Selection
+    const selection = JSON.parse(row.selection) as ActionSelection
     const targets = targetsOf(context, selection.request)
     const batch = await nextBatch(
       targets,
       selection,
       row.progress === null ? START : JSON.parse(row.progress),
     )
-    if (!(await claim(store, plan.id, row.progress, batch))) continue
+    if (!(await claimBatch(store, plan.id, row.progress, batch))) continue
     const { results } = await change(targets, batch.items)
     return {
       results,
@@ -124,7 +124,7 @@ async function select(context: Context, request: ActionRequest, max: number) {
   const isOpen = items.length > max && targets.canContinue === true
   const isCut = items.length > max && !isOpen
   return {
-    selection: { request, asOfMs, items: isOpen ? null : items.slice(0, max) } satisfies Selection,
+    selection: { request, asOfMs, items: isOpen ? null : items.slice(0, max) } satisfies ActionSelection,
     isCut,
     count: capped(isCut ? max : items.length, max),
     sample: idsOf(items.slice(0, 10)),
@@ -140,7 +140,7 @@ interface NextBatch {
 
 async function nextBatch(
   targets: Targets,
-  selection: Selection,
+  selection: ActionSelection,
   { taken, last }: Progress,
 ): Promise<NextBatch> {
   const size = targets.sizes.batch
@@ -191,7 +191,7 @@ async function readPlan(store: Store, { id, action }: Pick<ActionPlan, 'id' | 'a
 }
 
 /** Returns false if a concurrent request has claimed the batch. */
-function claim(
+function claimBatch(
   store: Store,
   id: string,
   before: string | null,

@@ -37,11 +37,11 @@ export async function openEntry(
     sql`insert into ${store.table('audit')} (id, at_ms, actor, action_name, target, state, totals, results, selection)
       values (${id}, ${store.dialect.nowMs}, ${actor}, ${action}, ${JSON.stringify(filter)}, 'planned', ${JSON.stringify(NONE)}, '[]', ${selection})`,
   )
-  await prune(store)
+  await pruneAudit(store)
   return id
 }
 
-async function prune({ table, dialect, execute }: Store): Promise<void> {
+async function pruneAudit({ table, dialect, execute }: Store): Promise<void> {
   const now = sql`(select ${dialect.nowMs})`
   await execute(
     sql`delete from ${table('audit')} where id in (select id from ${table('audit')}
@@ -52,7 +52,7 @@ async function prune({ table, dialect, execute }: Store): Promise<void> {
 
 /** Records the outcome `unknown` for items that are about to be changed. */
 export async function recordStart(store: Store, id: string, items: readonly string[]): Promise<void> {
-  await record(
+  await writeResults(
     store,
     id,
     items.map((item) => ({ id: item, outcome: 'unknown', reason: null })),
@@ -67,11 +67,11 @@ export function recordResults(
   results: readonly ItemResult[],
   isDone: boolean,
 ): Promise<Totals> {
-  return record(store, id, results, { replaced: results.length, isDone })
+  return writeResults(store, id, results, { replaced: results.length, isDone })
 }
 
 /** Adds results to an entry. Locks its row, because batches of one plan may run concurrently. */
-function record(
+function writeResults(
   store: Store,
   id: string,
   results: readonly ItemResult[],

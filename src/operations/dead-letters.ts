@@ -65,7 +65,7 @@ export async function showLetter(reader: BoundedReader, id: string): Promise<Let
   return {
     ...toLetter(row),
     publishedAtMs: numberOrNull(row.published_at_ms),
-    stack: reader.redact === undefined ? row.stack : framesOf(row.stack),
+    stack: reader.redact === undefined ? row.stack : stackFramesOnly(row.stack),
     issues: /^(MESSAGE|PAYLOAD)_INVALID$/.test(row.error_code ?? '') ? issuesOf(row.reason) : [],
     ...messageContent(reader, row),
   }
@@ -111,7 +111,7 @@ function toLetter(row: SummaryRow): Letter {
 }
 
 /** Keeps only the code locations of a stack trace, because error messages often quote application data. */
-function framesOf(stack: string | null): string | null {
+function stackFramesOnly(stack: string | null): string | null {
   return stack?.match(/^ {4}at .*:\d+:\d+\)?$|^caused by/gm)?.join('\n') ?? null
 }
 

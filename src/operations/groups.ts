@@ -58,7 +58,7 @@ export async function countGroups<Column extends string>(
 ): Promise<Counted<Column>> {
   const known = counted.get(reader) ?? new Map<object, unknown>()
   counted.set(reader, known)
-  if (!known.has(grouping)) known.set(grouping, await count(reader, grouping))
+  if (!known.has(grouping)) known.set(grouping, await countGroupsUncached(reader, grouping))
   return known.get(grouping) as Counted<Column>
 }
 
@@ -66,7 +66,7 @@ export function hasIndex({ store }: BoundedReader, { order, isPostgresIndex }: G
   return order !== undefined && !(isPostgresIndex && store.dialect.name !== 'postgres')
 }
 
-async function count<Column extends string>(
+async function countGroupsUncached<Column extends string>(
   reader: BoundedReader,
   grouping: Grouping<Column>,
 ): Promise<Counted<Column>> {

@@ -68,7 +68,7 @@ const position = v.pipe(
   ),
   v.transform((text): ScanPosition => [Number.parseInt(text, 10), text.slice(text.indexOf(':') + 1)]),
 )
-const Query = v.object({
+const QuerySchema = v.object({
   filter: v.optional(v.unknown()),
   after: v.optional(position),
   limit: v.optional(count(1, 200), 50),
@@ -78,7 +78,7 @@ export function parseQuery<Filter>(
   entries: EntriesOf<Filter>,
   query: { readonly filter?: Filter } | undefined,
 ): [Filter, PageRequest] {
-  const { filter, ...page } = resolveOptions('query', Query, query)
+  const { filter, ...page } = resolveOptions('query', QuerySchema, query)
   return [resolveOptions('filter', v.object(entries as Entries), filter) as Filter, page]
 }
 
@@ -113,7 +113,7 @@ const signalName = valueThat(
   (text) => v.is(storedName(600), text) && !isReply(text),
 )
 
-const ACTIONS: Readonly<Record<ActionName, readonly [filter: Entries, others?: Entries]>> = {
+const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, others?: Entries]>> = {
   'dead-letters.retry': [{ ...LETTERS, all }],
   'dead-letters.purge': [{ ...LETTERS, all }],
   'sagas.retry': [{ ...SAGAS, all }],
@@ -128,11 +128,11 @@ const ACTIONS: Readonly<Record<ActionName, readonly [filter: Entries, others?: E
   'locks.release': [{ name: v.optional(storedName()), holder: field, search: field, all }],
   'two-phase.recover': [{ ids, all }],
 }
-const action = oneOf(...(Object.keys(ACTIONS) as ActionName[]))
+const action = oneOf(...(Object.keys(ACTION_ENTRIES) as ActionName[]))
 
 export function parseRequest(given: ActionRequest): ActionRequest {
   const subject = resolveOptions('action', v.object({ action }), { action: given?.action }).action
-  const [entries, others] = ACTIONS[subject]
+  const [entries, others] = ACTION_ENTRIES[subject]
   const request = resolveOptions(subject, v.object({ action, filter: anything, ...others }), given)
   const filter = resolveOptions(subject, v.object(entries), request.filter)
   const fields = Object.keys(filter).filter((key) => filter[key] !== undefined)

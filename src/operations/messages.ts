@@ -26,7 +26,7 @@ export const PART_OF = {
 
 type Filter = MessageQuery['filter']
 
-interface Row extends PositionedRow {
+interface MessageViewRow extends PositionedRow {
   readonly source: string
   readonly topic: string
   readonly partition_no: number
@@ -61,7 +61,7 @@ export async function listMessages(
     topic !== undefined && sql`topic = ${topic}`,
     key !== undefined && sql`message_key = ${key}`,
   )
-  const page = await readPage<Row>(
+  const page = await readPage<MessageViewRow>(
     reader,
     {
       // Adding 10^15 pads the position to a fixed width, so that the ids sort in numeric order.
@@ -97,7 +97,7 @@ export async function showMessage(
   [state, source, topic, partition, place, messageId]: MessageAddress,
 ): Promise<MessageDetails | null> {
   const isOwn = allOf(PART_OF[state] === 'outbox' && sql`name = ${outboxOf(source) ?? ''}`)
-  const [row] = await reader.store.read<Row & MessageContent>(
+  const [row] = await reader.store.read<MessageViewRow & MessageContent>(
     sql`select ${COLUMNS}, ${limited('payload')}, ${limited('headers')} from (${selectOf(reader.store, state)} where ${isOwn}) as s
       where source = ${source} and topic = ${topic} and partition_no = ${partition} and place = ${BigInt(place)} and message_id = ${messageId}`,
   )
@@ -180,7 +180,7 @@ async function findCursors({ store }: BoundedReader, { source, topic }: Filter):
 async function describe(
   reader: BoundedReader,
   state: MessageState,
-  rows: readonly Row[],
+  rows: readonly MessageViewRow[],
 ): Promise<WaitingMessage[]> {
   const unheld = await withoutHolder(
     reader,
@@ -208,13 +208,13 @@ async function describe(
     dueAtMs: numberOrNull(row.due_ms),
     attempts: Number(row.failures),
     error: row.error,
-    why: whyOf(state, row, !unheld.some(({ key }) => key === row), reader.nowMs),
+    why: explainMessageState(state, row, !unheld.some(({ key }) => key === row), reader.nowMs),
   }))
 }
 
-function whyOf(
+function explainMessageState(
   state: MessageState,
-  { source, error, failures, due_ms }: Row,
+  { source, error, failures, due_ms }: MessageViewRow,
   isHeld: boolean,
   nowMs: number,
 ): string {

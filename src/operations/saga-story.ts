@@ -12,7 +12,7 @@ const CALLS_MAX = 500
 const SIGNALS_MAX = 100
 const RESULT_BYTES_MAX = 16_384
 
-interface Row extends Record<'input' | 'output' | 'reason', string | null> {
+interface StoryRow extends Record<'input' | 'output' | 'reason', string | null> {
   readonly incarnation: string
   readonly pivots: unknown
   readonly compensations: unknown
@@ -27,11 +27,11 @@ interface Call
 
 export async function readSagaStory(reader: BoundedReader, id: string): Promise<SagaStory | null> {
   const [summary] = await summarizeSagas(reader, [id])
-  const [row] = await readSaga(reader, id)
+  const [row] = await readStoryRows(reader, id)
   if (summary === undefined || row === undefined) return null
   const content = (kind: ContentOrigin['kind'], text: string | null) =>
     text === null ? null : toContent(reader, text, { kind, name: summary.name })
-  const stuck = summary.state === 'stuck' ? parse<StuckReason>(row.reason) : {}
+  const stuck = summary.state === 'stuck' ? parseObject<StuckReason>(row.reason) : {}
   const calls = await readLastCalls(reader, row)
   const isReceived = await readReceived(
     { store: reader.store, query: reader.store.query },
@@ -50,11 +50,11 @@ export async function readSagaStory(reader: BoundedReader, id: string): Promise<
       .reverse()
       .map((call) => {
         const isStuck = call.position === stuck.position
-        const cause = call.kind === 'compensate' ? parse<CompensationCause>(call.result) : undefined
+        const cause = call.kind === 'compensate' ? parseObject<CompensationCause>(call.result) : undefined
         return {
           step: call.step,
           kind: call.kind,
-          status: isStuck ? 'failing' : statusOf(call, summary.endedAtMs ?? reader.nowMs),
+          status: isStuck ? 'failing' : callStatus(call, summary.endedAtMs ?? reader.nowMs),
           attempts: Number(call.attempts),
           error: (isStuck ? stuck.message : cause?.error?.message) ?? readReason(call.error),
           beganAtMs: Number(call.began_at_ms),
@@ -79,7 +79,7 @@ export async function readSagaStory(reader: BoundedReader, id: string): Promise<
 
 function actionsOf(
   { state, cancelRequested }: SagaSummary,
-  row: Row,
+  row: StoryRow,
   stuck: Partial<StuckReason>,
 ): SagaAction[] {
   const applies: Record<SagaAction, boolean> = {
@@ -93,7 +93,7 @@ function actionsOf(
   return (Object.keys(applies) as SagaAction[]).filter((action) => applies[action])
 }
 
-function statusOf(
+function callStatus(
   { stage, attempts, outcome, kind, due_at_ms }: Call,
   nowMs: number,
 ): TimelineEntry['status'] {
@@ -104,7 +104,7 @@ function statusOf(
   return outcome ?? 'begun'
 }
 
-function readSaga({ store }: BoundedReader, id: string): Promise<Row[]> {
+function readStoryRows({ store }: BoundedReader, id: string): Promise<StoryRow[]> {
   const calls = sql`select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation`
   return store.read(
     sql`select incarnation, reason, ${limited('input')}, ${limited('output')}, (${calls} and kind = 'compensate') as compensations,
@@ -112,7 +112,7 @@ function readSaga({ store }: BoundedReader, id: string): Promise<Row[]> {
   )
 }
 
-function readLastCalls({ store }: BoundedReader, { incarnation }: Row): Promise<Call[]> {
+function readLastCalls({ store }: BoundedReader, { incarnation }: StoryRow): Promise<Call[]> {
   return store.read(
     sql`select position, stage, kind, step, outcome, ${limited('result', RESULT_BYTES_MAX)}, error, attempts, caller,
         due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
@@ -129,6 +129,6 @@ function readLastSignals({ store }: BoundedReader, id: string) {
 }
 
 /** Parses a JSON object. Returns `{}` for any other text, such as the `TOO_LARGE` placeholder. */
-function parse<T>(text: string | null): Partial<T> {
+function parseObject<T>(text: string | null): Partial<T> {
   return text?.startsWith('{') ? JSON.parse(text) : {}
 }

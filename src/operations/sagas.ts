@@ -31,20 +31,20 @@ import { allOf, type BoundedReader, capped } from './reader.ts'
 import { type PageRequest, RANGES_MAX, readPage, type Scan } from './scan.ts'
 import { withoutHolder } from './unattended.ts'
 
-type Column = 'standing' | 'name'
+type GroupColumn = 'standing' | 'name'
 
-const ALL: Grouping<Column> = {
+const ALL: Grouping<GroupColumn> = {
   table: 'saga',
   columns: ['standing', 'name'],
   order: 'started_at_ms',
   partial: sql`standing is not null`,
   time: 'started_at_ms',
 }
-export const UNFINISHED: Grouping<Column> = { ...ALL, includes: (standing) => standing.includes('/') }
+export const UNFINISHED: Grouping<GroupColumn> = { ...ALL, includes: (standing) => standing.includes('/') }
 
 export async function groupSagas(reader: BoundedReader, grouping = ALL): Promise<Groups<SagaGroup>> {
   const { groups, hasMore } = await countGroups(reader, grouping)
-  const split: Group<Column>[] = []
+  const split: Group<GroupColumn>[] = []
   for (const group of groups)
     split.push(...(group.key.standing.endsWith('/step') ? await splitInMemory(reader, group) : [group]))
   return {
@@ -65,8 +65,8 @@ export async function groupSagas(reader: BoundedReader, grouping = ALL): Promise
  */
 async function splitInMemory(
   { store, nowMs, countMax }: BoundedReader,
-  { key }: Group<Column>,
-): Promise<Group<Column>[]> {
+  { key }: Group<GroupColumn>,
+): Promise<Group<GroupColumn>[]> {
   const rows = await store.read<{ wait: string; n: unknown; at_ms: unknown }>(
     sql`select wait, count(*) as n, min(started_at_ms) as at_ms from (
         select started_at_ms, case when ${failureOf(store)} is null then 'step' else 'retry' end as wait from ${store.table('saga')} as s

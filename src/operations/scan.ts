@@ -23,10 +23,10 @@ export interface Scan {
   readonly lead?: { readonly column: string; readonly value: string } | undefined
   readonly untilMs?: number | undefined
   readonly isOldestFirst?: boolean
-  readonly search?: Search | undefined
+  readonly search?: TextSearch | undefined
 }
 
-interface Search {
+interface TextSearch {
   readonly text: string
   /** Columns or expressions that do not need `redact`. */
   readonly plain: readonly (string | Sql)[]
@@ -165,7 +165,7 @@ function idsForPage(matches: readonly PositionedRow[], { after, limit }: PageReq
 function merged(scan: Scan, columns: Sql, page: PageRequest): Sql {
   const parts = selects(scan, columns, page)
   if (parts.length === 1) return parts[0] as Sql
-  return sql`select * from (${unionOf(parts)}) as merged order by ${orderOf(scan, ['at_ms', 'id'])} limit ${page.limit}`
+  return sql`select * from (${unionOf(parts)}) as merged order by ${orderByColumns(scan, ['at_ms', 'id'])} limit ${page.limit}`
 }
 
 function selects(scan: Scan, columns: Sql, { after, limit }: PageRequest, isOrdered = true): Sql[] {
@@ -179,13 +179,13 @@ function selects(scan: Scan, columns: Sql, { after, limit }: PageRequest, isOrde
   const bounds = isOldestFirst
     ? [bound('>', after), bound('<', end)]
     : [bound('>', undefined), bound('<', after && (end === undefined || after[0] < end[0]) ? after : end)]
-  const orderBy = isOrdered ? sql` order by ${orderOf(scan, order)}` : sql``
+  const orderBy = isOrdered ? sql` order by ${orderByColumns(scan, order)}` : sql``
   return ranges.map(
     (range) =>
       sql`select id, ${sql.raw(time)} as at_ms, ${columns} from ${from} as s where ${allOf(range, ...bounds)}${orderBy} limit ${limit}`,
   )
 }
 
-function orderOf({ isOldestFirst }: Scan, columns: readonly string[]): Sql {
+function orderByColumns({ isOldestFirst }: Scan, columns: readonly string[]): Sql {
   return sql.raw(columns.map((column) => (isOldestFirst ? column : `${column} desc`)).join(', '))
 }

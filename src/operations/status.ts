@@ -81,7 +81,7 @@ export async function readStatus(store: Store): Promise<Status> {
     outboxes: await part(() => readBacklogs(store)),
     queueGroups: await part(() => readGroupFigures(store)),
     retried: await part(() => readRetried(store)),
-    parked: await part(() => readParked(store)),
+    parked: await part(() => readParkedCounts(store)),
     leases: await part(() => listLeases(store)),
     deadLetters: await part(() => readDeadLetters(store)),
     twoPhase: await part(() => readTwoPhase(store)),
@@ -116,7 +116,7 @@ async function readRetried(store: Store): Promise<RetriedGroup[]> {
   }))
 }
 
-async function readParked(store: Store): Promise<ParkedMessages[]> {
+async function readParkedCounts(store: Store): Promise<ParkedMessages[]> {
   const rows = await read<{
     scope: string
     topic: string

@@ -1,7 +1,7 @@
 import { isHoldfastError } from '../core/errors.ts'
 import { plural } from '../core/plural.ts'
 import { printAge } from '../core/print-age.ts'
-import { sourceOf } from '../outbox/tables.ts'
+import { outboxSource } from '../outbox/tables.ts'
 import { type Sql, type Store, sql } from '../store/index.ts'
 import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
 import { countGroups, type Group, type Grouping, mergeGroups } from './groups.ts'
@@ -56,7 +56,7 @@ export async function findUnrelayed(reader: BoundedReader): Promise<Unattended[]
     ...(await countGroups(reader, BLOCKED)).groups,
     ...due,
   ]
-  const unheld = await withoutHolder(reader, all, (key) => [sourceOf(key.name), key.partition_no])
+  const unheld = await withoutHolder(reader, all, (key) => [outboxSource(key.name), key.partition_no])
   const rows = mergeGroups(reader, unheld, ['name']).map(toWaiting)
   return rows.map((row) => ({
     kind: 'outbox',
@@ -64,7 +64,7 @@ export async function findUnrelayed(reader: BoundedReader): Promise<Unattended[]
     subject: `outbox "${row.name}"`,
     found: `${waiting(row)} in the outbox "${row.name}", and no relay holds their partitions`,
     advice: 'start a process with a relay of this outbox, or see why its relay does not work',
-    oldestAgeMs: ageOf(row),
+    oldestAgeMs: waitingAgeMs(row),
   }))
 }
 
@@ -83,7 +83,7 @@ export async function findUnconsumed({ store }: BoundedReader): Promise<Unattend
     found: `${waiting(row)} in the topic "${row.topic}" for the group "${row.group_name}", and no consumer of this group holds their partitions`,
     advice:
       'start a process with this consumer, or see why it does not work; remove a retired group with `removeGroup`',
-    oldestAgeMs: ageOf(row),
+    oldestAgeMs: waitingAgeMs(row),
   }))
 }
 
@@ -98,7 +98,7 @@ export async function findUnattendedParked(reader: BoundedReader): Promise<Unatt
     subject: `"${row.scope}" in topic "${row.topic}"`,
     found: `${waiting(row)} for a retry by "${row.scope}" in the topic "${row.topic}", and no consumer of this group holds their partitions`,
     advice: 'start a process with this consumer; the broker does not deliver parked messages again',
-    oldestAgeMs: ageOf(row),
+    oldestAgeMs: waitingAgeMs(row),
   }))
 }
 
@@ -144,7 +144,7 @@ export function judgeTopics(topics: readonly Topic[]): Unattended[] {
             read === undefined
               ? 'start a consumer of this topic, or stop publishing it'
               : `the group "${read.groups[0]}" reads the topic "${read.topic}": correct the name that is misspelled`,
-          oldestAgeMs: ageOf(topic),
+          oldestAgeMs: waitingAgeMs(topic),
         },
       ]
     }
@@ -204,7 +204,7 @@ export function findOldTwoPhase(logs: readonly TwoPhaseStatus[], prepared: Prepa
       kind: 'two-phase',
       level: 'warning',
       subject: 'two-phase commit',
-      found: `two-phase commits are unfinished, the oldest for ${printAge(oldestAgeMs)}: ${plural(Number(open), 'decision')} not carried out, ${plural(Number(prepared.count), 'prepared transaction')} with locks`,
+      found: `two-phase commits are unfinished, the oldest for ${printAge(oldestAgeMs)}: ${plural(open, 'decision')} not carried out, ${plural(prepared.count, 'prepared transaction')} with locks`,
       advice:
         'run twoPhase.recovery() in a process and check that every participant is available; see "holdfast two-phase list"',
       oldestAgeMs,
@@ -249,10 +249,10 @@ function appendedAt(store: Store, offset: Sql): Sql {
 }
 
 function waiting(row: Waiting): string {
-  return `${plural(Number(row.messages), 'message')} ${Number(row.messages) === 1 ? 'has' : 'have'} waited for up to ${printAge(ageOf(row))}`
+  return `${plural(Number(row.messages), 'message')} ${Number(row.messages) === 1 ? 'has' : 'have'} waited for up to ${printAge(waitingAgeMs(row))}`
 }
 
-function ageOf({ oldest }: Waiting): number {
+function waitingAgeMs({ oldest }: Waiting): number {
   return Math.max(0, Number(oldest ?? 0))
 }
 

@@ -24,7 +24,7 @@ import {
 } from './publish-statements.ts'
 import { OutboxRelay, type Relay } from './relay.ts'
 import type { RelayOptions } from './relay-options.ts'
-import { sourceOf } from './tables.ts'
+import { outboxSource } from './tables.ts'
 import { expectAtRelays, wakeRelays } from './wake.ts'
 
 /** Identifies a published message. Consumers drop duplicates by this id. */
@@ -228,7 +228,7 @@ class StoreOutbox implements Outbox {
           readBacklog(store, this.name),
         )
         const [delayed] = await tx.query<{ later: unknown }>(countLater(store, this.name))
-        const [dead] = await tx.query<{ dead: unknown }>(countDeadLetters(store, sourceOf(this.name)))
+        const [dead] = await tx.query<{ dead: unknown }>(countDeadLetters(store, outboxSource(this.name)))
         return {
           name: this.name,
           backlog: Number(ready?.backlog),

@@ -43,7 +43,7 @@ import {
   readDueLanes,
   readLaneMessages,
 } from './relay-statements.ts'
-import { sourceOf } from './tables.ts'
+import { outboxSource } from './tables.ts'
 
 const TIMEOUT_MS = 10_000
 
@@ -138,8 +138,8 @@ export function storeRetry(
     const dead = failed.filter(({ fate }) => fate === 'dead-letter').map(({ row }) => row)
     const finished = [...stored.filter(isCurrent), ...dead]
     const placements = failed.flatMap(toPlacement)
-    if (finished.length > 0) await tx.execute(deleteParked(store, at, finished))
-    if (placements.length > 0) await tx.execute(updateParked(store, at, placements))
+    if (finished.length > 0) await tx.execute(deleteParkedSql(store, at, finished))
+    if (placements.length > 0) await tx.execute(updateParkedSql(store, at, placements))
     await storeDeadLetters(tx, at, failed)
     await tx.execute(deleteEmptyLanes(store, at, [...all.keys()]))
     await tx.execute(postponeLanes(store, at, delays))
@@ -319,7 +319,7 @@ function copyToLanes(
   )
 }
 
-function updateParked(store: Store, { name }: PartitionName, placements: readonly Placement[]): Sql {
+function updateParkedSql(store: Store, { name }: PartitionName, placements: readonly Placement[]): Sql {
   const rows = placements.map(({ row }) => row)
   return replanned(
     sql`update ${store.table('outbox_parked')}
@@ -328,7 +328,7 @@ function updateParked(store: Store, { name }: PartitionName, placements: readonl
   )
 }
 
-function deleteParked(store: Store, { name }: PartitionName, rows: readonly ReadyRow[]): Sql {
+function deleteParkedSql(store: Store, { name }: PartitionName, rows: readonly ReadyRow[]): Sql {
   return replanned(
     sql`delete from ${store.table('outbox_parked')} where ${matchesSequences(store, name, rows)}`,
   )
@@ -355,7 +355,7 @@ async function storeDeadLetters(
   { name, partition }: PartitionName,
   failures: readonly PublishFailure[],
 ): Promise<void> {
-  const source = sourceOf(name)
+  const source = outboxSource(name)
   const letters = failures
     .filter(({ fate }) => fate === 'dead-letter')
     .map(({ row, attempts, error }) => ({

@@ -21,7 +21,7 @@ import type { RelayPartition, Route } from './partition.ts'
 import { type Chunk, LARGE_BYTES_MAX, largeBytes, withPayloads } from './reader.ts'
 import type { RelayContext } from './relay-context.ts'
 import { messageOfOutboxRow, type ReadyRow } from './relay-statements.ts'
-import { sourceOf } from './tables.ts'
+import { outboxSource } from './tables.ts'
 
 /**
  * How long the relay keeps waiting for a reply after the broker's own timeout has passed. It then aborts the
@@ -29,12 +29,12 @@ import { sourceOf } from './tables.ts'
  */
 const REPLY_MS = 30_000
 
-interface Attempt {
+interface PublishAttempt {
   readonly stored: readonly ReadyRow[]
   readonly failures: readonly PublishFailure[]
 }
 
-const NO_ATTEMPT: Attempt = { stored: [], failures: [] }
+const NO_ATTEMPT: PublishAttempt = { stored: [], failures: [] }
 
 /**
  * Publishes batches to the broker, concurrently for different partitions. Then deletes or parks each message,
@@ -128,7 +128,11 @@ export class RelayPublisher {
    * Publishes the rows. After missing replies, publishes only as many as the reduced batch size allows. Never
    * rejects.
    */
-  async #attempt(partition: RelayPartition, route: Route, given: readonly ReadyRow[]): Promise<Attempt> {
+  async #attempt(
+    partition: RelayPartition,
+    route: Route,
+    given: readonly ReadyRow[],
+  ): Promise<PublishAttempt> {
     if (given.length === 0) return NO_ATTEMPT
     const context = this.#context
     const rows = route.replies.limit(given)
@@ -170,7 +174,7 @@ export class RelayPublisher {
     const { broker } = options
     const serverRun = Number(rows[0]?.server_run)
     const publisher = {
-      scope: sourceOf(outbox.name),
+      scope: outboxSource(outbox.name),
       partition: String(id),
       epoch: lease.epoch,
       owner: lease.owner,
@@ -236,7 +240,7 @@ export class RelayPublisher {
 }
 
 /** Returns the rows that wait for a parked or failed message of their key. */
-function rowsBehind(rows: readonly ReadyRow[], { stored, failures }: Attempt): ReadyRow[] {
+function rowsBehind(rows: readonly ReadyRow[], { stored, failures }: PublishAttempt): ReadyRow[] {
   const failedKeys = new Set(failures.map(({ row }) => row.message_key))
   failedKeys.delete(null)
   const tried = new Set([...stored, ...failures.map(({ row }) => row)])

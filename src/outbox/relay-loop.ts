@@ -41,7 +41,7 @@ import type { RelayContext } from './relay-context.ts'
 import type { ResolvedRelayOptions } from './relay-options.ts'
 import { type OutboxProbe, probeOutbox, type readReady } from './relay-statements.ts'
 import { nextRelayStep, type RelayState } from './relay-step.ts'
-import { OUTBOX_PARTITIONS, sourceOf } from './tables.ts'
+import { OUTBOX_PARTITIONS, outboxSource } from './tables.ts'
 import { addRelay, type LocalRelay } from './wake.ts'
 
 /** The longest wait between two steps. A limit is needed, because a timer cannot exceed 2^31 ms. */
@@ -137,14 +137,14 @@ export class RelayLoop implements LocalRelay {
     const leave = addRelay(store, outbox.name, this)
     this.#listener?.start()
     const leases = {
-      scope: sourceOf(outbox.name),
+      scope: outboxSource(outbox.name),
       names: Array.from({ length: OUTBOX_PARTITIONS }, (_, id) => String(id)),
       owner: this.#owner,
       ttlMs: options.ttlMs,
       // Check for free partitions at each lease renewal, so that one transaction does both.
       lookEveryMs: options.ttlMs / 2,
       share: !options.manual,
-      drainMs: DRAIN_MS,
+      drainMs: RELAY_DRAIN_MS,
       open: (lease: HeldLease) => this.#open(lease),
     }
     let failure: unknown = new HoldfastError('RELAY_STOPPED', undefined)
@@ -240,7 +240,7 @@ export class RelayLoop implements LocalRelay {
 
   async #watchHolders(): Promise<void> {
     const { store, outbox, partitions, life } = this.#context
-    const scope = sourceOf(outbox.name)
+    const scope = outboxSource(outbox.name)
     while (partitions.size < OUTBOX_PARTITIONS && !life.stopping.aborted) {
       await this.#gained.wait(HOLDERS_EVERY_MS, life.stopping)
       if (partitions.size === OUTBOX_PARTITIONS) return
@@ -408,4 +408,4 @@ export class RelayLoop implements LocalRelay {
  * How long the relay waits for messages in flight before it hands over a partition. Also the default
  * `drainMs` of `stop`.
  */
-export const DRAIN_MS = 5_000
+export const RELAY_DRAIN_MS = 5_000

@@ -12,7 +12,7 @@ import type { Health } from '../worker/health.ts'
 import { notifyOf } from './announcements.ts'
 import { RelayCounts, type RelayFigures, type RelayRates } from './figures.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
-import { DRAIN_MS, RelayLoop, type RelayLoopOptions } from './relay-loop.ts'
+import { RELAY_DRAIN_MS, RelayLoop, type RelayLoopOptions } from './relay-loop.ts'
 import { type RelayOptions, resolveRelayOptions } from './relay-options.ts'
 import { readReady } from './relay-statements.ts'
 import { deadLetterTables, outboxTables } from './tables.ts'
@@ -145,7 +145,7 @@ export class OutboxRelay implements Relay {
         clock: store.clock,
         // A manual relay starts and stops with each drain, so these events are logged at debug level.
         log: options.manual ? { ...log, info: log.debug } : log,
-        drainMs: DRAIN_MS,
+        drainMs: RELAY_DRAIN_MS,
         ...more,
       },
       run,

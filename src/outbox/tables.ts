@@ -27,7 +27,7 @@ export const OUTBOX_PARTITIONS = 16
 const PREFIX = 'outbox/'
 
 /** Returns the name that an outbox uses as its lease scope and as the `source` of its dead letters. */
-export function sourceOf(name: string): string {
+export function outboxSource(name: string): string {
   return PREFIX + name
 }
 

@@ -58,7 +58,7 @@ const Options = v.object({
   ),
 } satisfies EntriesOf<ParticipantOptions>)
 
-const PruneOptions = v.object({ signal: v.optional(abortSignal) })
+const PruneStepsOptions = v.object({ signal: v.optional(abortSignal) })
 
 /** The outcome of a call. The result is always converted to JSON and back, even for the first call. */
 export interface StepOutcome<Result> {
@@ -171,7 +171,7 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
     if (verdict.kind === 'repeated') return { kind: 'repeated', result: verdict.result as Result }
     if (verdict.kind === 'nothing') return { kind: 'nothing', result: undefined }
     try {
-      const result: unknown = await work(contextOf(tx, call, verdict.forward))
+      const result: unknown = await work(stepContextOf(tx, call, verdict.forward))
       await failpoint('participant.worked')
       if (result === undefined) return { kind: 'done', result: undefined }
       const text = encodeBarrierResult(describeStepCall(call), result)
@@ -260,14 +260,14 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
     transaction,
     advance,
     async prune(options = {}) {
-      const { signal } = resolveOptions('participant.prune', PruneOptions, options)
+      const { signal } = resolveOptions('participant.prune', PruneStepsOptions, options)
       return pruneEffects(store, { scope, olderThanMs: windowMs, ...(signal && { signal }) })
     },
   }
 }
 
 /** `signal` is a getter, because creating an AbortSignal is expensive and most steps do not use it. */
-function contextOf(tx: Transaction, call: StepCall, forward: unknown): StepContext {
+function stepContextOf(tx: Transaction, call: StepCall, forward: unknown): StepContext {
   return {
     ...call,
     forward,

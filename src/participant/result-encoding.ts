@@ -8,7 +8,7 @@ import { encodeJson } from '../core/json.ts'
 
 /** Marks a `do` or `try` whose compensation arrived first. */
 export const UNDONE_MARK = '!undone'
-const REFUSED = '!refused '
+const REFUSED_PREFIX = '!refused '
 
 const RESULT_LIMIT_BYTES = 1_000_000
 const REFUSAL_LIMIT_BYTES = 16_000
@@ -20,7 +20,7 @@ type StoredStepState =
 
 export function decodeStepState(text: string | null): StoredStepState {
   if (text === UNDONE_MARK) return { kind: 'undone' }
-  if (text?.startsWith(REFUSED)) return { kind: 'refused', text: text.slice(REFUSED.length) }
+  if (text?.startsWith(REFUSED_PREFIX)) return { kind: 'refused', text: text.slice(REFUSED_PREFIX.length) }
   return { kind: 'result', text }
 }
 
@@ -41,7 +41,7 @@ export function encodeRefusal({ message, details: refusal }: HoldfastError<'STEP
     isName('reason', reason),
     details === undefined || isObject('details', details),
   )
-  return REFUSED + encodeJson('refusal of a step', { reason, message, details }, REFUSAL_LIMIT_BYTES)
+  return REFUSED_PREFIX + encodeJson('refusal of a step', { reason, message, details }, REFUSAL_LIMIT_BYTES)
 }
 
 export function decodeRefusal(text: string): HoldfastError<'STEP_REFUSED'> {

@@ -36,7 +36,9 @@ export function missingSerialError({ outcome, serial }: RaceFinding): string | u
   if (outcome.errors.some((error) => error !== undefined)) return undefined
   const errors = serial.map((one) => one.outcome.errors.find((error) => error !== undefined))
   const [first] = errors
-  return first !== undefined && errors.every((error) => error !== undefined) ? messageOf(first) : undefined
+  return first !== undefined && errors.every((error) => error !== undefined)
+    ? shortErrorMessage(first)
+    : undefined
 }
 
 function victims({ outcome }: RaceFinding, tasks: readonly string[]): string {
@@ -86,9 +88,10 @@ function resultText(change: Extract<OutcomeChange, { kind: 'result' }>): string 
   if (error === undefined && insteadError === undefined)
     return `${task} returned ${contrast(formatJson, value, insteadValue)}`
   if (error === undefined)
-    return `${task} succeeded instead of failing with "${messageOf(insteadError as string)}"`
-  if (insteadError === undefined) return `${task} failed with "${messageOf(error)}" instead of succeeding`
-  return `${task} failed with "${messageOf(error)}" instead of "${messageOf(insteadError)}"`
+    return `${task} succeeded instead of failing with "${shortErrorMessage(insteadError as string)}"`
+  if (insteadError === undefined)
+    return `${task} failed with "${shortErrorMessage(error)}" instead of succeeding`
+  return `${task} failed with "${shortErrorMessage(error)}" instead of "${shortErrorMessage(insteadError)}"`
 }
 
 /**
@@ -109,7 +112,7 @@ function contrast<Value>(show: (value: Value) => string, is: Value, instead: Val
 }
 
 /** Removes the generic prefix from a text like `Error: not enough money`. */
-function messageOf(error: string): string {
+function shortErrorMessage(error: string): string {
   return cut(error.replace(/^Error: /, ''), 2 * VALUE_MAX)
 }
 

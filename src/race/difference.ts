@@ -60,7 +60,7 @@ export function differenceOf(
     const failures = tasks.filter(
       (_, i) => (outcome.errors[i] === undefined) !== (other.errors[i] === undefined),
     )
-    const results = tasks.filter((_, i) => resultOf(outcome, i) !== resultOf(other, i))
+    const results = tasks.filter((_, i) => taskResultText(outcome, i) !== taskResultText(other, i))
     return { order, other, more, less, failures, results }
   })
   const [nearest] = all.sort(
@@ -72,7 +72,7 @@ export function differenceOf(
   if (nearest === undefined) return undefined
   const { order, other, more, less, failures } = nearest
   const results = tasks.flatMap((task, i): OutcomeChange[] =>
-    resultOf(outcome, i) === resultOf(other, i)
+    taskResultText(outcome, i) === taskResultText(other, i)
       ? []
       : [
           {
@@ -96,7 +96,7 @@ export function differenceOf(
   }
 }
 
-function resultOf({ values, errors }: RunOutcome, task: number): string {
+function taskResultText({ values, errors }: RunOutcome, task: number): string {
   return errors[task] === undefined ? `returned ${values[task]}` : `failed ${errors[task]}`
 }
 

@@ -20,7 +20,7 @@ const TASK_HEADER = 'x-holdfast-race'
 const UNREAD_POLLS_MAX = 64
 
 /** One HTTP request of a task, from its creation until the response has been read. */
-class Exchange {
+class InterceptedExchange {
   readonly task: Task
   /** The call site, which is reported if the request never ends. */
   readonly began: Error
@@ -78,7 +78,7 @@ export function listensHere(port: number): boolean {
 /** Patches HTTP clients and servers until the returned function is called. */
 export function interceptHttp(): () => void {
   const http = require('node:http')
-  const exchanges = new Map<string, Exchange>()
+  const exchanges = new Map<string, InterceptedExchange>()
   const begin = (
     task: Task,
     url: { readonly hostname: string; readonly port: number },
@@ -91,7 +91,7 @@ export function interceptHttp(): () => void {
       return undefined
     }
     const mark = `${task.index}.${exchanges.size}`
-    exchanges.set(mark, new Exchange(task, began))
+    exchanges.set(mark, new InterceptedExchange(task, began))
     return mark
   }
   const undo = [
@@ -105,12 +105,12 @@ export function interceptHttp(): () => void {
 }
 
 type Begin = (task: Task, url: { readonly hostname: string; readonly port: number }) => string | undefined
-type Find = (mark: string) => Exchange | undefined
+type Find = (mark: string) => InterceptedExchange | undefined
 
 /** Tracks `fetch` and undici requests through undici's diagnostics channels. */
 function interceptFetch(begin: Begin, find: Find): () => void {
   const marks = new WeakMap<object, string>()
-  const exchangeOf = ({ request }: Any): Exchange | undefined => find(marks.get(request) ?? '')
+  const exchangeOf = ({ request }: Any): InterceptedExchange | undefined => find(marks.get(request) ?? '')
   const subscriptions: Record<string, (message: Any) => void> = {
     'undici:request:create': ({ request }) => {
       const task = currentTask.getStore()
@@ -150,7 +150,7 @@ function interceptRequests(http: Any, begin: Begin, find: Find): () => void {
     if (mark !== undefined && exchange !== undefined) {
       controlledRequests.add(made)
       made.setHeader(TASK_HEADER, mark)
-      observe(made, exchange)
+      observeClientRequest(made, exchange)
     }
     return made
   }
@@ -172,7 +172,7 @@ function interceptRequests(http: Any, begin: Begin, find: Find): () => void {
  * Tracks a request by wrapping `emit`. Adding a `response` listener would change behavior, because Node
  * discards a response only if there is no listener.
  */
-function observe(made: ClientRequest, exchange: Exchange): void {
+function observeClientRequest(made: ClientRequest, exchange: InterceptedExchange): void {
   const { emit } = made
   made.emit = function observedEmit(this: ClientRequest, event: string | symbol, ...args: Any[]) {
     if (event === 'response') {

@@ -308,8 +308,8 @@ function enqueueSubmittable(call: Call, args: Any[]): unknown {
           if (error) reject(error)
           else result = value
         }
-      else after(submittable, 'handleError', reject)
-      after(submittable, 'handleReadyForQuery', () => resolve(result))
+      else afterMethod(submittable, 'handleError', reject)
+      afterMethod(submittable, 'handleReadyForQuery', () => resolve(result))
       query.apply(client, args)
     })
   const answer = task.enqueue({
@@ -341,7 +341,7 @@ function rewriteSubmittable({ task, interception: { rewriter } }: Call, query: A
 }
 
 /** Patches a method so that `then` is called afterwards with the method's first argument. */
-function after(of: Any, method: string, then: (given: unknown) => void): void {
+function afterMethod(of: Any, method: string, then: (given: unknown) => void): void {
   const run = of[method]
   of[method] = function done(this: Any, ...given: Any[]) {
     const returned = run?.apply(this, given)

@@ -155,7 +155,7 @@ const KEEPS_LOCKS = /^\s*(select|insert|update|delete|merge|with|values|begin|st
 /** Wait events that last until a transaction ends. A tuple lock is not listed: it may be released earlier. */
 const UNTIL_END = new Set(['transactionid', 'relation'])
 
-const BLOCKED = {
+const BLOCKERS_QUERY = {
   name: 'holdfast_race_blocked',
   text: `
     select b.pids, case when b.pids is not null then (select a.wait_event from pg_catalog.pg_stat_get_activity($1) a) end as event
@@ -227,7 +227,7 @@ class LockHolders {
   async blockers(op: Op, pid: number): Promise<string[] | undefined> {
     const releases = this.#releases
     const ours = [...this.#taskOf.keys()].flatMap(({ processID }) => processID ?? [])
-    const { rows } = await this.#control.query({ ...BLOCKED, values: [pid, ours] })
+    const { rows } = await this.#control.query({ ...BLOCKERS_QUERY, values: [pid, ours] })
     const [row] = rows as { pids: number[] | null; event: string | null }[]
     if (row?.pids == null) return undefined
     if (UNTIL_END.has(row.event ?? '')) this.#untilEnd.set(op, releases)

@@ -20,7 +20,7 @@ export function watchOutsideTraffic(): () => void {
   const { write } = Socket.prototype
   Socket.prototype.write = function watchedWrite(this: Socket, ...args: unknown[]) {
     const task = currentTask.getStore()
-    if (task !== undefined && !isExempt(this)) note(task, this)
+    if (task !== undefined && !isExempt(this)) recordTraffic(task, this)
     return Reflect.apply(write, this, args)
   } as typeof write
   // Restore `write` by assignment. Deleting the patch would also work, because Socket inherits `write`, but
@@ -37,7 +37,7 @@ function isExempt(socket: Socket): boolean {
   return [localPort, remotePort].some((port) => port !== undefined && listensHere(port))
 }
 
-function note(task: Task, socket: Socket): void {
+function recordTraffic(task: Task, socket: Socket): void {
   const { remoteAddress, remotePort, bytesRead } = socket
   const server = remoteAddress === undefined ? 'a local socket' : `${remoteAddress}:${remotePort}`
   task.outside.add(server)

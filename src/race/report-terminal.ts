@@ -129,7 +129,7 @@ function schedule(report: RaceReport, finding: RaceFinding, width: number, full:
     ...(finding.decision === undefined ? [] : [finding.decision]),
   ])
   const blocks = finding.steps.map((step) => {
-    const text = full ? wrap(describe(step), column) : shortLines(step, column)
+    const text = full ? wrapText(describe(step), column) : shortLines(step, column)
     return {
       step,
       lines: text.map((cell, at) =>
@@ -198,7 +198,7 @@ function importantSteps(
 /** Formats a step with at most two lines for the statement and one for its result. */
 function shortLines(step: Step, column: number): string[] {
   const [waited, answer] = [waitText(step), answerText(step)]
-  const statement = wrap(oneLine(shortStatement(statementText(step))), column)
+  const statement = wrapText(oneLine(shortStatement(statementText(step))), column)
   const lines =
     statement.length < STEP_LINES
       ? statement
@@ -217,7 +217,7 @@ function describe(step: Step): string {
   )
 }
 
-function wrap(text: string, width: number): string[] {
+function wrapText(text: string, width: number): string[] {
   const lines: string[] = []
   let line = ''
   for (const word of text.split(' ').flatMap((w) => w.match(new RegExp(`.{1,${width}}`, 'g')) ?? [])) {

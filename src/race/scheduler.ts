@@ -335,7 +335,7 @@ export class RaceScheduler {
       op.reject(answer.error)
     } else {
       if (op.kind === 'statement') {
-        step.result = resultOf(answer.value)
+        step.result = stepResultOf(answer.value)
         // A successful write or COMMIT clears the earlier refusal. The COMMIT of a failed transaction does
         // not count, because the server rolls back instead.
         if (task.refusal !== undefined && writesOrCommits(op.text) && step.result?.command !== 'ROLLBACK')
@@ -522,7 +522,7 @@ function errorText(thrown: unknown): string {
 }
 
 // biome-ignore lint/suspicious/noExplicitAny: the driver returns an array for a multi-statement query
-function resultOf(value: any): Step['result'] {
+function stepResultOf(value: any): Step['result'] {
   const result = Array.isArray(value) ? value.at(-1) : value
   return { command: result?.command, rowCount: result?.rowCount, rows: (result?.rows ?? []).slice(0, 5) }
 }

@@ -58,7 +58,7 @@ export function suggestPreemptions(
     accesses.flatMap((others, next) =>
       task === next
         ? []
-        : windowsOf(own, others).map(({ after, score }) => ({
+        : scoreWindows(own, others).map(({ after, score }) => ({
             choices: [...Array.from({ length: after }, () => task), next],
             score,
           })),
@@ -137,7 +137,7 @@ function setColumns(text: string): string[] {
 }
 
 /** Finds the points where the other task could invalidate a read before this task acts on it. */
-function windowsOf(
+function scoreWindows(
   own: readonly TableAccess[],
   others: readonly TableAccess[],
 ): { after: number; score: number }[] {

@@ -58,10 +58,10 @@ export function describeConflict(
     .update(canonicalJson([record.collection, record.key, dots]))
     .digest('hex') // base64url could start with a hyphen, which the CLI would read as an option
     .slice(0, 16)
-  return { ...record, id, policy: nameOfPolicy(merge), sides, decision: decide(state, merge) }
+  return { ...record, id, policy: nameOfPolicy(merge), sides, decision: decideConflict(state, merge) }
 }
 
-function decide(state: RecordState, policy: Collection['merge']): ConflictDecision {
+function decideConflict(state: RecordState, policy: Collection['merge']): ConflictDecision {
   let reading: Reading
   try {
     reading = readRecord(state, policy)

@@ -48,21 +48,26 @@ export function encodeReplicaMessage(message: ReplicaMessage): object {
 export function decodeReplicaMessage(json: unknown): ReplicaMessage {
   const message = Object(json) as Record<string, unknown>
   if (message.v !== 1) throw malformed('$.v', 'must be 1, the only supported protocol version')
-  const from = text(message, 'from', 60)
+  const from = readTextField(message, 'from', 60)
   switch (message.kind) {
     case 'pulse':
       return { kind: 'pulse', from }
     case 'ack':
-      return { kind: 'ack', from, change: text(message, 'change'), to: text(message, 'to', 60) }
+      return {
+        kind: 'ack',
+        from,
+        change: readTextField(message, 'change'),
+        to: readTextField(message, 'to', 60),
+      }
     case 'change':
       return {
         kind: 'change',
         from,
         at: decodeStamp(message.at),
-        collection: text(message, 'collection', 100),
-        key: text(message, 'key'),
+        collection: readTextField(message, 'collection', 100),
+        key: readTextField(message, 'key'),
         state: decodeState(message.state),
-        ack: message.ack === undefined ? undefined : text(message, 'ack'),
+        ack: message.ack === undefined ? undefined : readTextField(message, 'ack'),
       }
     default:
       throw malformed('$.kind', 'must be change, ack or pulse')
@@ -81,7 +86,7 @@ export function decodeState(json: unknown): RecordState {
   return state
 }
 
-function text(message: Record<string, unknown>, name: string, lengthMax = 200): string {
+function readTextField(message: Record<string, unknown>, name: string, lengthMax = 200): string {
   const checked = isName(name, message[name], lengthMax)
   if (checked !== true) throw malformed(`$.${name}`, checked)
   return message[name] as string

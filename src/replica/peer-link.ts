@@ -62,7 +62,7 @@ export interface StatesAnswer {
 }
 
 /** The maximum number of records in one `states` request. */
-export const STATES_MAX = 100
+export const PEER_STATES_MAX = 100
 
 /** @throws PAYLOAD_INVALID */
 export function decodeQuestion(json: unknown): PeerQuestion {
@@ -83,8 +83,8 @@ export function decodeQuestion(json: unknown): PeerQuestion {
       break
     case 'states': {
       const records = question.records
-      if (!Array.isArray(records) || records.length > STATES_MAX || !records.every(isPair))
-        throw malformed('$.records', `must be at most ${STATES_MAX} pairs of a collection and a key`)
+      if (!Array.isArray(records) || records.length > PEER_STATES_MAX || !records.every(isPair))
+        throw malformed('$.records', `must be at most ${PEER_STATES_MAX} pairs of a collection and a key`)
       break
     }
     case 'pulled':

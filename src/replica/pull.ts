@@ -27,9 +27,9 @@ import {
   decodeStates,
   decodeSums,
   decodeVectors,
+  PEER_STATES_MAX,
   type PeerLink,
   type PeerQuestionBody,
-  STATES_MAX,
   type StatesAnswer,
   type VectorsAnswer,
 } from './peer-link.ts'
@@ -85,7 +85,7 @@ export async function pull(settings: PullSettings): Promise<PullReport> {
     for await (const page of fetchVectorPages(ask, bucket)) {
       const wanted = await recordsToFetch(store, page)
       for (let rest = wanted; rest.length > 0; ) {
-        const asked = rest.slice(0, STATES_MAX)
+        const asked = rest.slice(0, PEER_STATES_MAX)
         const { states, answered } = decodeStates(
           await ask({ ask: 'states', records: asked.map(({ collection, key }) => [collection, key]) }),
         )
@@ -162,7 +162,7 @@ async function mergeStates(
   try {
     return { merged: await mergeAll(states), refused: 0 }
   } catch (error) {
-    if (!isRefusal(error)) throw error
+    if (!isRejectedState(error)) throw error
   }
   let merged = 0
   let refused = 0
@@ -170,7 +170,7 @@ async function mergeStates(
     try {
       merged += await mergeAll([one])
     } catch (error) {
-      if (!isRefusal(error)) throw error
+      if (!isRejectedState(error)) throw error
       refused++
       settings.log.warn('could not merge a record that was pulled from a peer', {
         peer: settings.peer,
@@ -182,7 +182,7 @@ async function mergeStates(
   return { merged, refused }
 }
 
-function isRefusal(error: unknown): boolean {
+function isRejectedState(error: unknown): boolean {
   return isHoldfastError(error) && ['CLOCK_DRIFT', 'PAYLOAD_INVALID'].includes(error.code)
 }
 

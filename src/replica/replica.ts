@@ -28,8 +28,8 @@ import type { ReplicaStartOptions } from './start-options.ts'
 import { collectReplicaStatus, type ReplicaStatus, readStaleness, type Staleness } from './status.ts'
 import { type Change, type ComputeValue, WriteOptions, write } from './write.ts'
 
-const ReceiveOptions = v.object({ messageAgeMaxMs: v.optional(ageMs) })
-type ReceiveOptions = v.InferInput<typeof ReceiveOptions>
+const ReplicaReceiveOptions = v.object({ messageAgeMaxMs: v.optional(ageMs) })
+type ReplicaReceiveOptions = v.InferInput<typeof ReplicaReceiveOptions>
 
 /** One store's copy of a set of records. Every replica accepts reads and writes. */
 // biome-ignore lint/suspicious/noExplicitAny: the default must accept replicas with any collections
@@ -97,7 +97,7 @@ export interface Replica<C extends Collections = any> {
    * After `start`, the replica calls this method for each message from the broker.
    * @throws PAYLOAD_INVALID, CLOCK_DRIFT: nothing was merged
    */
-  receive(tx: Transaction, payload: unknown, options?: ReceiveOptions): Promise<Merged | undefined>
+  receive(tx: Transaction, payload: unknown, options?: ReplicaReceiveOptions): Promise<Merged | undefined>
 
   /** Handles one JSON request of a peer's pull. It exposes every record, so authenticate the peer first. */
   answer(question: unknown): Promise<object>
@@ -241,10 +241,10 @@ class StoreReplica implements Replica {
   async receive(
     tx: Transaction,
     payload: unknown,
-    options: ReceiveOptions = {},
+    options: ReplicaReceiveOptions = {},
   ): Promise<Merged | undefined> {
     checkArguments('replica.receive', isTransaction(tx))
-    const { messageAgeMaxMs } = resolveOptions('replica.receive', ReceiveOptions, options)
+    const { messageAgeMaxMs } = resolveOptions('replica.receive', ReplicaReceiveOptions, options)
     const message = decodeReplicaMessage(payload)
     const { from } = message
     if (from === this.id) return undefined

@@ -119,7 +119,7 @@ export interface ReceiveOptions<Payload> {
   readonly schema?: StandardSchemaV1<unknown, Payload>
 }
 
-type Results<B> = { [K in keyof B]: B[K] extends (s: never) => Promise<infer R> ? R : never }
+type BranchResults<B> = { [K in keyof B]: B[K] extends (s: never) => Promise<infer R> ? R : never }
 
 /** The methods that are available both before and after the pivot. */
 interface Common<Self> {
@@ -147,7 +147,7 @@ interface Common<Self> {
   all<const B extends Readonly<Record<string, (s: Self) => Promise<unknown>>>>(
     name: string,
     branches: B,
-  ): Promise<Results<B>>
+  ): Promise<BranchResults<B>>
   /**
    * Runs the branches concurrently. When the first branch finishes, aborts and compensates the other
    * branches. Then returns the result of that first branch, or throws its error.
@@ -155,7 +155,7 @@ interface Common<Self> {
   race<const B extends Readonly<Record<string, (s: Self) => Promise<unknown>>>>(
     name: string,
     branches: B,
-  ): Promise<Results<B>[keyof B]>
+  ): Promise<BranchResults<B>[keyof B]>
 }
 
 /** The context before the pivot, while the saga can still compensate. */

@@ -97,7 +97,7 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
         throwIfAborted(signal)
         const local = localEnd(store, id)
         if (local !== undefined) {
-          const ended = await (signal === undefined ? local : Promise.race([local, aborted(signal)]))
+          const ended = await (signal === undefined ? local : Promise.race([local, rejectOnAbort(signal)]))
           if (ended.state !== 'running') return outputOrThrow<Output>(id, ended)
         }
         const row = await asOwnWork(read)
@@ -130,7 +130,7 @@ function localEnd(store: Store, id: string): Promise<SagaEnd> | undefined {
   return undefined
 }
 
-function aborted(signal: AbortSignal): Promise<never> {
+function rejectOnAbort(signal: AbortSignal): Promise<never> {
   return new Promise((_, reject) => {
     signal.addEventListener('abort', () => reject(signal.reason), { once: true })
   })

@@ -54,7 +54,7 @@ function shortened(name: string): string {
   return `${name.slice(0, NAME_MAX - hash.length - 1).toWellFormed()}~${hash}`
 }
 
-const Reply = v.object({ topic: storedName(), payload: v.optional(v.unknown()) })
+const ReplySchema = v.object({ topic: storedName(), payload: v.optional(v.unknown()) })
 
 /**
  * Publishes the reply to a message from a saga. Call it in the transaction that handles `message`.
@@ -83,7 +83,7 @@ async function publishReply(
     isObject('message', message),
     isObject('reply', reply),
   )
-  resolveOptions('replyToSaga', Reply, reply)
+  resolveOptions('replyToSaga', ReplySchema, reply)
   checkArguments('replyToSaga', isObject('message.headers', message.headers))
   const { saga, step } = readSagaHeaders('replyToSaga', message.headers)
   await outbox.publish(tx, {

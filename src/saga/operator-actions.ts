@@ -93,7 +93,7 @@ export function forceUndo(store: Store, id: string): Promise<void> {
 export function fork(store: Store, id: string, options: { from: string; newId: string }): Promise<void> {
   const { from, newId } = resolveOptions('sagas.fork', ForkOptions, options)
   return change(store, async (tx) => {
-    const saga = await lock(tx, id)
+    const saga = await lockSagaRow(tx, id)
     if (!saga.hasEnded && saga.state !== 'stuck')
       throw new HoldfastError('SAGA_STATE', {
         reason: `saga "${id}" is ${saga.state}; only a saga that has ended or is stuck can be forked`,
@@ -159,7 +159,7 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
 const change = (store: Store, work: (tx: OwnTransaction) => Promise<void>): Promise<void> =>
   store.transaction(work, { isolation: 'read-committed' })
 
-async function lock(tx: OwnTransaction, id: string): Promise<Found> {
+async function lockSagaRow(tx: OwnTransaction, id: string): Promise<Found> {
   const { table, dialect } = tx.store
   const [row] = await tx.query<
     StoredSaga & { reason: string | null; input_hash: string | null; ended_at_ms: unknown }
@@ -183,7 +183,7 @@ async function isUnfinished(tx: OwnTransaction, id: string): Promise<boolean> {
 }
 
 async function lockStuck(tx: OwnTransaction, id: string): Promise<Found> {
-  const saga = await lock(tx, id)
+  const saga = await lockSagaRow(tx, id)
   if (saga.state !== 'stuck')
     throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" is ${saga.state}, not stuck` })
   return saga

@@ -92,7 +92,7 @@ export async function listSagas(
  * set, stuck sagas come first, followed by the other unfinished sagas.
  */
 export function selectSagas(store: Store, filter: SagaFilter, columns: readonly Sql[], limit?: number): Sql {
-  const all = sql`select ${sql.join([INFO, ...columns], ', ')} from ${store.table('saga')} as s where ${filterSql(store, filter)}`
+  const all = sql`select ${sql.join([INFO_COLUMNS, ...columns], ', ')} from ${store.table('saga')} as s where ${filterSql(store, filter)}`
   if (limit === undefined) return all
   return sql`${all} order by case when state = 'stuck' then 0 when ended_at_ms is null then 1 else 2 end, started_at_ms, id limit ${limit}`
 }
@@ -175,7 +175,7 @@ export interface InfoRow {
   readonly reason: string | null
 }
 
-const INFO = sql.raw(
+const INFO_COLUMNS = sql.raw(
   'id, name, state, partition_name, due_at_ms, held_epoch, queued, cancel, started_at_ms, ended_at_ms, parent_id, reason',
 )
 

@@ -71,7 +71,7 @@ export class SagasInMemory {
     if (held?.run !== run) return false
     this.#held.delete(run.id)
     if (!run.idle) this.#active -= 1
-    if (ended !== undefined && isFinal(ended.state)) this.counts[ended.state] += 1
+    if (ended !== undefined && isFinalState(ended.state)) this.counts[ended.state] += 1
     // The state `running` makes `handle.result()` fall back to polling the store.
     held.ended.resolve(ended ?? { state: 'running', output: null, reason: null })
     for (const resolve of this.#onRemoved.splice(0)) resolve()
@@ -84,6 +84,6 @@ export class SagasInMemory {
   }
 }
 
-function isFinal(state: string): state is keyof SagasInMemory['counts'] {
+function isFinalState(state: string): state is keyof SagasInMemory['counts'] {
   return state !== 'running' && state !== 'undoing'
 }

@@ -23,7 +23,7 @@ import { type Service, ThriftSession } from './session.ts'
  * How long the server waits for the client to close first. Closing a socket with unread bytes resets the
  * connection, and the client could lose the last reply.
  */
-const LINGER_MS = 500
+const CLOSE_LINGER_MS = 500
 
 export class ServerConnection {
   /** Resolves when the socket is closed and the last call has ended. Never rejects. */
@@ -82,7 +82,7 @@ export class ServerConnection {
     authentication.cancel()
     this.finish()
     this.#socket.resume().end()
-    await systemClock.sleep(LINGER_MS, this.#closed.signal).catch(() => {})
+    await systemClock.sleep(CLOSE_LINGER_MS, this.#closed.signal).catch(() => {})
     this.destroy()
   }
 

@@ -31,7 +31,7 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
     handler(startSaga, async ({ name, id, inputJson }) => {
       const saga = byName.get(name)
       checkArguments('startSaga', saga !== undefined || `the server does not offer the saga ${show(name)}`)
-      await saga?.start(store, parse('input', inputJson), { id })
+      await saga?.start(store, parseOptionalJson('input', inputJson), { id })
     }),
     handler(readSaga, async ({ id, waitMs = 0 }, signal) => {
       checkArguments('readSaga', isCount('waitMs', waitMs, 0, DURATION_MAX_MS))
@@ -45,13 +45,13 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
       }
     }),
     handler(signalSaga, async ({ id, name, signalId, payloadJson }) => {
-      const payload = parse('payload', payloadJson)
+      const payload = parseOptionalJson('payload', payloadJson)
       await find(id)
       return sendSignal(store, id, name, payload, signalId === undefined ? {} : { id: signalId })
     }),
   ]
 }
 
-function parse(subject: string, json: string | undefined): unknown {
+function parseOptionalJson(subject: string, json: string | undefined): unknown {
   return json === undefined ? undefined : parseExactJson(subject, json)
 }

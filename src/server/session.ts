@@ -59,7 +59,7 @@ export class ThriftSession {
     if (request.name === authenticate.name) {
       const { token = '' } = request.body(authenticate.args)
       const expected = this.#service.settings.token
-      if (expected !== undefined && !timingSafeEqual(digest(token), digest(expected)))
+      if (expected !== undefined && !timingSafeEqual(hashToken(token), hashToken(expected)))
         return this.#reject(request)
       this.state = 'authenticated'
       return reply(request, authenticate, {})
@@ -104,6 +104,6 @@ function reply<Result>(request: Header, method: Method<unknown, Result>, value: 
 }
 
 /** Hashes a token. All hashes have the same length, so comparing them does not reveal the token's length. */
-function digest(token: string): Buffer {
+function hashToken(token: string): Buffer {
   return createHash('sha256').update(token).digest()
 }

@@ -5,7 +5,7 @@ import { stripQuoted } from './strip-quoted.ts'
 const LOCK =
   /\bfor\s+(?:no\s+key\s+update|update|key\s+share|share)\b|\block\s+in\s+share\s+mode\b|^\s*lock\s|\bpg_(?:try_)?advisory_xact_lock/gi
 
-const WRITE = /\b(?:insert|update|delete|merge)\b/i
+const WRITE_KEYWORD = /\b(?:insert|update|delete|merge)\b/i
 
 /**
  * Rejects a statement that runs in its own transaction and only acquires a lock. The database would accept
@@ -19,7 +19,7 @@ export function refuseLockOnlyStatement(text: string, dialect: DialectName): voi
   if (!/\b(?:for|lock|pg_\w*lock)\b/i.test(text)) return
   const bare = stripQuoted(text, dialect)
   const rest = bare.replace(LOCK, ' ')
-  if (rest === bare || WRITE.test(rest)) return
+  if (rest === bare || WRITE_KEYWORD.test(rest)) return
   throw noTransactionToLockIn()
 }
 

@@ -13,7 +13,7 @@ import { Sql, sql } from './sql.ts'
 import type { LockRowsOptions, Where } from './transaction.ts'
 import { equalTo } from './where.ts'
 
-const wait = valueThat<NonNullable<LockRowsOptions['wait']>>(
+const waitOption = valueThat<NonNullable<LockRowsOptions['wait']>>(
   '"block", "nowait", "skip-locked" or { waitMs } with a number of milliseconds',
   (value) =>
     value === 'block' ||
@@ -30,7 +30,7 @@ const columns = valueThat<readonly string[]>(
 const Options = v.object({
   // The strength is inserted into the SQL text, so only these values are allowed.
   strength: v.optional(oneOf('update', 'no-key-update', 'share', 'key-share'), 'update'),
-  wait: v.optional(wait, 'block'),
+  wait: v.optional(waitOption, 'block'),
   orderBy: v.optional(columns),
   limit: v.optional(count(1, Number.MAX_SAFE_INTEGER)),
 } satisfies EntriesOf<LockRowsOptions>)

@@ -24,8 +24,8 @@ const DEFAULT_LIMITS: TransactionLimits = { timeoutMs: 30_000, retries: 10 }
 /** For Holdfast's own short statements that others wait for, such as releasing a lock. */
 export const URGENT = { urgent: true, timeoutMs: 10_000, retries: DEFAULT_LIMITS.retries } as const
 
-const LEVELS = ['read-committed', 'repeatable-read', 'serializable'] as const
-export const isolation = oneOf(...LEVELS)
+const ISOLATION_LEVELS = ['read-committed', 'repeatable-read', 'serializable'] as const
+export const isolation = oneOf(...ISOLATION_LEVELS)
 
 const Options = v.pipe(
   v.object({

@@ -74,9 +74,9 @@ function fromNode(request: IncomingMessage, parsed: unknown): Omit<Exchange, 'se
   }
 }
 
-type Chunk = string | Uint8Array
+type BodyChunk = string | Uint8Array
 
-async function readJson(source: AsyncIterable<Chunk> | Iterable<Chunk>): Promise<unknown> {
+async function readJson(source: AsyncIterable<BodyChunk> | Iterable<BodyChunk>): Promise<unknown> {
   const chunks: Buffer[] = []
   let sizeBytes = 0
   for await (const chunk of source) {
@@ -85,10 +85,10 @@ async function readJson(source: AsyncIterable<Chunk> | Iterable<Chunk>): Promise
       throw new HttpRefusal(413, `the request has more than ${REQUEST_LIMIT_BYTES} bytes`)
     chunks.push(Buffer.from(chunk))
   }
-  return parseJson(Buffer.concat(chunks).toString())
+  return parseRequestJson(Buffer.concat(chunks).toString())
 }
 
-export function parseJson(text: string): unknown {
+export function parseRequestJson(text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {

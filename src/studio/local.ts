@@ -21,7 +21,7 @@ interface LocalOptions extends Omit<StudioOptions, 'authorize'> {
 export function localStudio(store: Store, { actor, onToken, ...options }: LocalOptions) {
   let token = newSecret()
   const sessions = new Set<string>()
-  const presented = (request: IncomingMessage) => digest(String(request.headers[SESSION_HEADER]))
+  const presented = (request: IncomingMessage) => hashSecret(String(request.headers[SESSION_HEADER]))
   const isPage = ({ method, url }: IncomingMessage) => method === 'GET' && url === '/'
   const handler = studio(store, {
     ...options,
@@ -30,9 +30,9 @@ export function localStudio(store: Store, { actor, onToken, ...options }: LocalO
 
   const listener: RequestListener = (request, response) => {
     const isLogin = request.method === 'POST' && request.url === '/?do=login'
-    if (!isLogin || presented(request) !== digest(token)) return handler(request, response)
+    if (!isLogin || presented(request) !== hashSecret(token)) return handler(request, response)
     const session = newSecret()
-    sessions.add(digest(session))
+    sessions.add(hashSecret(session))
     token = newSecret()
     onToken(token)
     return toExchange(request, response).send(jsonReply(200, session))
@@ -45,6 +45,6 @@ function newSecret(): string {
 }
 
 /** Secrets are compared by their hashes, which prevents timing attacks. */
-function digest(secret: string): string {
+function hashSecret(secret: string): string {
   return createHash('sha256').update(secret).digest('hex')
 }

@@ -4,14 +4,14 @@ import { type EntriesOf, flag, functionOf, log, valueThat } from '../core/option
 import { type OperationsOptions, operationsEntries } from '../operations/options.ts'
 import type { StudioAction } from './protocol.ts'
 
-type Decision = string | false | null | undefined
+type AuthorizeResult = string | false | null | undefined
 
 export interface StudioOptions<Request = unknown> extends OperationsOptions {
   /**
    * Receives the request object of your framework. To allow the action, return the operator's name, which the
    * audit log records. Any other result, including `true`, denies the action.
    */
-  readonly authorize: (request: Request, action: StudioAction) => Decision | Promise<Decision>
+  readonly authorize: (request: Request, action: StudioAction) => AuthorizeResult | Promise<AuthorizeResult>
   /**
    * The origins of the server, such as `https://admin.example.com`. Not needed for `localhost` or IP
    * addresses.

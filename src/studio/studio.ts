@@ -4,7 +4,7 @@ import { resolveOptions } from '../core/option-schemas.ts'
 import { createOperations } from '../operations/index.ts'
 import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
-import { type Exchange, parseJson, toExchange } from './exchange.ts'
+import { type Exchange, parseRequestJson, toExchange } from './exchange.ts'
 import { checkHost, checkJsonPost, checkOrigin } from './guards.ts'
 import { type StudioOptions, studioSchema } from './options.ts'
 import { pageReply } from './page.ts'
@@ -70,7 +70,7 @@ export function studio<Request = IncomingMessage>(
     const name = READS.find((known) => known === query.get('read'))
     if (name === undefined) throw new HttpRefusal(404, 'the parameter "read" has an unknown value')
     const text = query.get('input')
-    const input = text === null ? undefined : parseJson(text)
+    const input = text === null ? undefined : parseRequestJson(text)
     return reads.get(`${name} ${text ?? ''}`, async () => {
       try {
         return jsonReply(200, await operations[name](input as never)) // each operation validates its input

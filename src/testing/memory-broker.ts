@@ -14,7 +14,7 @@ export interface MemoryBroker extends Broker {
   unsettled(topic: string, group: string): number
 }
 
-interface Cursor {
+interface MemoryCursor {
   readonly settled: Set<number>
   readonly deliveredBefore: Set<number>
   /** Delivers messages to the current subscriber. A new subscriber takes over the partition. */
@@ -32,7 +32,7 @@ export function memoryBroker(
   const { partitions, name } = resolveOptions('memoryBroker', Options, options)
   const messages: Message[] = []
   const logs = new Map<string, Message[]>()
-  const cursors = new Map<string, Cursor>()
+  const cursors = new Map<string, MemoryCursor>()
   const open = new Set<Subscription>()
   let closed = false
 

@@ -115,19 +115,19 @@ class Reader {
 export const bool: Type<boolean> = {
   id: ID.bool,
   read: (reader) => reader.byte() !== 0,
-  write: (value, out) => append(out, 1).writeUInt8(value ? 1 : 0),
+  write: (value, out) => appendBuffer(out, 1).writeUInt8(value ? 1 : 0),
 }
 
 export const i32: Type<number> = {
   id: ID.i32,
   read: (reader) => reader.bytes.readInt32BE(reader.take(4)),
-  write: (value, out) => append(out, 4).writeInt32BE(value),
+  write: (value, out) => appendBuffer(out, 4).writeInt32BE(value),
 }
 
 export const i64: Type<bigint> = {
   id: ID.i64,
   read: (reader) => reader.bytes.readBigInt64BE(reader.take(8)),
-  write: (value, out) => append(out, 8).writeBigInt64BE(value),
+  write: (value, out) => appendBuffer(out, 8).writeBigInt64BE(value),
 }
 
 export const string: Type<string> = {
@@ -147,7 +147,7 @@ export const string: Type<string> = {
   },
 }
 
-export function list<T>(member: Type<T>): Type<T[]> {
+export function listType<T>(member: Type<T>): Type<T[]> {
   return {
     id: ID.list,
     read(reader) {
@@ -155,7 +155,7 @@ export function list<T>(member: Type<T>): Type<T[]> {
       return Array.from({ length: reader.length() }, () => member.read(reader))
     },
     write(values, out) {
-      append(out, 1).writeUInt8(member.id)
+      appendBuffer(out, 1).writeUInt8(member.id)
       i32.write(values.length, out)
       for (const value of values) member.write(value, out)
     },
@@ -190,13 +190,13 @@ export function struct<R, O = unknown>(required: Fields<R>, optional?: Fields<O>
         out.push(Buffer.from([type.id, number >> 8, number & 0xff]))
         type.write(member, out)
       }
-      append(out, 1).writeUInt8(ID.stop)
+      appendBuffer(out, 1).writeUInt8(ID.stop)
     },
   }
 }
 
 /** Appends an uninitialized buffer. The caller must overwrite all of its bytes. */
-function append(out: Buffer[], length: number): Buffer {
+function appendBuffer(out: Buffer[], length: number): Buffer {
   const bytes = Buffer.allocUnsafe(length)
   out.push(bytes)
   return bytes

@@ -1,19 +1,19 @@
 /** The types of holdfast.thrift, written by hand. The thriftpy2 tests check that they match the IDL. */
-import { bool, i32, i64, list, string, struct, type ThriftValueOf, type Type } from './binary.ts'
+import { bool, i32, i64, listType, string, struct, type ThriftValueOf, type Type } from './binary.ts'
 
-const problem = struct({ code: [1, string], message: [2, string] })
+const problemStruct = struct({ code: [1, string], message: [2, string] })
 
 /** An exception has the same field number in all methods that declare it. */
 const EXCEPTIONS = {
-  unauthorized: [1, problem],
-  invalid: [2, problem],
+  unauthorized: [1, problemStruct],
+  invalid: [2, problemStruct],
   unavailable: [
     3,
     struct({ code: [1, string], message: [2, string], outcome: [3, string] }, { retryAfterMs: [4, i32] }),
   ],
-  failed: [4, problem],
-  notFound: [5, problem],
-  conflict: [6, problem],
+  failed: [4, problemStruct],
+  notFound: [5, problemStruct],
+  conflict: [6, problemStruct],
   refused: [7, struct({ reason: [1, string] }, { message: [2, string], detailsJson: [3, string] })],
   stale: [8, struct({}, { currentEpoch: [1, i64] })],
 } as const
@@ -58,11 +58,11 @@ export const holdfastStep = method(
   stepAnswer,
 )
 
-const saga = struct(
+const sagaStruct = struct(
   { id: [1, string], name: [2, string], state: [3, string] },
   { outputJson: [4, string], reason: [5, string] },
 )
-const lock = struct({
+const lockStruct = struct({
   name: [1, string],
   token: [2, i64],
   secret: [3, string],
@@ -70,8 +70,8 @@ const lock = struct({
   ttlMs: [5, i32],
   validMs: [6, i32],
 })
-export type WireSaga = ThriftValueOf<typeof saga>
-export type WireLock = ThriftValueOf<typeof lock>
+export type WireSaga = ThriftValueOf<typeof sagaStruct>
+export type WireLock = ThriftValueOf<typeof lockStruct>
 
 export const authenticate = method('authenticate', struct({}, { token: [1, string] }))
 export const health = method('health', struct({}), bool)
@@ -79,7 +79,7 @@ export const startSaga = method(
   'startSaga',
   struct({ name: [1, string], id: [2, string] }, { inputJson: [3, string] }),
 )
-export const readSaga = method('readSaga', struct({ id: [1, string] }, { waitMs: [2, i32] }), saga)
+export const readSaga = method('readSaga', struct({ id: [1, string] }, { waitMs: [2, i32] }), sagaStruct)
 export const signalSaga = method(
   'signalSaga',
   struct({ id: [1, string], name: [2, string] }, { signalId: [3, string], payloadJson: [4, string] }),
@@ -88,8 +88,8 @@ export const signalSaga = method(
 export const acquireLock = method(
   'acquireLock',
   struct({ name: [1, string] }, { ttlMs: [2, i32], waitMs: [3, i32], owner: [4, string] }),
-  lock,
+  lockStruct,
 )
-export const renewLock = method('renewLock', struct({ held: [1, lock] }), i32)
-export const releaseLock = method('releaseLock', struct({ held: [1, lock] }), bool)
-export const nextIds = method('nextIds', struct({ count: [1, i32] }), list(i64))
+export const renewLock = method('renewLock', struct({ held: [1, lockStruct] }), i32)
+export const releaseLock = method('releaseLock', struct({ held: [1, lockStruct] }), bool)
+export const nextIds = method('nextIds', struct({ count: [1, i32] }), listType(i64))

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { topicName } from '../../src/broker/kafka/names.ts'
+import { kafkaTopicName } from '../../src/broker/kafka/names.ts'
 import { type RoundEntry, Rounds } from '../../src/broker/kafka/rounds.ts'
 
 const REFUSED = { kind: 'refused', error: 'no' } as const
@@ -38,7 +38,7 @@ it('stores the messages of each key in order and without gaps, whichever batches
 
 it('encodes topics as valid Kafka names that do not collide', () => {
   const names = ['a.b', 'a_b', 'a b', 'a-b', 'a--b', 'ü'.repeat(200)].map((topic) =>
-    topicName('p'.repeat(40), topic),
+    kafkaTopicName('p'.repeat(40), topic),
   )
   for (const name of names) expect(name).toMatch(/^[\w.-]{1,249}$/)
   expect(new Set(names.map((name) => name.replaceAll('.', '_'))).size).toBe(names.length)

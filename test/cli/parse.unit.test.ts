@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { parseAge } from '../../src/cli/age.ts'
 import { commands } from '../../src/cli/commands.ts'
 import { describeCommandError } from '../../src/cli/describe-error.ts'
-import { parse } from '../../src/cli/parse.ts'
+import { parseCommandLine } from '../../src/cli/parse.ts'
 import { printAge } from '../../src/core/print-age.ts'
 import { holdfast } from './run.ts'
 
@@ -20,7 +20,7 @@ describe('the command line', () => {
   it.each(commands.flatMap((c) => c.examples))('parses the example "$line"', ({ line }) => {
     const [program, ...argv] = line.replace(/ [>|].*$/, '').split(' ')
     expect(program).toBe('holdfast')
-    expect(parse(argv, commands).kind).toBe('run')
+    expect(parseCommandLine(argv, commands).kind).toBe('run')
   })
 
   it.each([
@@ -28,7 +28,7 @@ describe('the command line', () => {
     'sagas --store=sqlite:x list --json --limit=3',
     'sagas list --limit 3 --json --store sqlite:x',
   ])('accepts the order of options in "%s"', (line) => {
-    expect(parse(line.split(' '), commands)).toMatchObject({
+    expect(parseCommandLine(line.split(' '), commands)).toMatchObject({
       kind: 'run',
       command: { name: 'sagas list' },
       values: { json: true, store: 'sqlite:x', limit: '3' },

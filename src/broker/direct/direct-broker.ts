@@ -58,7 +58,7 @@ export function directBroker(options: DirectBrokerOptions): Broker {
 
   /** Calls `handle`. If `handle` is synchronous, returns the result directly instead of a promise. */
   function call(message: Message, publishing: AbortSignal): PublishResult | Promise<PublishResult> {
-    if (timedOut.size > 0 && timedOut.has(nameOf(message)))
+    if (timedOut.size > 0 && timedOut.has(orderingKeyOf(message)))
       return toRefusal(new HoldfastError('HANDLER_TIMEOUT', { timeoutMs }))
     const context = new CallContext(publishing)
     try {
@@ -67,8 +67,8 @@ export function directBroker(options: DirectBrokerOptions): Broker {
       const ended = Promise.resolve(returned)
       return within(clock, timeoutMs, ended, () => {
         const error = new HoldfastError('HANDLER_TIMEOUT', { timeoutMs })
-        timedOut.add(nameOf(message))
-        const forget = (): boolean => timedOut.delete(nameOf(message))
+        timedOut.add(orderingKeyOf(message))
+        const forget = (): boolean => timedOut.delete(orderingKeyOf(message))
         ended.then(forget, forget)
         context.abort(error)
         return error
@@ -99,7 +99,7 @@ export function directBroker(options: DirectBrokerOptions): Broker {
   }
 }
 
-function nameOf({ key, id }: Message): string {
+function orderingKeyOf({ key, id }: Message): string {
   return key === null ? `id ${id}` : `key ${key}`
 }
 

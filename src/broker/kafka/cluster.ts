@@ -2,7 +2,7 @@ import { orAbort } from '../../core/abort.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 import { OncePerKey } from '../once-per-key.ts'
 import { brokerUnavailable } from '../unavailable.ts'
-import { explain, hasCode, replyIn } from './errors.ts'
+import { explainKafkaError, hasKafkaCode, replyIn } from './errors.ts'
 import type { KafkaAddress, Replies } from './kafka-client.ts'
 import { formatAddress, NodeConnection, type NodeConnectionOptions } from './node-connection.ts'
 
@@ -74,7 +74,7 @@ export class Cluster {
         return await ask(connection)
       } catch (error) {
         if (replyIn(error) !== undefined) throw error
-        reasons.push(explain(error))
+        reasons.push(explainKafkaError(error))
       }
     }
     throw brokerUnavailable(this.label, new Error(reasons.join('; ')))
@@ -112,7 +112,7 @@ export class Cluster {
       } catch (error) {
         signal?.throwIfAborted()
         if (isHoldfastError(error)) throw error
-        if (clock.monotonic() > endMs || hasCode(error, ...NOT_RETRYABLE)) throw this.unavailable(error)
+        if (clock.monotonic() > endMs || hasKafkaCode(error, ...NOT_RETRYABLE)) throw this.unavailable(error)
       }
       await this.backOff(failures, signal)
     }
@@ -127,7 +127,11 @@ export class Cluster {
 
   unavailable(cause: unknown): Error {
     if (isHoldfastError(cause)) return cause
-    return new HoldfastError('BROKER_UNAVAILABLE', { broker: this.label, reason: explain(cause) }, { cause })
+    return new HoldfastError(
+      'BROKER_UNAVAILABLE',
+      { broker: this.label, reason: explainKafkaError(cause) },
+      { cause },
+    )
   }
 
   close(): void {

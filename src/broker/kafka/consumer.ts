@@ -19,7 +19,7 @@ import type { SubscribeOptions } from '../broker.ts'
 import type { ServerConsumer, ServerConsumerEvents } from '../subscription.ts'
 import type { Cluster } from './cluster.ts'
 import { fromKafka } from './envelope.ts'
-import { hasCode, isUnreadable } from './errors.ts'
+import { hasKafkaCode, isUnreadable } from './errors.ts'
 import { NodeConnection } from './node-connection.ts'
 import { commitProgress, type GroupPartition, type OffsetProgress, readProgress } from './offsets.ts'
 import { type FetchedItem, type KafkaPosition, KafkaReader, LOG_START } from './reader.ts'
@@ -107,7 +107,7 @@ export class KafkaConsumer implements ServerConsumer {
       // If access was denied, throw the driver's error instead of the CONFIG_INVALID that wraps it.
       // CONFIG_INVALID would stop the inbox consumer permanently, although an operator may grant access
       // later.
-      throw hasCode(error.cause, 'TOPIC_AUTHORIZATION_FAILED') ? error.cause : error
+      throw hasKafkaCode(error.cause, 'TOPIC_AUTHORIZATION_FAILED') ? error.cause : error
     })
   }
 

@@ -54,7 +54,7 @@ export function fromKafka(record: StoredRecord, batch: RecordBatch, topic: strin
   }
 }
 
-export function bytesOf({ key, value, headers }: NewRecord): number {
+export function recordBytes({ key, value, headers }: NewRecord): number {
   let bytes = (key?.length ?? 0) + value.length
   for (const [name, text] of headers) bytes += name.length + text.length
   return bytes

@@ -30,7 +30,7 @@ interface ReplyError {
   readonly response?: unknown
 }
 
-export function hasCode(error: unknown, ...names: readonly CodeName[]): boolean {
+export function hasKafkaCode(error: unknown, ...names: readonly CodeName[]): boolean {
   const { errors = [] } = (error ?? {}) as ReplyError
   return names.some((name) => errors.some(({ apiCode }) => apiCode === CODES[name]))
 }
@@ -50,12 +50,14 @@ export function isUnreadable(error: unknown): boolean {
  * Joins the messages of an error and its causes. Only the innermost cause mentions problems such as an
  * invalid certificate or a wrong password.
  */
-export function explain(error: unknown): string {
+export function explainKafkaError(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
   // The driver decompresses in WebAssembly, whose errors do not have a useful message.
   if (error.name === 'RuntimeError')
     return "cannot decompress a record batch; Java's snappy format needs @platformatic/kafka 2.15 or later"
-  if (error instanceof AggregateError) return error.errors.map(explain).join(' ')
+  if (error instanceof AggregateError) return error.errors.map(explainKafkaError).join(' ')
   const message = (error as { serverErrorMessage?: string }).serverErrorMessage || error.message
-  return error.cause === undefined ? message : `${message.replace(/\.$/, '')}: ${explain(error.cause)}`
+  return error.cause === undefined
+    ? message
+    : `${message.replace(/\.$/, '')}: ${explainKafkaError(error.cause)}`
 }

@@ -23,9 +23,9 @@ import { type PublishSignals, serverBroker } from '../server-broker.ts'
 import type { ServerSubscription } from '../subscription.ts'
 import { Cluster } from './cluster.ts'
 import { KafkaConsumer } from './consumer.ts'
-import { bytesOf, toKafka } from './envelope.ts'
+import { recordBytes, toKafka } from './envelope.ts'
 import type { KafkaAddress, KafkaDriverLike } from './kafka-client.ts'
-import { startPositionsTopic, topicName } from './names.ts'
+import { kafkaTopicName, startPositionsTopic } from './names.ts'
 import { parseKafkaAddress } from './node-connection.ts'
 import { type GroupPartition, readProgress } from './offsets.ts'
 import { Producer } from './producer.ts'
@@ -141,7 +141,7 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
     async declare(options) {
       lifecycle.assertOpen()
       const { topic } = resolveTopicOptions('kafka.declare', options)
-      topics.forget(topicName(prefix, topic))
+      topics.forget(kafkaTopicName(prefix, topic))
       await prepare(topic, lifecycle.signal)
     },
 
@@ -182,13 +182,13 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
     const topic = prepared.get(message.topic) as PreparedTopic<string>
     if ('failure' in topic) return topic.failure
     const record = toKafka(message, topic.value, partitionOfMessage(message, partitions))
-    if (bytesOf(record) <= settings.messageBytesMax) return record
+    if (recordBytes(record) <= settings.messageBytesMax) return record
     return refusedPermanently('kafka', 'it is larger than the option messageBytesMax')
   }
 
   /** Creates the topic if it does not exist, and returns its name on the server. */
   async function prepare(topic: string, signal: AbortSignal): Promise<string> {
-    const name = topicName(prefix, topic)
+    const name = kafkaTopicName(prefix, topic)
     await cluster.retry(() => topics.prepare(name), signal)
     return name
   }
@@ -208,7 +208,7 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
     group,
     partition,
   }: Pick<SubscribeOptions, keyof GroupPartition>): GroupPartition {
-    return { topic: topicName(prefix, topic), group: `${prefix}.${group}`, partition }
+    return { topic: kafkaTopicName(prefix, topic), group: `${prefix}.${group}`, partition }
   }
 
   function settingsOf(name: string): TopicSettings {

@@ -7,15 +7,15 @@ import { createHash } from 'node:crypto'
  *
  * Never change the encoding: servers store topics under these names.
  */
-export function topicName(prefix: string, topic: string): string {
+export function kafkaTopicName(prefix: string, topic: string): string {
   if (/^[A-Za-z0-9.-]+$/.test(topic) && !topic.includes('--')) return `${prefix}.${topic}`
   const hash = createHash('sha256').update(topic).digest('hex').slice(0, 16)
   return `${prefix}.${topic.replace(/[^\w.-]/g, '_').slice(0, 180)}--${hash}`
 }
 
 /**
- * Returns the name of the topic that stores the groups' start positions. `topicName` never returns this name,
- * so it cannot conflict with an application's topic.
+ * Returns the name of the topic that stores the groups' start positions. `kafkaTopicName` never returns this
+ * name, so it cannot conflict with an application's topic.
  */
 export function startPositionsTopic(prefix: string): string {
   return `${prefix}.group--starts`

@@ -26,7 +26,7 @@ import type { KafkaTopics } from './topics.ts'
 const ACKS_ALL = -1
 /** Kafka's protocol limits epochs to 15 bits and sequence numbers to 31 bits. */
 const EPOCH_MAX = 32_000
-const SEQUENCE_MAX = 2 ** 30
+const PRODUCER_SEQUENCE_MAX = 2 ** 30
 
 interface Identity {
   readonly producerId: bigint
@@ -35,7 +35,7 @@ interface Identity {
   readonly sequences: Map<string, number>
 }
 
-interface Outcome {
+interface BatchOutcome {
   readonly batch: ProduceBatch
   readonly code?: CodeName | undefined
   readonly error?: unknown
@@ -66,7 +66,7 @@ export class Producer {
         identity ??= await this.#cluster.retry(() => this.#newIdentity(), signal)
         const outcomes = await orAbort(this.#sendRound(batches, identity, signal), signal)
         identity = advance(identity, outcomes)
-        const open = outcomes.filter((outcome) => !settle(rounds, outcome))
+        const open = outcomes.filter((outcome) => !recordBatchOutcome(rounds, outcome))
         for (const { batch } of open) this.#topics.forget(batch.topic)
         failure = open[0]?.error
         if (open.length < batches.length) continue
@@ -98,8 +98,8 @@ export class Producer {
     batches: readonly ProduceBatch[],
     identity: Identity,
     signal: AbortSignal,
-  ): Promise<Outcome[]> {
-    const unsent: Outcome[] = []
+  ): Promise<BatchOutcome[]> {
+    const unsent: BatchOutcome[] = []
     const requests = new Map<NodeConnection, ProduceBatch[]>()
     await Promise.all(
       batches.map(async (batch) => {
@@ -123,7 +123,7 @@ export class Producer {
     connection: NodeConnection,
     batches: readonly ProduceBatch[],
     identity: Identity,
-  ): Promise<Outcome[]> {
+  ): Promise<BatchOutcome[]> {
     const { producerId, producerEpoch } = identity
     const records = batches.flatMap(({ entries }) => entries.map(({ content }) => content))
     const sequences = { getWithDefault: (slot: string) => identity.sequences.get(slot) ?? 0 }
@@ -146,9 +146,9 @@ export class Producer {
   }
 }
 
-type Verdict = 'stored' | 'too-large' | 'invalid' | 'forbidden' | 'renumber' | 'fenced' | 'repeat'
+type BatchVerdict = 'stored' | 'too-large' | 'invalid' | 'forbidden' | 'renumber' | 'fenced' | 'repeat'
 
-const VERDICTS: Partial<Record<CodeName, Verdict>> = {
+const VERDICTS: Partial<Record<CodeName, BatchVerdict>> = {
   NONE: 'stored',
   MESSAGE_TOO_LARGE: 'too-large',
   RECORD_LIST_TOO_LARGE: 'too-large',
@@ -161,12 +161,12 @@ const VERDICTS: Partial<Record<CodeName, Verdict>> = {
   INVALID_PRODUCER_EPOCH: 'fenced',
 }
 
-function verdictOf({ code, error }: Outcome): Verdict {
+function verdictOf({ code, error }: BatchOutcome): BatchVerdict {
   return (code && VERDICTS[code]) ?? (isPermanent(error) ? 'forbidden' : 'repeat')
 }
 
 /** Records the outcome of a batch in `rounds`. Returns false if the same batch must be sent again. */
-function settle(rounds: Rounds, outcome: Outcome): boolean {
+function recordBatchOutcome(rounds: Rounds, outcome: BatchOutcome): boolean {
   const { batch, code, error: cause } = outcome
   const refusal = () =>
     refused('kafka', code === undefined ? (cause as Error).message : `${code} for topic ${batch.topic}`, {
@@ -197,13 +197,13 @@ function settle(rounds: Rounds, outcome: Outcome): boolean {
  * Returns the producer's id, epoch and sequence numbers for the next round of requests. Returns undefined if
  * the producer must request a new id.
  */
-function advance(identity: Identity, outcomes: readonly Outcome[]): Identity | undefined {
+function advance(identity: Identity, outcomes: readonly BatchOutcome[]): Identity | undefined {
   const verdicts = outcomes.map(verdictOf)
   if (verdicts.includes('fenced')) return undefined
   if (verdicts.some((verdict) => verdict !== 'stored' && verdict !== 'repeat')) return withNextEpoch(identity)
   for (const { batch } of outcomes.filter((_, i) => verdicts[i] === 'stored')) {
     const next = (identity.sequences.get(batch.slot) ?? 0) + batch.entries.length
-    if (next > SEQUENCE_MAX) return withNextEpoch(identity)
+    if (next > PRODUCER_SEQUENCE_MAX) return withNextEpoch(identity)
     identity.sequences.set(batch.slot, next)
   }
   return identity

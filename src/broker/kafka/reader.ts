@@ -11,7 +11,7 @@
  * fails after a restart, a change of leader or the re-creation of the topic. A verified position therefore
  * stays valid until a fetch fails.
  */
-import { hasCode, isUnreadable } from './errors.ts'
+import { hasKafkaCode, isUnreadable } from './errors.ts'
 import type { Fetched, RecordBatch, StoredRecord } from './kafka-client.ts'
 import type { NodeConnection } from './node-connection.ts'
 import type { PartitionLeader } from './topics.ts'
@@ -99,7 +99,7 @@ export class KafkaReader {
       const found = anchorOf(batch)
       return acceptsAnyBatch || anchor === found ? { offset, anchor: found } : undefined
     } catch (error) {
-      if (hasCode(error, 'OFFSET_OUT_OF_RANGE')) return undefined
+      if (hasKafkaCode(error, 'OFFSET_OUT_OF_RANGE')) return undefined
       if (acceptsAnyBatch && isUnreadable(error)) return { offset, anchor: topicId }
       throw error
     }
@@ -107,7 +107,7 @@ export class KafkaReader {
 
   async read(offset: bigint, waitMs: number): Promise<Iterable<FetchedItem>> {
     try {
-      return itemsOf(await this.#fetch(offset, waitMs, this.#bytesMax), offset)
+      return fetchedItems(await this.#fetch(offset, waitMs, this.#bytesMax), offset)
     } catch (error) {
       if (!isUnreadable(error) || this.#bytesMax === ONE_BATCH) throw error
       // One unreadable batch fails the whole reply. Fetch single batches to read the records before it.
@@ -146,7 +146,7 @@ export class KafkaReader {
  * Yields the fetched records, starting at the offset `from`. Leaves out transaction markers and the records
  * of aborted transactions.
  */
-function* itemsOf({ records, abortedTransactions }: Fetched, from: bigint): Generator<FetchedItem> {
+function* fetchedItems({ records, abortedTransactions }: Fetched, from: bigint): Generator<FetchedItem> {
   const upcoming = [...(abortedTransactions ?? [])].sort((a, b) => Number(a.firstOffset - b.firstOffset))
   const aborting = new Set<bigint>()
   for (const batch of records ?? []) {

@@ -11,7 +11,7 @@
  * because the server recognizes a duplicate only by its first and last sequence number.
  */
 import type { PublishResult } from '../broker.ts'
-import { bytesOf } from './envelope.ts'
+import { recordBytes } from './envelope.ts'
 import type { NewRecord } from './kafka-client.ts'
 
 /** Half of Kafka's default for `max.message.bytes`. A larger message is sent alone. */
@@ -60,7 +60,7 @@ export class Rounds {
         const slot = `${content.topic}:${content.partition}`
         if (!repeated.has(slot) && (earlier ?? slot) === slot && this.#tryAdd(slot, entry, content)) {
           slotOfKey.set(key, slot)
-          room -= bytesOf(content)
+          room -= recordBytes(content)
           continue
         }
       }
@@ -101,7 +101,7 @@ export class Rounds {
   #tryAdd(slot: string, entry: RoundEntry, record: NewRecord): boolean {
     const { topic, partition } = record
     const batch = this.#open.get(slot) ?? { slot, topic, partition, entries: [], bytes: 0 }
-    const bytes = batch.bytes + bytesOf(record)
+    const bytes = batch.bytes + recordBytes(record)
     const { length } = batch.entries
     if (length > 0 && (bytes > BATCH_BYTES_MAX || length === this.#lengthsMax.get(slot))) return false
     batch.entries.push(entry)

@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../core/errors.ts'
 import { OncePerKey } from '../once-per-key.ts'
 import type { Cluster } from './cluster.ts'
-import { CODES, explain, hasCode, replyIn } from './errors.ts'
+import { CODES, explainKafkaError, hasKafkaCode, replyIn } from './errors.ts'
 import type { KafkaAddress, Replies } from './kafka-client.ts'
 
 export interface TopicSettings {
@@ -39,14 +39,14 @@ export class KafkaTopics {
     return this.#known.run(topic, async () => {
       try {
         return await this.#describe(topic).catch(async (error: unknown) => {
-          if (!hasCode(error, 'UNKNOWN_TOPIC_OR_PARTITION')) throw error
+          if (!hasKafkaCode(error, 'UNKNOWN_TOPIC_OR_PARTITION')) throw error
           await this.#creating.run(topic, () => this.#create(topic))
           return this.#describe(topic)
         })
       } catch (cause) {
-        if (!hasCode(cause, 'TOPIC_AUTHORIZATION_FAILED', 'INVALID_TOPIC_EXCEPTION', 'POLICY_VIOLATION'))
+        if (!hasKafkaCode(cause, 'TOPIC_AUTHORIZATION_FAILED', 'INVALID_TOPIC_EXCEPTION', 'POLICY_VIOLATION'))
           throw cause
-        const problem = `cannot find or create topic ${topic} (${explain(cause)}); create it, or check the ACLs of this user`
+        const problem = `cannot find or create topic ${topic} (${explainKafkaError(cause)}); create it, or check the ACLs of this user`
         throw new HoldfastError('CONFIG_INVALID', { subject: 'kafka', problems: [problem] }, { cause })
       }
     })
@@ -103,7 +103,7 @@ export class KafkaTopics {
         connection.request('createTopicsV7', [topic], requestTimeoutMs, false),
       )
     } catch (error) {
-      if (!hasCode(error, 'TOPIC_ALREADY_EXISTS')) throw error
+      if (!hasKafkaCode(error, 'TOPIC_ALREADY_EXISTS')) throw error
     } finally {
       this.#creating.forget(name)
     }

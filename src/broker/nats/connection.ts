@@ -21,7 +21,7 @@ export function observeConnection(
   const connection = new BrokerConnection({ broker: 'nats', address, clock, log })
   if (driver === undefined) return { connection, close: () => connection.close() }
   const events = driver.status()
-  follow(events, connection).catch(() => {}) // the adapter also works without status events
+  followConnectionEvents(events, connection).catch(() => {}) // the adapter also works without status events
   if (driver.isClosed()) connection.down(CLOSED)
   return {
     connection,
@@ -36,7 +36,7 @@ const CLOSED = new Error(
   'the NATS driver has closed the connection permanently; connect with maxReconnectAttempts: -1 so that it keeps reconnecting',
 )
 
-async function follow(
+async function followConnectionEvents(
   events: AsyncIterable<{ readonly type: string }>,
   connection: BrokerConnection,
 ): Promise<void> {

@@ -69,7 +69,7 @@ export const RANGE_BYTES_MAX = 4 * 1024 * 1024
 const LARGE_FROM_BYTES = 8 * 1024
 
 /** The maximum number of ranges per statement. It limits the number of distinct statements to prepare. */
-const RANGES_MAX = 8
+const RANGES_PER_READ_MAX = 8
 
 /**
  * Returns the messages of each range, ordered by offset. The result for a range is undefined if the offset of
@@ -80,9 +80,9 @@ export async function readRanges(
   ranges: readonly Range[],
 ): Promise<(LogEntry[] | undefined)[]> {
   const found: (LogEntry[] | undefined)[] = []
-  for (let i = 0; i < ranges.length; i += RANGES_MAX) {
-    const part = ranges.slice(i, i + RANGES_MAX)
-    const rows = await readRows(tx, part)
+  for (let i = 0; i < ranges.length; i += RANGES_PER_READ_MAX) {
+    const part = ranges.slice(i, i + RANGES_PER_READ_MAX)
+    const rows = await readRangeRows(tx, part)
     for (const [arm, range] of part.entries()) {
       const own = rows.filter((row) => Number(row.arm) === arm)
       found.push(isReplaced(range, own) ? undefined : await readLarge(tx, range, own))
@@ -95,7 +95,7 @@ export async function readRanges(
  * Returns true if the offset of `lastRead` holds a different message. A missing row does not count, because
  * retention may have deleted it.
  */
-function isReplaced({ lastRead }: Range, rows: readonly Row[]): boolean {
+function isReplaced({ lastRead }: Range, rows: readonly QueueMessageRow[]): boolean {
   if (lastRead === undefined) return false
   const row = rows.find(({ log_offset }) => BigInt(log_offset) === lastRead.offset)
   return (
@@ -104,7 +104,7 @@ function isReplaced({ lastRead }: Range, rows: readonly Row[]): boolean {
   )
 }
 
-interface Row {
+interface QueueMessageRow {
   readonly arm: number
   readonly log_offset: string
   readonly message_id: string
@@ -120,7 +120,7 @@ interface Row {
 const BYTES = sql`octet_length(payload) + octet_length(headers)`
 
 /** Reads the messages of each range. Also reads the message just before it, which `isReplaced` checks. */
-function readRows(tx: Transaction, ranges: readonly Range[]): Promise<Row[]> {
+function readRangeRows(tx: Transaction, ranges: readonly Range[]): Promise<QueueMessageRow[]> {
   const table = tx.store.table('queue_message')
   const arms = ranges.map(
     ({ partitionId, from, limit }, i): Sql =>
@@ -129,14 +129,14 @@ function readRows(tx: Transaction, ranges: readonly Range[]): Promise<Row[]> {
         case when ${BYTES} <= ${LARGE_FROM_BYTES} then headers end as headers, published_at_ms, appended_at_ms
         from ${table} where partition_id = ${partitionId} and log_offset >= ${from - 1n} order by log_offset limit ${limit + 1}) as part`,
   )
-  return tx.query<Row>(sql.join(arms, ' union all '))
+  return tx.query<QueueMessageRow>(sql.join(arms, ' union all '))
 }
 
-/** Returns the messages that fit in `RANGE_BYTES_MAX`, and loads the payloads that `readRows` has omitted. */
+/** Returns the messages that fit in `RANGE_BYTES_MAX`, and loads the payloads that `readRangeRows` has omitted. */
 async function readLarge(
   tx: Transaction,
   { partitionId, from, limit }: Range,
-  rows: readonly Row[],
+  rows: readonly QueueMessageRow[],
 ): Promise<LogEntry[]> {
   // UNION ALL does not guarantee the row order of its subqueries.
   const sorted = rows
@@ -151,7 +151,7 @@ async function readLarge(
   })
   const fitting = end === -1 ? sorted : sorted.slice(0, end)
   const large = fitting.filter(({ payload }) => payload === null).map(({ offset }) => offset)
-  const payloads = large.length === 0 ? undefined : await readPayloads(tx, partitionId, large)
+  const payloads = large.length === 0 ? undefined : await readQueuePayloads(tx, partitionId, large)
   return fitting.map((row) => ({
     offset: row.offset,
     message: {
@@ -169,7 +169,7 @@ async function readLarge(
   }))
 }
 
-async function readPayloads(
+async function readQueuePayloads(
   tx: Transaction,
   partitionId: bigint,
   offsets: readonly bigint[],

@@ -42,7 +42,7 @@ export async function sweep(
   return { removed, more }
 }
 
-interface Candidate {
+interface PrunablePartition {
   readonly id: bigint
   readonly first: bigint
   readonly end: bigint
@@ -53,7 +53,7 @@ interface Candidate {
   readonly consumed: bigint
 }
 
-async function findCandidates(tx: Transaction, id?: bigint): Promise<Candidate[]> {
+async function findCandidates(tx: Transaction, id?: bigint): Promise<PrunablePartition[]> {
   const { store } = tx
   const only = id === undefined ? sql`` : sql` and p.id = ${id}`
   const rows = await tx.query<{
@@ -75,7 +75,7 @@ async function findCandidates(tx: Transaction, id?: bigint): Promise<Candidate[]
 /** Returns the offset below which messages can be deleted, limited to one batch. */
 async function findBoundary(
   tx: Transaction,
-  { id, first, end, consumed }: Candidate,
+  { id, first, end, consumed }: PrunablePartition,
   { retentionMs, retentionMaxMs }: QueueRetentionOptions,
 ): Promise<bigint> {
   const { store } = tx

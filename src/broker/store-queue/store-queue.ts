@@ -109,7 +109,7 @@ export interface StoreQueue extends Broker {
 }
 
 /** The background task that polls and deletes old messages. It runs only while subscriptions are open. */
-interface Service {
+interface RunningPoller {
   readonly poller: Poller
   readonly task: Background
 }
@@ -143,7 +143,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
   const cursors = new CursorWriter(store, ackEveryMs)
   const lifecycle = new BrokerLifecycle<QueueSubscription>('store-queue')
   /** Undefined while there are no subscriptions, so that polling does not keep the process alive. */
-  let service: Service | undefined
+  let service: RunningPoller | undefined
   let stopped: Promise<unknown> = Promise.resolve()
 
   const queue: StoreQueue = {
@@ -221,7 +221,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
     })
   }
 
-  function startService(): Service {
+  function startService(): RunningPoller {
     const poller = new Poller(store, resolved)
     const { clock } = store
     const task = background({ name: 'store queue', clock, log, drainMs: STOP_MS }, async (taskLife) => {

@@ -15,7 +15,7 @@ export async function runJob(job: CheckJob, orphaned: () => boolean): Promise<Ch
   const deadlineMs = performance.now() + timeoutMs
   let source: HistorySource
   try {
-    source = sourceOf(path)
+    source = openHistorySource(path)
   } catch (error) {
     return { kind: 'unreadable', message: `${path} cannot be read: ${(error as Error).message}` }
   }
@@ -45,7 +45,7 @@ export async function runJob(job: CheckJob, orphaned: () => boolean): Promise<Ch
 }
 
 /** Reads a regular file in chunks. Pipes and compressed files are read into memory completely. */
-function sourceOf(path: string): HistorySource {
+function openHistorySource(path: string): HistorySource {
   if (path === STANDARD_INPUT) return { bytes: decompress(readFileSync(0)) }
   const stats = statSync(path)
   if (stats.isDirectory()) {

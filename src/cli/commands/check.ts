@@ -7,14 +7,14 @@ import { LEVELS, levelNamed } from '../../history/transactions/levels.ts'
 import { type CheckJob, STANDARD_INPUT } from '../check/job.ts'
 import { runSupervisedCheck } from '../check/supervise.ts'
 import { CliError, usageError } from '../cli-error.ts'
-import { type Command, EXIT, type Given, hasFlag, type Report, textValue } from '../command.ts'
+import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
 import { writePage } from '../write-page.ts'
 
 const MEMORY_DEFAULT_MB = 4096
 const MEMORY_MIN_MB = 64
 const EXIT_OF = { valid: EXIT.ok, invalid: EXIT.problem, unknown: EXIT.unreachable } as const
 
-export const check: Command = {
+export const checkCommand: Command = {
   name: 'check',
   summary: 'check a recorded history against a model',
   description: 'FILE can be a plain or gzip file, a folder of Cobra logs, or - for standard input.',
@@ -74,20 +74,20 @@ export const check: Command = {
   run: runCheck,
 }
 
-async function runCheck(given: Given): Promise<Report> {
-  const path = given.positionals[0] as string
-  const level = levelOf(given)
-  const format = oneOf<Format | 'auto'>(given, 'format', ['auto', ...FORMATS])
-  const modelText = textValue(given, 'model')
+async function runCheck(invocation: Invocation): Promise<Report> {
+  const path = invocation.positionals[0] as string
+  const level = levelOf(invocation)
+  const format = choiceValue<Format | 'auto'>(invocation, 'format', ['auto', ...FORMATS])
+  const modelText = textValue(invocation, 'model')
   if (modelText === undefined) throw usageError(`--model is missing: choose ${MODELS.join(', ')}`)
   const isCustomModel = /[./\\]/.test(modelText)
   const model = isCustomModel
     ? ('register' as const)
-    : (oneOf<ModelName>(given, 'model', MODELS) as ModelName)
-  const timeoutS = numberOf(given, 'timeout', 0.001, 2_000_000)
-  const memoryMb = numberOf(given, 'memory', MEMORY_MIN_MB, 1_000_000) ?? MEMORY_DEFAULT_MB
-  const total = numberOf(given, 'total', Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER)
-  const initial = jsonOf(given, 'initial')
+    : (choiceValue<ModelName>(invocation, 'model', MODELS) as ModelName)
+  const timeoutS = numberOf(invocation, 'timeout', 0.001, 2_000_000)
+  const memoryMb = numberOf(invocation, 'memory', MEMORY_MIN_MB, 1_000_000) ?? MEMORY_DEFAULT_MB
+  const total = numberOf(invocation, 'total', Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER)
+  const initial = jsonOf(invocation, 'initial')
   if (path !== STANDARD_INPUT) requireFile(path)
   if (isCustomModel) requireFile(modelText)
   const job: CheckJob = {
@@ -98,10 +98,10 @@ async function runCheck(given: Given): Promise<Report> {
     ...(format === undefined || format === 'auto' ? {} : { format }),
     ...(total === undefined ? {} : { total }),
     ...(initial === undefined ? {} : { initial }),
-    ...(hasFlag(given, 'negative-balances') ? { negativeBalances: true } : {}),
-    ...(hasFlag(given, 'independent') ? { independent: true } : {}),
-    ...(hasFlag(given, 'no-independent') ? { independent: false } : {}),
-    allowDuplicates: hasFlag(given, 'allow-duplicates'),
+    ...(hasFlag(invocation, 'negative-balances') ? { negativeBalances: true } : {}),
+    ...(hasFlag(invocation, 'independent') ? { independent: true } : {}),
+    ...(hasFlag(invocation, 'no-independent') ? { independent: false } : {}),
+    allowDuplicates: hasFlag(invocation, 'allow-duplicates'),
   }
   const started = performance.now()
   const result = await runSupervisedCheck(job, {
@@ -110,7 +110,7 @@ async function runCheck(given: Given): Promise<Report> {
   })
   switch (result.kind) {
     case 'verdict':
-      return reportOf(result.verdict, path, given)
+      return reportOf(result.verdict, path, invocation)
     case 'stopped':
       return reportOf(
         {
@@ -122,7 +122,7 @@ async function runCheck(given: Given): Promise<Report> {
           seconds: (performance.now() - started) / 1000,
         },
         path,
-        given,
+        invocation,
       )
     case 'malformed':
       throw new CliError('CHECK_MALFORMED', EXIT.data, `${path}: ${result.message}`)
@@ -135,8 +135,8 @@ async function runCheck(given: Given): Promise<Report> {
   }
 }
 
-function reportOf(verdict: Verdict, path: string, given: Given): Report {
-  const html = textValue(given, 'html')
+function reportOf(verdict: Verdict, path: string, invocation: Invocation): Report {
+  const html = textValue(invocation, 'html')
   if (html !== undefined) writePage(html, htmlReport(verdict, { title: basename(path) }))
   return { exitCode: EXIT_OF[verdict.verdict], text: textOf(verdict, html), data: verdict }
 }
@@ -165,8 +165,12 @@ function textOf(verdict: Verdict, html: string | undefined): string[] {
   return lines
 }
 
-function oneOf<T extends string>(given: Given, name: string, allowed: readonly T[]): T | undefined {
-  const value = textValue(given, name)
+function choiceValue<T extends string>(
+  invocation: Invocation,
+  name: string,
+  allowed: readonly T[],
+): T | undefined {
+  const value = textValue(invocation, name)
   if (value === undefined) return undefined
   if (!(allowed as readonly string[]).includes(value)) {
     throw usageError(`--${name} cannot be "${value}": choose ${allowed.join(', ')}`)
@@ -174,8 +178,8 @@ function oneOf<T extends string>(given: Given, name: string, allowed: readonly T
   return value as T
 }
 
-function levelOf(given: Given): Level | undefined {
-  const name = textValue(given, 'level')
+function levelOf(invocation: Invocation): Level | undefined {
+  const name = textValue(invocation, 'level')
   const level = name === undefined ? undefined : levelNamed(name)
   if (name !== undefined && level === undefined) {
     throw usageError(`--level cannot be "${name}": choose ${LEVELS.join(', ')}`)
@@ -183,8 +187,8 @@ function levelOf(given: Given): Level | undefined {
   return level
 }
 
-function jsonOf(given: Given, name: string): unknown {
-  const text = textValue(given, name)
+function jsonOf(invocation: Invocation, name: string): unknown {
+  const text = textValue(invocation, name)
   if (text === undefined) return undefined
   try {
     return JSON.parse(text)
@@ -193,8 +197,8 @@ function jsonOf(given: Given, name: string): unknown {
   }
 }
 
-function numberOf(given: Given, name: string, min: number, max: number): number | undefined {
-  const text = textValue(given, name)
+function numberOf(invocation: Invocation, name: string, min: number, max: number): number | undefined {
+  const text = textValue(invocation, name)
   if (text === undefined) return undefined
   const value = Number(text)
   if (text.trim() === '' || !Number.isFinite(value) || value < min || value > max) {

@@ -12,7 +12,7 @@ import type { Store } from '../../store/index.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { CliError, usageError } from '../cli-error.ts'
-import { type Command, EXIT, type Given, hasFlag, type OptionSpec, textValue } from '../command.ts'
+import { type Command, EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { truncateToLine } from '../sagas/one-line.ts'
 import { indentStoredText } from '../terminal-text.ts'
@@ -41,7 +41,7 @@ const BULK_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   'dry-run': { type: 'boolean', summary: 'count the selected dead letters, and change nothing' },
 }
 
-const list: Command = {
+const listCommand: Command = {
   name: 'dead-letters list',
   summary: 'list messages that failed permanently, oldest first',
   options: {
@@ -56,11 +56,11 @@ const list: Command = {
       does: 'list the dead letters of one topic that are older than a day, as JSON',
     },
   ],
-  run(given) {
-    const filter = readFilter(given)
+  run(invocation) {
+    const filter = readFilter(invocation)
     checkDeadLetterFilter('dead-letters list', filter)
-    const limit = readLimit(given, 50)
-    return withStore(given, async ({ store }) => {
+    const limit = readLimit(invocation, 50)
+    return withStore(invocation, async ({ store }) => {
       const { items: letters, total, nowMs } = await listWholeLetters(await exactReader(store), filter, limit)
       return {
         exitCode: EXIT.ok,
@@ -71,7 +71,7 @@ const list: Command = {
   },
 }
 
-const show: Command = {
+const showCommand: Command = {
   name: 'dead-letters show',
   summary: 'show one dead letter: its payload, headers, reason and stack',
   positionals: ['ID'],
@@ -82,9 +82,9 @@ const show: Command = {
       does: 'the id is the first column of "dead-letters list"',
     },
   ],
-  run: (given) =>
-    withStore(given, async ({ store }) => {
-      const id = given.positionals[0] as string
+  run: (invocation) =>
+    withStore(invocation, async ({ store }) => {
+      const id = invocation.positionals[0] as string
       const letter = await deadLetters(store).show(id)
       if (letter === undefined) {
         throw new CliError(
@@ -128,7 +128,7 @@ const purge = bulkCommand({
   done: 'deleted',
 })
 
-export const deadLetterCommands: readonly Command[] = [list, show, retry, purge]
+export const deadLetterCommands: readonly Command[] = [listCommand, showCommand, retry, purge]
 
 function bulkCommand({
   action,
@@ -142,24 +142,24 @@ function bulkCommand({
     ...about,
     positionals: ['ID...?'],
     options: BULK_OPTIONS,
-    run(given) {
-      const filter = readFilter(given)
+    run(invocation) {
+      const filter = readFilter(invocation)
       checkDeadLetterFilter(about.name, filter)
-      const all = hasFlag(given, 'all')
+      const all = hasFlag(invocation, 'all')
       const chosen = Object.keys(filter).length > 0
       if (!chosen && !all)
         throw usageError(
           'no dead letters are selected: pass an id, --source, --topic, --key, --older-than or --all',
         )
       if (chosen && all) throw usageError('--all cannot be combined with ids or filters')
-      const dryRun = hasFlag(given, 'dry-run')
-      return withStore(given, async ({ store }) => {
+      const dryRun = hasFlag(invocation, 'dry-run')
+      return withStore(invocation, async ({ store }) => {
         const missing = await findMissingIds(store, filter)
         let count = 0
         for await (const ids of actOnAll(
           store,
           { action, filter: all ? { all } : filter },
-          { actor: actorOf(given), dryRun },
+          { actor: actorOf(invocation), dryRun },
         ))
           count += ids.length
         const text = `${dryRun ? 'would have ' : ''}${done} ${count} dead ${count === 1 ? 'letter' : 'letters'}`
@@ -180,13 +180,13 @@ async function findMissingIds(store: Store, filter: DeadLetterFilter): Promise<r
   return ids.filter((id) => !found.has(id))
 }
 
-function readFilter(given: Given): DeadLetterFilter {
-  const olderThan = textValue(given, 'older-than')
-  const source = textValue(given, 'source')
-  const topic = textValue(given, 'topic')
-  const key = textValue(given, 'key')
+function readFilter(invocation: Invocation): DeadLetterFilter {
+  const olderThan = textValue(invocation, 'older-than')
+  const source = textValue(invocation, 'source')
+  const topic = textValue(invocation, 'topic')
+  const key = textValue(invocation, 'key')
   return {
-    ...(given.positionals.length > 0 && { ids: given.positionals }),
+    ...(invocation.positionals.length > 0 && { ids: invocation.positionals }),
     ...(source !== undefined && { source }),
     ...(topic !== undefined && { topic }),
     ...(key !== undefined && { key }),

@@ -1,7 +1,7 @@
 import { readUnattended } from '../../operations/unattended.ts'
 import { allTables } from '../../tables/index.ts'
 import { parseAge } from '../age.ts'
-import { type Command, EXIT, type Given, hasFlag, textValue } from '../command.ts'
+import { type Command, EXIT, hasFlag, type Invocation, textValue } from '../command.ts'
 import { judgeClock, measureClock } from '../doctor/clock-difference.ts'
 import type { DoctorFinding } from '../doctor/finding.ts'
 import { findFutureRows } from '../doctor/future-rows.ts'
@@ -19,7 +19,7 @@ import { wholeNumber } from '../whole-number.ts'
 /** The default duration of a relay's leases. No other worker has a shorter default. */
 const LEASE_MS = 5_000
 
-export const doctor: Command = {
+export const doctorCommand: Command = {
   name: 'doctor',
   summary: 'check tables, rights, clocks and settings, and find work that no process handles',
   description: [
@@ -53,14 +53,14 @@ export const doctor: Command = {
     },
   ],
 
-  async run(given) {
-    const plan = readPlan(given)
+  async run(invocation) {
+    const plan = readPlan(invocation)
     return withStore(
-      given,
+      invocation,
       async (opened) => {
         const findings = await examine(opened, plan)
         const bad = findings.filter(
-          (f) => f.level === 'problem' || (hasFlag(given, 'strict') && f.level === 'warning'),
+          (f) => f.level === 'problem' || (hasFlag(invocation, 'strict') && f.level === 'warning'),
         )
         const exitCode = bad.length > 0 ? EXIT.problem : EXIT.ok
         return {
@@ -106,15 +106,15 @@ interface Plan {
 }
 
 /** Reads the options that describe the user's deployment. Throws a usage error if one is invalid. */
-function readPlan(given: Given): Plan {
-  const lease = textValue(given, 'lease')
-  const poolSize = wholeNumber(given, 'pool-size', COUNT)
-  const processes = wholeNumber(given, 'processes', COUNT) ?? 1
+function readPlan(invocation: Invocation): Plan {
+  const lease = textValue(invocation, 'lease')
+  const poolSize = wholeNumber(invocation, 'pool-size', COUNT)
+  const processes = wholeNumber(invocation, 'processes', COUNT) ?? 1
   return {
     leaseMs: lease === undefined ? LEASE_MS : parseAge('lease', lease),
     // When a pool is exhausted, Holdfast opens one additional connection outside it.
     poolConnections: poolSize === undefined ? undefined : (poolSize + 1) * processes,
-    schema: textValue(given, 'schema'),
+    schema: textValue(invocation, 'schema'),
   }
 }
 

@@ -7,7 +7,7 @@ import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { alignColumns } from '../text-table.ts'
 import { readLimit } from '../whole-number.ts'
 
-const list: Command = {
+const listCommand: Command = {
   name: 'fences list',
   summary: 'list the fencing token of each resource, highest first',
   options: {
@@ -15,9 +15,9 @@ const list: Command = {
     limit: { type: 'string', value: 'N', summary: 'show at most N fences; default 100' },
   },
   examples: [{ line: 'holdfast fences list --store sqlite:shop.db', does: 'find a token that is too high' }],
-  run(given) {
-    const limit = readLimit(given, 100)
-    return withStore(given, async ({ store }) => {
+  run(invocation) {
+    const limit = readLimit(invocation, 100)
+    return withStore(invocation, async ({ store }) => {
       const found = await listFences(store, limit + 1)
       const fences = found.slice(0, limit)
       const more = found.length > limit
@@ -30,7 +30,7 @@ const list: Command = {
   },
 }
 
-const reset: Command = {
+const resetCommand: Command = {
   name: 'fences reset',
   summary: 'delete a stored fencing token that is too high and blocks all holders',
   description: [
@@ -46,11 +46,16 @@ const reset: Command = {
     { line: 'holdfast fences reset invoice:42 --dry-run', does: 'show the stored token and its holder' },
     { line: 'holdfast fences reset invoice:42', does: 'let the current holder write again' },
   ],
-  run: (given) =>
-    withStore(given, async ({ store }) => {
-      const resource = given.positionals[0] as string
-      const dryRun = hasFlag(given, 'dry-run')
-      const entry = { actor: actorOf(given), action: 'fences.reset', item: resource, filter: { resource } }
+  run: (invocation) =>
+    withStore(invocation, async ({ store }) => {
+      const resource = invocation.positionals[0] as string
+      const dryRun = hasFlag(invocation, 'dry-run')
+      const entry = {
+        actor: actorOf(invocation),
+        action: 'fences.reset',
+        item: resource,
+        filter: { resource },
+      }
       const fence = dryRun
         ? await findFence(store, resource)
         : await audited(
@@ -73,4 +78,4 @@ const reset: Command = {
     }),
 }
 
-export const fenceCommands: readonly Command[] = [list, reset]
+export const fenceCommands: readonly Command[] = [listCommand, resetCommand]

@@ -59,27 +59,27 @@ export const huntCommand: Command = {
     { line: 'holdfast hunt -- npm start', does: 'record until Ctrl-C' },
   ],
 
-  async run(given) {
-    const { positionals: command, io } = given
+  async run(invocation) {
+    const { positionals: command, io } = invocation
     if (command.length === 0) throw usageError('COMMAND is missing: run "holdfast hunt -- npm test"')
     const options = {
-      seconds: wholeNumber(given, 'seconds', { min: 1, max: 86_400 }) ?? 300,
-      schedules: wholeNumber(given, 'schedules', { min: 10, max: 100_000 }),
-      remedies: !hasFlag(given, 'no-remedies'),
-      out: textValue(given, 'out') ?? 'races',
-      fresh: hasFlag(given, 'fresh'),
+      seconds: wholeNumber(invocation, 'seconds', { min: 1, max: 86_400 }) ?? 300,
+      schedules: wholeNumber(invocation, 'schedules', { min: 10, max: 100_000 }),
+      remedies: !hasFlag(invocation, 'no-remedies'),
+      out: textValue(invocation, 'out') ?? 'races',
+      fresh: hasFlag(invocation, 'fresh'),
       progress: (text: string) => io.err(`holdfast: ${text}\n`),
     }
-    const allow = textValue(given, 'allow')?.split(',') ?? []
-    const xml = textValue(given, 'junit')
+    const allow = textValue(invocation, 'allow')?.split(',') ?? []
+    const xml = textValue(invocation, 'junit')
     // After an error or a kill, CI must not read the results of an earlier run.
     if (xml !== undefined)
       writePage(xml, junitOf({ requests: 0, results: [], problems: ['the hunt did not finish'] }))
-    const report = await withProject(given, { command, root: process.cwd(), allow }, (session) =>
-      hunt(session, options),
+    const report = await withProject(invocation, { command, root: process.cwd(), allow }, (session) =>
+      runHunt(session, options),
     )
     if (xml !== undefined) writePage(xml, junitOf(report))
-    if (hasFlag(given, 'json')) for (const line of summaryLines(report)) options.progress(line)
+    if (hasFlag(invocation, 'json')) for (const line of summaryLines(report)) options.progress(line)
     const races = confirmedRaces(report).map(({ pair, difference, remedy, file }) => ({
       pair,
       difference,
@@ -94,7 +94,7 @@ export const huntCommand: Command = {
   },
 }
 
-async function hunt(
+async function runHunt(
   { project, cache, signal, untilCtrlC }: HuntSession,
   options: Omit<ConfirmPairOptions, 'signal' | 'known'> & { readonly fresh: boolean },
 ): Promise<HuntReport> {

@@ -13,7 +13,7 @@ import {
 } from '../../id/index.ts'
 import { splitRaw } from '../../id/layout.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, type Given, hasFlag, type OptionSpec, textValue } from '../command.ts'
+import { type Command, EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
 import { wholeNumber } from '../whole-number.ts'
 
 const KEYS: Readonly<Record<string, OptionSpec>> = {
@@ -33,7 +33,7 @@ const KEYS: Readonly<Record<string, OptionSpec>> = {
 }
 const TEXT: OptionSpec = { type: 'string', value: 'FORM', summary: 'decimal, base62 or crockford32' }
 
-const next: Command = {
+const nextCommand: Command = {
   name: 'id next',
   summary: 'generate ids from a state file',
   description: 'Reserves one sequence number for each id. Fails while another generator is using the file.',
@@ -57,20 +57,20 @@ const next: Command = {
       does: 'generate three ids that begin with ORD_',
     },
   ],
-  async run(given) {
-    const state = textValue(given, 'state')
+  async run(invocation) {
+    const state = textValue(invocation, 'state')
     if (state === undefined) throw usageError('--state FILE is required: run "holdfast id next --help"')
-    const count = wholeNumber(given, 'count', { min: 1, max: 1_000_000 }) ?? 1
-    const prefix = textValue(given, 'prefix')
+    const count = wholeNumber(invocation, 'count', { min: 1, max: 1_000_000 }) ?? 1
+    const prefix = textValue(invocation, 'prefix')
     if (prefix !== undefined && !/^[A-Za-z][A-Za-z0-9]{0,15}$/.test(prefix))
       throw usageError(`--prefix must be a letter and at most 15 more letters or digits, got "${prefix}"`)
-    const codec = { decimal, base62, crockford32 }[textForm(given) ?? 'decimal']
-    const checkDigit = hasFlag(given, 'check-digit')
+    const codec = { decimal, base62, crockford32 }[textForm(invocation) ?? 'decimal']
+    const checkDigit = hasFlag(invocation, 'check-digit')
     if (checkDigit && codec === decimal) throw usageError('--check-digit needs --text base62 or crockford32')
     const ids = permutedIds({
-      instance: wholeNumber(given, 'instance', { min: 0, max: 65_535 }) ?? 0,
+      instance: wholeNumber(invocation, 'instance', { min: 0, max: 65_535 }) ?? 0,
       source: fileCounter(state),
-      permutation: permutationOf(given),
+      permutation: permutationOf(invocation),
       blockSize: count,
       prefetch: false,
     })
@@ -88,7 +88,7 @@ const next: Command = {
   },
 }
 
-const decode: Command = {
+const decodeCommand: Command = {
   name: 'id decode',
   summary: 'show the instance and the sequence number in an id',
   description: [
@@ -104,9 +104,9 @@ const decode: Command = {
       does: 'decode an id that was generated with the feistel permutation',
     },
   ],
-  async run(given) {
-    const { id } = readId(given.positionals[0] as string, textForm(given))
-    const { instance, sequence } = splitRaw(permutationOf(given).decode(id))
+  async run(invocation) {
+    const { id } = readId(invocation.positionals[0] as string, textForm(invocation))
+    const { instance, sequence } = splitRaw(permutationOf(invocation).decode(id))
     return {
       exitCode: EXIT.ok,
       text: [`instance ${instance}, sequence ${sequence}`],
@@ -115,7 +115,7 @@ const decode: Command = {
   },
 }
 
-const inspect: Command = {
+const inspectCommand: Command = {
   name: 'id inspect',
   summary: 'show an id in all encodings, or the content of a state file',
   positionals: ['ID?'],
@@ -138,18 +138,18 @@ const inspect: Command = {
       does: 'show the next sequence number, and whether a generator is using the file',
     },
   ],
-  async run(given) {
-    const [text] = given.positionals
-    const state = textValue(given, 'state')
+  async run(invocation) {
+    const [text] = invocation.positionals
+    const state = textValue(invocation, 'state')
     if ((text === undefined) === (state === undefined))
       throw usageError('pass either an ID or --state FILE: run "holdfast id inspect --help"')
-    return state === undefined ? inspectId(given, text as string) : inspectState(state)
+    return state === undefined ? inspectId(invocation, text as string) : inspectState(state)
   },
 }
 
-function inspectId(given: Given, text: string) {
-  const read = readId(text, textForm(given))
-  const permutation = permutationOf(given)
+function inspectId(invocation: Invocation, text: string) {
+  const read = readId(text, textForm(invocation))
+  const permutation = permutationOf(invocation)
   const { instance, sequence } = splitRaw(permutation.decode(read.id))
   const data = {
     decimal: decimal.encode(read.id),
@@ -180,10 +180,12 @@ function lines(data: object): string[] {
 }
 
 /** Builds the permutation from the options. Without keys, it uses the public keys and logs no warning. */
-function permutationOf(given: Given): Permutation {
-  const name = textValue(given, 'permutation') ?? 'multiplicative'
-  const [multiplier, offset, key] = ['multiplier', 'offset', 'key'].map((option) => number(given, option))
-  const rounds = textValue(given, 'rounds')
+function permutationOf(invocation: Invocation): Permutation {
+  const name = textValue(invocation, 'permutation') ?? 'multiplicative'
+  const [multiplier, offset, key] = ['multiplier', 'offset', 'key'].map((option) =>
+    number(invocation, option),
+  )
+  const rounds = textValue(invocation, 'rounds')
   if (name === 'multiplicative') {
     if (key !== undefined || rounds !== undefined)
       throw usageError('--key and --rounds require --permutation feistel')
@@ -199,20 +201,20 @@ function permutationOf(given: Given): Permutation {
     if (key === undefined && rounds === undefined) return feistel('public')
     return feistel({
       key: key ?? 0xdeadbeefcafebaben,
-      rounds: wholeNumber(given, 'rounds', { min: 2, max: 32 }) ?? 6,
+      rounds: wholeNumber(invocation, 'rounds', { min: 2, max: 32 }) ?? 6,
     })
   }
   throw usageError(`--permutation must be multiplicative or feistel, got "${name}"`)
 }
 
-function textForm(given: Given): ReadId['text'] | undefined {
-  const form = textValue(given, 'text')
+function textForm(invocation: Invocation): ReadId['text'] | undefined {
+  const form = textValue(invocation, 'text')
   if (form === undefined || form === 'decimal' || form === 'base62' || form === 'crockford32') return form
   throw usageError(`--text must be decimal, base62 or crockford32, got "${form}"`)
 }
 
-function number(given: Given, name: string): bigint | undefined {
-  const text = textValue(given, name)
+function number(invocation: Invocation, name: string): bigint | undefined {
+  const text = textValue(invocation, name)
   if (text === undefined) return undefined
   // The error omits the value, because it may be a secret key.
   if (!/^(\d{1,20}|0x[0-9a-f]{1,16})$/i.test(text))
@@ -220,4 +222,4 @@ function number(given: Given, name: string): bigint | undefined {
   return BigInt(text)
 }
 
-export const idCommands: readonly Command[] = [next, decode, inspect]
+export const idCommands: readonly Command[] = [nextCommand, decodeCommand, inspectCommand]

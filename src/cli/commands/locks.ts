@@ -10,7 +10,7 @@ import { withLocks } from '../locks/open-locks.ts'
 import { alignColumns } from '../text-table.ts'
 import { readLimit } from '../whole-number.ts'
 
-const list: Command = {
+const listCommand: Command = {
   name: 'locks list',
   summary: 'list held locks with their holder, token, age and number of waiters',
   description: [
@@ -30,16 +30,16 @@ const list: Command = {
       does: 'list the locks in an etcd cluster',
     },
   ],
-  run(given) {
-    const limit = readLimit(given, 100)
-    return withLocks(given, async (opened) => {
+  run(invocation) {
+    const limit = readLimit(invocation, 100)
+    return withLocks(invocation, async (opened) => {
       const locks = await opened.list({ limit })
       return { exitCode: EXIT.ok, text: printList(locks), data: { locks: locks.map(toLockView) } }
     })
   },
 }
 
-const show: Command = {
+const showCommand: Command = {
   name: 'locks show',
   summary: 'show one lock: its holders and its queue',
   positionals: ['NAME'],
@@ -54,16 +54,16 @@ const show: Command = {
       does: 'show a lock in ZooKeeper',
     },
   ],
-  run: (given) =>
-    withLocks(given, async (locks) => {
-      const name = given.positionals[0] as string
+  run: (invocation) =>
+    withLocks(invocation, async (locks) => {
+      const name = invocation.positionals[0] as string
       const info = await locks.show(name)
       if (info === undefined) throw notHeld(name)
       return { exitCode: EXIT.ok, text: printDetails(info), data: toLockView(info) }
     }),
 }
 
-const release: Command = {
+const releaseCommand: Command = {
   name: 'locks release',
   summary: 'take a lock away from its holder',
   description: [
@@ -83,13 +83,13 @@ const release: Command = {
       does: 'release a lock in Redis',
     },
   ],
-  run(given) {
-    if (!hasFlag(given, 'force')) {
+  run(invocation) {
+    if (!hasFlag(invocation, 'force')) {
       throw usageError('the holder may still be using the lock: pass --force to release it anyway')
     }
-    return withLocks(given, async (locks, store) => {
-      const name = given.positionals[0] as string
-      const entry = { actor: actorOf(given), action: 'locks.release', item: name, filter: { name } }
+    return withLocks(invocation, async (locks, store) => {
+      const name = invocation.positionals[0] as string
+      const entry = { actor: actorOf(invocation), action: 'locks.release', item: name, filter: { name } }
       const work = () => locks.forceRelease(name)
       const info = await (store === undefined
         ? work()
@@ -101,7 +101,7 @@ const release: Command = {
   },
 }
 
-export const lockCommands: readonly Command[] = [list, show, release]
+export const lockCommands: readonly Command[] = [listCommand, showCommand, releaseCommand]
 
 function notHeld(name: string): CliError {
   return new CliError('NOT_FOUND', EXIT.problem, `nobody holds lock "${name}": see "holdfast locks list"`)

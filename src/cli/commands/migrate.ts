@@ -13,7 +13,7 @@ import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Report, textValue } from '../command.ts'
 import { STORE_OPTIONS, unconnectedStore, withStore } from '../open-store.ts'
 import { describeDroppedTables, findDroppedTables, type Revision, readRevisions } from '../revisions.ts'
-import { linesOf } from '../terminal-text.ts'
+import { splitLines } from '../terminal-text.ts'
 
 export const migrateCommand: Command = {
   name: 'migrate',
@@ -46,20 +46,20 @@ export const migrateCommand: Command = {
     },
   ],
 
-  async run(given) {
-    if (hasFlag(given, 'print') && hasFlag(given, 'dry-run')) {
+  async run(invocation) {
+    if (hasFlag(invocation, 'print') && hasFlag(invocation, 'dry-run')) {
       throw usageError('--print does not connect and --dry-run does: choose one')
     }
-    const sets = setsOf(textValue(given, 'parts'))
-    if (hasFlag(given, 'diff')) {
-      if (hasFlag(given, 'print') || hasFlag(given, 'dry-run'))
+    const sets = setsOf(textValue(invocation, 'parts'))
+    if (hasFlag(invocation, 'diff')) {
+      if (hasFlag(invocation, 'print') || hasFlag(invocation, 'dry-run'))
         throw usageError('choose one of --diff, --print and --dry-run')
-      return withStore(given, ({ store }) => reportDiff(store, sets), { anyRevision: true })
+      return withStore(invocation, ({ store }) => reportDiff(store, sets), { anyRevision: true })
     }
-    if (hasFlag(given, 'print')) return reportSql(printMigrations(unconnectedStore(given), sets))
-    const dryRun = hasFlag(given, 'dry-run')
+    if (hasFlag(invocation, 'print')) return reportSql(printMigrations(unconnectedStore(invocation), sets))
+    const dryRun = hasFlag(invocation, 'dry-run')
     return withStore(
-      given,
+      invocation,
       async ({ store, label }) => {
         const steps = dryRun ? await pendingSteps(store, sets) : await migrate(store, sets)
         const dropped = await findDroppedTables(store, sets, await readRevisions(store, sets))
@@ -109,7 +109,9 @@ async function reportDiff(store: Store, sets: readonly TableSet[]): Promise<Repo
     text: [
       ...problems.map((problem) => `-- ${problem}; run "holdfast doctor" for advice`),
       // Omit BEGIN and COMMIT, which would end the transaction of the user's migration tool.
-      ...(statements.length === 0 ? ['-- nothing to migrate'] : statements.flatMap((s) => linesOf(`${s};`))),
+      ...(statements.length === 0
+        ? ['-- nothing to migrate']
+        : statements.flatMap((s) => splitLines(`${s};`))),
     ],
     data: { statements, problems },
   }
@@ -130,6 +132,6 @@ async function pendingSteps(store: Store, sets: readonly TableSet[]): Promise<Mi
 }
 
 function reportSql(statements: readonly string[]): Report {
-  const text = ['begin;', ...statements.flatMap((s) => linesOf(`${s};`)), 'commit;']
+  const text = ['begin;', ...statements.flatMap((s) => splitLines(`${s};`)), 'commit;']
   return { exitCode: EXIT.ok, text, data: { statements } }
 }

@@ -1,9 +1,9 @@
 import { checkParticipant } from '../../participant/index.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, type Given, textValue } from '../command.ts'
+import { type Command, EXIT, type Invocation, textValue } from '../command.ts'
 
-export const participantCheck: Command = {
+export const participantCheckCommand: Command = {
   name: 'participant check',
   summary: 'test that an HTTP service follows the participant protocol',
   description: [
@@ -15,9 +15,9 @@ export const participantCheck: Command = {
     timeout: { type: 'string', value: 'AGE', summary: 'the time limit for each response; default 10s' },
   },
   examples: [{ line: 'holdfast participant check http://localhost:8080/holdfast', does: 'run all checks' }],
-  async run(given) {
-    const url = readUrl(given)
-    const timeout = textValue(given, 'timeout')
+  async run(invocation) {
+    const url = readUrl(invocation)
+    const timeout = textValue(invocation, 'timeout')
     const results = await checkParticipant(url, {
       timeoutMs: timeout === undefined ? 10_000 : parseAge('timeout', timeout),
     })
@@ -34,8 +34,8 @@ export const participantCheck: Command = {
   },
 }
 
-function readUrl(given: Given): string {
-  const text = given.positionals[0] as string
+function readUrl(invocation: Invocation): string {
+  const text = invocation.positionals[0] as string
   if (!URL.canParse(text) || !/^https?:$/.test(new URL(text).protocol))
     throw usageError(`URL must begin with http:// or https://, got "${text}"`)
   return text

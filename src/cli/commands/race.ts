@@ -4,7 +4,7 @@ import { isRecordedRace } from '../../hunt/race-file.ts'
 import { decodeSchedule, explore, type Race, type RaceOptions, raceHtml } from '../../race/index.ts'
 import { exitIfEventLoopBlocks } from '../../race/watchdog.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, type Given, hasFlag, type OptionSpec, textValue } from '../command.ts'
+import { type Command, EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
 import { describeCommandError } from '../describe-error.ts'
 import { searchRecorded } from '../hunt/search-recorded.ts'
 import { STORE_OPTIONS, storeAddress } from '../open-store.ts'
@@ -24,7 +24,7 @@ import { raceFiles } from '../race/race-files.ts'
 import { findRacePool, type RacePool } from '../race/race-pool.ts'
 import { runSpecCommand, SPEC_OPTION } from '../race/run-spec.ts'
 import { untilSignal } from '../race/until-signal.ts'
-import { linesOf } from '../terminal-text.ts'
+import { splitLines } from '../terminal-text.ts'
 import { wholeNumber } from '../whole-number.ts'
 import { writePage } from '../write-page.ts'
 
@@ -80,28 +80,29 @@ export const raceCommand: Command = {
     },
   ],
 
-  async run(given) {
-    if (textValue(given, 'spec') !== undefined) {
-      if (given.positionals.length > 0) throw usageError('--spec cannot be combined with a FILE argument')
-      return runSpecCommand(given)
+  async run(invocation) {
+    if (textValue(invocation, 'spec') !== undefined) {
+      if (invocation.positionals.length > 0)
+        throw usageError('--spec cannot be combined with a FILE argument')
+      return runSpecCommand(invocation)
     }
-    if (given.positionals.length === 0) throw usageError('FILE is missing: run "holdfast race --help"')
-    const files = raceFiles(given.positionals)
-    exitIfEventLoopBlocks((error) => formatSearchFailure(error, given))
-    const { searched, databases } = await withExitGuard(given, () => searchAll(files, given))
+    if (invocation.positionals.length === 0) throw usageError('FILE is missing: run "holdfast race --help"')
+    const files = raceFiles(invocation.positionals)
+    exitIfEventLoopBlocks((error) => formatSearchFailure(error, invocation))
+    const { searched, databases } = await withExitGuard(invocation, () => searchAll(files, invocation))
     const reports = searched.flatMap((one) => (isFailure(one) ? [] : one.report))
     const failures = searched.filter(isFailure)
     // A single failure is reported as the error of the command.
     if (reports.length === 0 && failures.length === 1) throw failures[0]?.cause
     const found = reports.some(({ finding }) => finding !== undefined)
     const isClean = failures.length === 0 && reports.every(({ ok }) => ok)
-    const written = writeOutputs(given, searched)
-    if (given.io.env.GITHUB_ACTIONS === 'true') given.io.err(annotations(searched))
-    const several = textValue(given, 'only') !== undefined || searched.length > 1
+    const written = writeOutputs(invocation, searched)
+    if (invocation.io.env.GITHUB_ACTIONS === 'true') invocation.io.err(annotations(searched))
+    const several = textValue(invocation, 'only') !== undefined || searched.length > 1
     return {
       exitCode: found ? EXIT.problem : isClean ? EXIT.ok : EXIT.unreachable,
       text: [
-        ...linesOf(renderRaceResults(searched, { full: hasFlag(given, 'full'), several })),
+        ...splitLines(renderRaceResults(searched, { full: hasFlag(invocation, 'full'), several })),
         ...databases.flatMap((name) => ['', `database: ${name}`]),
         ...written.flatMap((path) => ['', `written to ${path}`]),
       ],
@@ -116,10 +117,10 @@ export const raceCommand: Command = {
 }
 
 /** Writes the files for --html and --junit, and returns their paths. */
-function writeOutputs(given: Given, searched: readonly RaceFileResult[]): string[] {
-  const [html, xml] = [textValue(given, 'html'), textValue(given, 'junit')]
+function writeOutputs(invocation: Invocation, searched: readonly RaceFileResult[]): string[] {
+  const [html, xml] = [textValue(invocation, 'html'), textValue(invocation, 'junit')]
   const reports = searched.flatMap((one) => (isFailure(one) ? [] : one.report))
-  const title = given.positionals.map((path) => basename(path)).join(', ')
+  const title = invocation.positionals.map((path) => basename(path)).join(', ')
   if (html !== undefined) writePage(html, raceHtml(reports, { title }))
   if (xml !== undefined) writePage(xml, junit(searched))
   return [html, xml].flatMap((path) => path ?? [])
@@ -135,20 +136,20 @@ async function endPools(pools: readonly RacePool[]): Promise<void> {
   await waitBriefly(pools.flatMap((pool) => pool._clients ?? []).map((client) => client.end()))
 }
 
-function raceOptionsFromFlags(given: Given): RaceOptions {
+function raceOptionsFromFlags(invocation: Invocation): RaceOptions {
   const options: Record<string, number | string | boolean> = {
-    remedies: !hasFlag(given, 'no-remedies'),
+    remedies: !hasFlag(invocation, 'no-remedies'),
     // Without the flag, the option in the race's definition applies.
-    ...(hasFlag(given, 'skip-equivalent') && { skipEquivalent: true }),
+    ...(hasFlag(invocation, 'skip-equivalent') && { skipEquivalent: true }),
   }
   for (const name of ['seed', 'schedules', 'seconds']) {
-    const value = wholeNumber(given, name, { min: 0, max: 999_999_999 })
+    const value = wholeNumber(invocation, name, { min: 0, max: 999_999_999 })
     if (value !== undefined) options[name] = value
   }
-  const spin = wholeNumber(given, 'spin-seconds', { min: 1, max: 86_400 })
+  const spin = wholeNumber(invocation, 'spin-seconds', { min: 1, max: 86_400 })
   if (spin !== undefined) options.spinMs = spin * 1_000
-  const replay = textValue(given, 'replay')
-  const workers = wholeNumber(given, 'workers', { min: 1, max: 64 })
+  const replay = textValue(invocation, 'replay')
+  const workers = wholeNumber(invocation, 'workers', { min: 1, max: 64 })
   if (workers !== undefined && replay !== undefined) {
     throw usageError('--replay cannot be combined with --workers')
   }
@@ -159,34 +160,34 @@ function raceOptionsFromFlags(given: Given): RaceOptions {
 /**
  * If the race has no store and `--store` names a SQLite file, returns the race with that file as its store.
  */
-function withSqliteStore(race: Race, given: Given): Race {
-  if (race.definition.store !== undefined || textValue(given, 'store') === undefined) return race
-  const address = storeAddress(given)
+function withSqliteStore(race: Race, invocation: Invocation): Race {
+  if (race.definition.store !== undefined || textValue(invocation, 'store') === undefined) return race
+  const address = storeAddress(invocation)
   if (address.kind !== 'sqlite') return race
   return { ...race, definition: { ...race.definition, store: `sqlite:${address.path}` } }
 }
 
 /** Searches the files that `holdfast hunt` wrote, each in the application's process, then all other files. */
-async function searchAll(files: readonly string[], given: Given): ReturnType<typeof searchFiles> {
+async function searchAll(files: readonly string[], invocation: Invocation): ReturnType<typeof searchFiles> {
   const recorded = files.filter(isRecordedRace)
-  if (recorded.length === 0) return searchFiles(files, given)
-  const [options, only] = [raceOptionsFromFlags(given), textValue(given, 'only')]
+  if (recorded.length === 0) return searchFiles(files, invocation)
+  const [options, only] = [raceOptionsFromFlags(invocation), textValue(invocation, 'only')]
   const searched: RaceFileResult[] = []
   const databases: string[] = []
   for (const file of recorded) {
     try {
-      const result = await searchRecorded(file, options, given)
+      const result = await searchRecorded(file, options, invocation)
       if (result === undefined) continue
       searched.push({ file, report: result.report })
       databases.push(...result.databases)
     } catch (error) {
       if (describeCommandError(error).code === 'INTERRUPTED') throw error
-      searched.push(failureOf(file, undefined, error))
+      searched.push(toSearchFailure(file, undefined, error))
     }
   }
   const others = files.filter((file) => !recorded.includes(file))
   if (others.length > 0 && (only === undefined || searched.length === 0)) {
-    const result = await searchFiles(others, given)
+    const result = await searchFiles(others, invocation)
     searched.push(...result.searched)
     databases.push(...result.databases)
   }
@@ -205,28 +206,28 @@ interface LoadedRace {
  */
 async function searchFiles(
   files: readonly string[],
-  given: Given,
+  invocation: Invocation,
 ): Promise<{ readonly searched: readonly RaceFileResult[]; readonly databases: readonly string[] }> {
-  const options = raceOptionsFromFlags(given)
-  const database = await prepareDatabase(files[0] as string, given)
+  const options = raceOptionsFromFlags(invocation)
+  const database = await prepareDatabase(files[0] as string, invocation)
   const failures: SearchFailure[] = []
   const loaded: LoadedRace[] = []
   try {
     for (const file of files) {
       try {
         const races = await loadRaces(file, options.spinMs)
-        loaded.push(...races.map((race) => ({ file, race: withSqliteStore(race, given) })))
+        loaded.push(...races.map((race) => ({ file, race: withSqliteStore(race, invocation) })))
       } catch (error) {
-        failures.push(failureOf(file, undefined, database.explain(error)))
+        failures.push(toSearchFailure(file, undefined, database.explain(error)))
       }
     }
-    const chosen = chooseRaces(loaded, failures, given)
+    const chosen = chooseRaces(loaded, failures, invocation)
     try {
       const races = chosen.map(({ race }) => race)
       await database.ready(races)
       // With workers each search has clones, and the database itself is not changed.
       const guarded =
-        options.workers === undefined ? await guardDatabases(races, given, database.temporaryUrl) : []
+        options.workers === undefined ? await guardDatabases(races, invocation, database.temporaryUrl) : []
       const searched: RaceFileResult[] = [...failures]
       await untilSignal(options.workers !== undefined, async (signal) => {
         for (const { file, race } of chosen) {
@@ -234,7 +235,7 @@ async function searchFiles(
             searched.push({ file, report: await explore(race, { ...options, ...signal }) })
           } catch (error) {
             signal.signal?.throwIfAborted()
-            searched.push(failureOf(file, race.name, error))
+            searched.push(toSearchFailure(file, race.name, error))
           }
         }
       })
@@ -256,9 +257,9 @@ async function searchFiles(
 function chooseRaces(
   loaded: readonly LoadedRace[],
   failures: readonly SearchFailure[],
-  given: Given,
+  invocation: Invocation,
 ): readonly LoadedRace[] {
-  const [only, replay] = [textValue(given, 'only'), textValue(given, 'replay')]
+  const [only, replay] = [textValue(invocation, 'only'), textValue(invocation, 'replay')]
   const named = loaded.filter(({ race }) => only === undefined || race.name === only)
   if (only !== undefined && named.length === 0) {
     if (failures.length > 0) throw failures[0]?.cause
@@ -272,7 +273,7 @@ function chooseRaces(
   return named
 }
 
-function failureOf(file: string, race: string | undefined, cause: unknown): SearchFailure {
+function toSearchFailure(file: string, race: string | undefined, cause: unknown): SearchFailure {
   const { code, message } = describeCommandError(cause)
   return { file, race, code, message, cause }
 }

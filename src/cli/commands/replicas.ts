@@ -14,7 +14,7 @@ import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { alignColumns } from '../text-table.ts'
 import { readLimit, wholeNumber } from '../whole-number.ts'
 
-const status: Command = {
+const replicaStatusCommand: Command = {
   name: 'replicas status',
   summary: 'show how far this replica may be behind each of its peers',
   options: {
@@ -31,9 +31,9 @@ const status: Command = {
       does: 'show the replica berlin and its peers',
     },
   ],
-  run(given) {
-    const staleMaxMs = wholeNumber(given, 'max-stale-ms', { min: 0, max: Number.MAX_SAFE_INTEGER })
-    return withStore(given, async ({ store }) => {
+  run(invocation) {
+    const staleMaxMs = wholeNumber(invocation, 'max-stale-ms', { min: 0, max: Number.MAX_SAFE_INTEGER })
+    return withStore(invocation, async ({ store }) => {
       const found = await readReplicaStatus(store)
       if (found === undefined) {
         throw new CliError(
@@ -43,12 +43,12 @@ const status: Command = {
         )
       }
       const stale = staleMaxMs !== undefined && (found.staleMs === null || found.staleMs > staleMaxMs)
-      return { exitCode: stale ? EXIT.problem : EXIT.ok, text: printStatus(found), data: found }
+      return { exitCode: stale ? EXIT.problem : EXIT.ok, text: printReplicaStatus(found), data: found }
     })
   },
 }
 
-const list: Command = {
+const listCommand: Command = {
   name: 'replicas conflicts list',
   summary: 'list conflicts between concurrent writes, and how they were resolved',
   options: {
@@ -63,10 +63,10 @@ const list: Command = {
       does: 'list the conflicts of one collection, newest first',
     },
   ],
-  run(given) {
-    const limit = readLimit(given, 100)
-    const [collection, key] = [textValue(given, 'collection'), textValue(given, 'key')]
-    return withStore(given, async ({ store }) => {
+  run(invocation) {
+    const limit = readLimit(invocation, 100)
+    const [collection, key] = [textValue(invocation, 'collection'), textValue(invocation, 'key')]
+    return withStore(invocation, async ({ store }) => {
       const conflicts = await listConflicts(store, {
         limit,
         ...(collection !== undefined && { collection }),
@@ -77,7 +77,7 @@ const list: Command = {
   },
 }
 
-const show: Command = {
+const showCommand: Command = {
   name: 'replicas conflicts show',
   summary: 'show both sides of one conflict, and the decision',
   positionals: ['ID'],
@@ -85,9 +85,9 @@ const show: Command = {
   examples: [
     { line: 'holdfast replicas conflicts show 3vJqD0pYb1hXc2aE', does: 'show the conflicting values' },
   ],
-  run: (given) =>
-    withStore(given, async ({ store }) => {
-      const id = given.positionals[0] as string
+  run: (invocation) =>
+    withStore(invocation, async ({ store }) => {
+      const id = invocation.positionals[0] as string
       const conflict = await showConflict(store, id)
       if (conflict === undefined) {
         const text = `conflict "${id}" does not exist: see "holdfast replicas conflicts list"`
@@ -97,9 +97,9 @@ const show: Command = {
     }),
 }
 
-export const replicaCommands: readonly Command[] = [status, list, show]
+export const replicaCommands: readonly Command[] = [replicaStatusCommand, listCommand, showCommand]
 
-function printStatus(status: ReplicaStatus): string[] {
+function printReplicaStatus(status: ReplicaStatus): string[] {
   const { replica, staleMs, peers, records, tombstones, conflicts, outbox } = status
   const age = (ms: number | null): string => (ms === null ? 'never' : `${printAge(ms)} ago`)
   const rows = peers.map((peer) => [

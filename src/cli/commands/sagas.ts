@@ -6,22 +6,29 @@ import { checkUpgrade } from '../../saga/check-upgrade.ts'
 import { type SagaOperations, sagaOperations } from '../../saga/operations.ts'
 import { actorOf } from '../actor.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, type Given, hasFlag, type Report, textValue } from '../command.ts'
+import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { printFigures } from '../sagas/figures.ts'
-import { BULK, changeSagas, checkSelectedIds, FILTERS, readBulkFilter, readFilter } from '../sagas/filters.ts'
-import { printList } from '../sagas/list.ts'
+import {
+  BULK,
+  changeSagas,
+  checkSelectedIds,
+  readBulkFilter,
+  readSagaFilter,
+  SAGA_FILTERS,
+} from '../sagas/filters.ts'
+import { printSagaList } from '../sagas/list.ts'
 import { loadSagas } from '../sagas/load-module.ts'
 import { printSagaTimeline } from '../sagas/timeline.ts'
-import { indentStoredText, linesOf } from '../terminal-text.ts'
+import { indentStoredText, splitLines } from '../terminal-text.ts'
 import { readLimit } from '../whole-number.ts'
 
-const list: Command = {
+const listCommand: Command = {
   name: 'sagas list',
   summary: 'list sagas, stuck ones first, and count them by state',
   options: {
     ...STORE_OPTIONS,
-    ...FILTERS,
+    ...SAGA_FILTERS,
     limit: { type: 'string', value: 'N', summary: 'show at most N sagas; default 50' },
   },
   examples: [
@@ -31,24 +38,24 @@ const list: Command = {
       does: 'list the sagas that need an operator, as JSON',
     },
   ],
-  run(given) {
-    const filter = readFilter(given)
-    const limit = readLimit(given, 50)
-    return withStore(given, async ({ store }) => {
+  run(invocation) {
+    const filter = readSagaFilter(invocation)
+    const limit = readLimit(invocation, 50)
+    return withStore(invocation, async ({ store }) => {
       const reader = await exactReader(store)
       const sagas = await listWholeSagas(reader, filter, limit)
       const figures = await sagaOperations(store).figures()
       const head = printFigures(figures)
       return {
         exitCode: EXIT.ok,
-        text: sagas.length === 0 ? [head] : [head, '', ...linesOf(printList(sagas, reader.nowMs))],
+        text: sagas.length === 0 ? [head] : [head, '', ...splitLines(printSagaList(sagas, reader.nowMs))],
         data: { sagas, figures },
       }
     })
   },
 }
 
-const show: Command = {
+const showCommand: Command = {
   name: 'sagas show',
   summary: 'show the timeline of one saga and the reason for its state',
   positionals: ['ID'],
@@ -59,14 +66,14 @@ const show: Command = {
       does: 'show steps, attempts, waits and compensations',
     },
   ],
-  run: (given) =>
-    withStore(given, async ({ store }) => {
-      const saga = await sagaOperations(store).show(given.positionals[0] as string)
+  run: (invocation) =>
+    withStore(invocation, async ({ store }) => {
+      const saga = await sagaOperations(store).show(invocation.positionals[0] as string)
       return { exitCode: EXIT.ok, text: printSagaTimeline(saga), data: saga }
     }),
 }
 
-const signal: Command = {
+const signalCommand: Command = {
   name: 'sagas signal',
   summary: 'send a signal to a saga',
   positionals: ['ID', 'NAME', 'JSON?'],
@@ -77,11 +84,11 @@ const signal: Command = {
       does: 'send the value that s.receive("paid") returns',
     },
   ],
-  run(given) {
-    const [id = '', name = '', json] = given.positionals
+  run(invocation) {
+    const [id = '', name = '', json] = invocation.positionals
     const payload = json === undefined ? undefined : parseJson(json)
-    return withStore(given, async ({ store }) => {
-      const entry = entryOf(given, 'sagas.signal', { signal: name })
+    return withStore(invocation, async ({ store }) => {
+      const entry = entryOf(invocation, 'sagas.signal', { signal: name })
       const delivered = await audited(
         store,
         entry,
@@ -122,7 +129,7 @@ const retry = bulkCommand({
   ],
 })
 
-const skipStep: Command = {
+const skipStepCommand: Command = {
   name: 'sagas skip-step',
   summary: 'mark the failed call of a stuck saga as done, and resume the saga',
   description: 'The step, undo or confirm does not run again, so do its work by hand first.',
@@ -134,29 +141,29 @@ const skipStep: Command = {
   examples: [
     { line: 'holdfast sagas skip-step order-17', does: 'resume after you have made the refund by hand' },
   ],
-  run: (given) => {
-    const text = textValue(given, 'result')
+  run: (invocation) => {
+    const text = textValue(invocation, 'result')
     const result = text === undefined ? undefined : parseJson(text)
-    return actOnOneSaga(given, 'sagas.skip', 'skipped the failed call', (operations, id) =>
+    return actOnOneSaga(invocation, 'sagas.skip', 'skipped the failed call', (operations, id) =>
       operations.skipStep(id, { result }),
     )
   },
 }
 
-const forceUndo: Command = {
+const forceUndoCommand: Command = {
   name: 'sagas force-undo',
   summary: 'compensate a stuck saga, even if it has passed its pivot',
   description: 'The pivot and later steps have no undo, so they keep their effects.',
   positionals: ['ID'],
   options: STORE_OPTIONS,
   examples: [{ line: 'holdfast sagas force-undo order-17', does: 'reverse all steps that have an undo' }],
-  run: (given) =>
-    actOnOneSaga(given, 'sagas.compensate', 'compensation requested', (operations, id) =>
+  run: (invocation) =>
+    actOnOneSaga(invocation, 'sagas.compensate', 'compensation requested', (operations, id) =>
       operations.forceUndo(id),
     ),
 }
 
-const fork: Command = {
+const forkCommand: Command = {
   name: 'sagas fork',
   summary: 'continue an ended or stuck saga as a new saga, starting at a chosen step',
   positionals: ['ID'],
@@ -175,20 +182,21 @@ const fork: Command = {
       does: 'keep the steps before "charge", and run the others again',
     },
   ],
-  run(given) {
-    const from = textValue(given, 'from')
+  run(invocation) {
+    const from = textValue(invocation, 'from')
     if (from === undefined)
       throw usageError('--from STEP is missing: see the steps with "holdfast sagas show"')
-    const newId = textValue(given, 'to') ?? `${given.positionals[0]}/fork-${Date.now().toString(36)}`
-    return withStore(given, async ({ store }) => {
-      const entry = entryOf(given, 'sagas.fork', { from, newId })
+    const newId =
+      textValue(invocation, 'to') ?? `${invocation.positionals[0]}/fork-${Date.now().toString(36)}`
+    return withStore(invocation, async ({ store }) => {
+      const entry = entryOf(invocation, 'sagas.fork', { from, newId })
       await audited(store, entry, () => sagaOperations(store).fork(entry.item, { from, newId }))
       return { exitCode: EXIT.ok, text: [`started ${newId}`], data: { id: newId } }
     })
   },
 }
 
-const purge: Command = {
+const purgeCommand: Command = {
   name: 'sagas purge',
   summary: 'delete sagas that have ended, with their journals',
   positionals: ['ID...?'],
@@ -200,18 +208,18 @@ const purge: Command = {
       does: 'delete only sagas that succeeded',
     },
   ],
-  run(given) {
-    const filter = readBulkFilter(given)
-    return withStore(given, async ({ store }) => {
-      const dryRun = hasFlag(given, 'dry-run')
-      const { length: count } = await changeSagas(given, store, 'sagas.purge', filter)
+  run(invocation) {
+    const filter = readBulkFilter(invocation)
+    return withStore(invocation, async ({ store }) => {
+      const dryRun = hasFlag(invocation, 'dry-run')
+      const { length: count } = await changeSagas(invocation, store, 'sagas.purge', filter)
       const text = `${dryRun ? 'would have ' : ''}removed ${count} ${count === 1 ? 'saga' : 'sagas'}`
       return { exitCode: EXIT.ok, text: [text], data: { count, dryRun } }
     })
   },
 }
 
-const check: Command = {
+const checkUpgradeCommand: Command = {
   name: 'sagas check-upgrade',
   summary: 'replay unfinished sagas against new code, and list the incompatible sagas',
   description: 'Runs no steps and writes nothing. Exits with 1 if the new code would break a saga.',
@@ -229,11 +237,11 @@ const check: Command = {
       does: 'check the new code before you deploy it',
     },
   ],
-  async run(given) {
-    const path = textValue(given, 'module')
+  async run(invocation) {
+    const path = textValue(invocation, 'module')
     if (path === undefined) throw usageError('--module FILE is missing')
     const sagas = await loadSagas(path)
-    return withStore(given, async ({ store }) => {
+    return withStore(invocation, async ({ store }) => {
       const report = await checkUpgrade(store, sagas)
       const text = [
         ...report.problems.flatMap((p) => [`${p.id} (${p.name})`, ...indentStoredText(p.problem), '']),
@@ -245,34 +253,34 @@ const check: Command = {
 }
 
 export const sagaCommands: readonly Command[] = [
-  list,
-  show,
-  signal,
+  listCommand,
+  showCommand,
+  signalCommand,
   cancel,
   retry,
-  skipStep,
-  forceUndo,
-  fork,
-  purge,
-  check,
+  skipStepCommand,
+  forceUndoCommand,
+  forkCommand,
+  purgeCommand,
+  checkUpgradeCommand,
 ]
 
 function actOnOneSaga(
-  given: Given,
+  invocation: Invocation,
   action: string,
   done: string,
   act: (operations: SagaOperations, id: string) => Promise<void>,
 ): Promise<Report> {
-  const id = given.positionals[0] as string
-  return withStore(given, async ({ store }) => {
-    await audited(store, entryOf(given, action), () => act(sagaOperations(store), id))
+  const id = invocation.positionals[0] as string
+  return withStore(invocation, async ({ store }) => {
+    await audited(store, entryOf(invocation, action), () => act(sagaOperations(store), id))
     return { exitCode: EXIT.ok, text: [`${id}: ${done}`], data: { id } }
   })
 }
 
-function entryOf(given: Given, action: string, details: object = {}) {
-  const item = given.positionals[0] as string
-  return { actor: actorOf(given), action, item, filter: { ids: [item], ...details } }
+function entryOf(invocation: Invocation, action: string, details: object = {}) {
+  const item = invocation.positionals[0] as string
+  return { actor: actorOf(invocation), action, item, filter: { ids: [item], ...details } }
 }
 
 function bulkCommand({
@@ -287,12 +295,12 @@ function bulkCommand({
     ...about,
     positionals: ['ID...?'],
     options: BULK,
-    run(given) {
-      const filter = readBulkFilter(given)
-      const dryRun = hasFlag(given, 'dry-run')
-      return withStore(given, async ({ store }) => {
+    run(invocation) {
+      const filter = readBulkFilter(invocation)
+      const dryRun = hasFlag(invocation, 'dry-run')
+      return withStore(invocation, async ({ store }) => {
         await checkSelectedIds(store, action, filter)
-        const ids = await changeSagas(given, store, action, filter)
+        const ids = await changeSagas(invocation, store, action, filter)
         const what = `${ids.length} ${ids.length === 1 ? 'saga' : 'sagas'}`
         const text = `${what} ${dryRun ? 'would be ' : ''}${done}${dryRun && ids.length > 0 ? `: ${ids.slice(0, 20).join(', ')}` : ''}`
         return { exitCode: EXIT.ok, text: [text], data: { count: ids.length, ids, dryRun } }

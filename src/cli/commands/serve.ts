@@ -6,7 +6,7 @@ import { serveThrift, type ThriftServerOptions } from '../../server/index.ts'
 import type { Store } from '../../store/store.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, type Given, hasFlag, type Report, textValue } from '../command.ts'
+import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
 import { importModule } from '../import-module.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { sagasOf } from '../sagas/load-module.ts'
@@ -15,7 +15,7 @@ import { wholeNumber } from '../whole-number.ts'
 
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const
 
-export const serve: Command = {
+export const serveCommand: Command = {
   name: 'serve',
   summary: 'offer sagas, locks and ids over Thrift',
   description: [
@@ -59,36 +59,40 @@ export const serve: Command = {
     { line: 'holdfast serve --thrift 9090 --store sqlite:shop.db', does: 'serve locks and ids on 127.0.0.1' },
     { line: 'holdfast serve --thrift 9090 --module sagas.js', does: 'also serve the sagas in sagas.js' },
   ],
-  async run(given) {
-    const network = readOptions(given)
-    const { store, ...offered } = await readModule(textValue(given, 'module'))
+  async run(invocation) {
+    const network = readOptions(invocation)
+    const { store, ...offered } = await readModule(textValue(invocation, 'module'))
     // If the server and other processes used different lock engines, both could hold the same lock.
-    if (given.io.env.HOLDFAST_LOCKS && offered.lockEngine === undefined)
+    if (invocation.io.env.HOLDFAST_LOCKS && offered.lockEngine === undefined)
       throw usageError('serve does not use HOLDFAST_LOCKS: export lockEngine from --module, or unset it')
     const options = { ...network, ...offered }
     // The store may be unreachable or not migrated yet. The server then waits, and `health` reports the
     // cause.
     if (store === undefined)
-      return withStore(given, (opened) => runUntilSignal(given, opened.store, options), {
+      return withStore(invocation, (opened) => runUntilSignal(invocation, opened.store, options), {
         anyRevision: true,
         poolMax: 10,
       })
-    if (Object.keys(STORE_OPTIONS).some((name) => textValue(given, name) !== undefined))
+    if (Object.keys(STORE_OPTIONS).some((name) => textValue(invocation, name) !== undefined))
       throw usageError('the module exports a store, so --store, --prefix and --schema cannot be used')
-    return runUntilSignal(given, store, options)
+    return runUntilSignal(invocation, store, options)
   },
 }
 
-async function runUntilSignal(given: Given, store: Store, options: ThriftServerOptions): Promise<Report> {
+async function runUntilSignal(
+  invocation: Invocation,
+  store: Store,
+  options: ThriftServerOptions,
+): Promise<Report> {
   const { sagas = [], drainMs = 10_000 } = options
   const server = await serveThrift(store, options)
-  const runners = sagas.length === 0 || hasFlag(given, 'no-runner') ? [] : [sagaRunner(store, { sagas })]
+  const runners = sagas.length === 0 || hasFlag(invocation, 'no-runner') ? [] : [sagaRunner(store, { sagas })]
   const parts = [server, ...runners]
   const { host, port } = server
   const signalled = deferred<unknown>()
   for (const name of SIGNALS) process.on(name, signalled.resolve)
   try {
-    given.io.err(terminalText([`listening for Thrift on ${host}:${port}`], given.io))
+    invocation.io.err(terminalText([`listening for Thrift on ${host}:${port}`], invocation.io))
     await Promise.race([signalled.promise, ...parts.map(({ done }) => done)])
   } finally {
     // A second signal ends the process immediately.
@@ -98,32 +102,32 @@ async function runUntilSignal(given: Given, store: Store, options: ThriftServerO
   return { exitCode: EXIT.ok, text: ['stopped'], data: { host, port } }
 }
 
-function readOptions(given: Given): ThriftServerOptions {
-  const port = wholeNumber(given, 'thrift', { min: 0, max: 65_535 })
+function readOptions(invocation: Invocation): ThriftServerOptions {
+  const port = wholeNumber(invocation, 'thrift', { min: 0, max: 65_535 })
   if (port === undefined) throw usageError('serve needs --thrift PORT')
-  const [cert, key] = [readFile(given, 'tls-cert'), readFile(given, 'tls-key')]
+  const [cert, key] = [readFile(invocation, 'tls-cert'), readFile(invocation, 'tls-key')]
   if ((cert === undefined) !== (key === undefined))
     throw usageError('--tls-cert and --tls-key must be used together')
   const age = (name: string): number | undefined => {
-    const text = textValue(given, name)
+    const text = textValue(invocation, name)
     return text === undefined ? undefined : parseAge(name, text)
   }
   return {
     port,
-    host: textValue(given, 'host'),
+    host: textValue(invocation, 'host'),
     // An empty token or certificate is an error. It must not turn the protection off.
-    token: readFile(given, 'token-file')?.trim() ?? given.io.env.HOLDFAST_TOKEN,
+    token: readFile(invocation, 'token-file')?.trim() ?? invocation.io.env.HOLDFAST_TOKEN,
     tls: cert === undefined || key === undefined ? undefined : { cert, key },
-    allowPlaintext: hasFlag(given, 'allow-plaintext'),
-    limitBytes: wholeNumber(given, 'limit-bytes', { min: 4_096, max: 100_000_000 }),
-    connectionsMax: wholeNumber(given, 'connections-max', { min: 1, max: 100_000 }),
+    allowPlaintext: hasFlag(invocation, 'allow-plaintext'),
+    limitBytes: wholeNumber(invocation, 'limit-bytes', { min: 4_096, max: 100_000_000 }),
+    connectionsMax: wholeNumber(invocation, 'connections-max', { min: 1, max: 100_000 }),
     idleMs: age('idle'),
     drainMs: age('drain'),
   }
 }
 
-function readFile(given: Given, name: string): string | undefined {
-  const path = textValue(given, name)
+function readFile(invocation: Invocation, name: string): string | undefined {
+  const path = textValue(invocation, name)
   try {
     return path === undefined ? undefined : readFileSync(path, 'utf8')
   } catch (cause) {

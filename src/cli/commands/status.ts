@@ -3,14 +3,14 @@ import { readStatus, type Status } from '../../operations/status.ts'
 import { allTables } from '../../tables/index.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, type Given, textValue } from '../command.ts'
+import { type Command, EXIT, type Invocation, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { describeDroppedTables, findDroppedTables, readRevisions } from '../revisions.ts'
 import { measureRates } from '../status/measure-rates.ts'
 import { printStatus } from '../status/print-status.ts'
 import { wholeNumber } from '../whole-number.ts'
 
-export const status: Command = {
+export const statusCommand: Command = {
   name: 'status',
   summary: 'show backlog, lag, leases, dead letters and sagas',
   description: [
@@ -50,14 +50,14 @@ export const status: Command = {
     },
   ],
 
-  run(given) {
-    const bounds = readBounds(given)
-    const ratesOver = textValue(given, 'rates')
+  run(invocation) {
+    const bounds = readBounds(invocation)
+    const ratesOver = textValue(invocation, 'rates')
     const overMs = ratesOver === undefined ? undefined : parseAge('rates', ratesOver)
     if (overMs !== undefined && (overMs < 100 || overMs > 600_000)) {
       throw usageError('--rates must be from 100ms to 10m')
     }
-    return withStore(given, async ({ store, label }) => {
+    return withStore(invocation, async ({ store, label }) => {
       const rates = overMs === undefined ? undefined : await measureRates(store, overMs)
       const found = await readStatus(store)
       // Missing tables would otherwise look like a part that is not used.
@@ -86,12 +86,12 @@ interface Bounds {
 
 const COUNT = { min: 0, max: Number.MAX_SAFE_INTEGER }
 
-function readBounds(given: Given): Bounds {
-  const lag = textValue(given, 'max-lag')
+function readBounds(invocation: Invocation): Bounds {
+  const lag = textValue(invocation, 'max-lag')
   return {
     lagMaxMs: lag === undefined ? undefined : parseAge('max-lag', lag),
-    deadMax: wholeNumber(given, 'max-dead', COUNT),
-    stuckMax: wholeNumber(given, 'max-stuck', COUNT),
+    deadMax: wholeNumber(invocation, 'max-dead', COUNT),
+    stuckMax: wholeNumber(invocation, 'max-stuck', COUNT),
   }
 }
 

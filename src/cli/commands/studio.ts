@@ -9,7 +9,7 @@ import type { Store } from '../../store/store.ts'
 import { localStudio } from '../../studio/local.ts'
 import { actorOf } from '../actor.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, type Given, hasFlag, type Report, textValue } from '../command.ts'
+import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
 import { withLocks } from '../locks/open-locks.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { withParticipants } from '../participants.ts'
@@ -49,40 +49,44 @@ export const studioCommand: Command = {
       does: 'use a fixed port for an SSH tunnel; the store comes from HOLDFAST_STORE',
     },
   ],
-  run(given) {
-    const port = wholeNumber(given, 'port', { min: 0, max: 65_535 }) ?? 0
-    return withParticipants(given, given.positionals, (stores) => {
-      const participants = given.positionals.length === 0 ? undefined : stores
-      return withOutsideLocks(given, (locks) =>
-        withStore(given, ({ store }) => serveUntilSignal(given, store, port, { locks, participants }), {
-          poolMax: 5,
-        }),
+  run(invocation) {
+    const port = wholeNumber(invocation, 'port', { min: 0, max: 65_535 }) ?? 0
+    return withParticipants(invocation, invocation.positionals, (stores) => {
+      const participants = invocation.positionals.length === 0 ? undefined : stores
+      return withOutsideLocks(invocation, (locks) =>
+        withStore(
+          invocation,
+          ({ store }) => serveUntilSignal(invocation, store, port, { locks, participants }),
+          {
+            poolMax: 5,
+          },
+        ),
       )
     })
   },
 }
 
-function withOutsideLocks<T>(given: Given, use: (locks?: Locks) => Promise<T>): Promise<T> {
-  const values = { locks: textValue(given, 'locks'), prefix: textValue(given, 'locks-prefix') }
-  if (values.locks ?? given.io.env.HOLDFAST_LOCKS) return withLocks({ ...given, values }, use)
+function withOutsideLocks<T>(invocation: Invocation, use: (locks?: Locks) => Promise<T>): Promise<T> {
+  const values = { locks: textValue(invocation, 'locks'), prefix: textValue(invocation, 'locks-prefix') }
+  if (values.locks ?? invocation.io.env.HOLDFAST_LOCKS) return withLocks({ ...invocation, values }, use)
   if (values.prefix !== undefined) throw usageError('--locks-prefix needs --locks')
   return use()
 }
 
 async function serveUntilSignal(
-  given: Given,
+  invocation: Invocation,
   store: Store,
   port: number,
   options: OperationsOptions,
 ): Promise<Report> {
   const print = (purpose: string, token: string): void => {
     const address = `http://127.0.0.1:${(server.address() as AddressInfo).port}/#token=${token}`
-    given.io.err(terminalText([`${purpose}: ${address}`], given.io))
+    invocation.io.err(terminalText([`${purpose}: ${address}`], invocation.io))
   }
   const { listener, firstToken } = localStudio(store, {
     ...options,
-    actor: actorOf(given),
-    readOnly: hasFlag(given, 'read-only'),
+    actor: actorOf(invocation),
+    readOnly: hasFlag(invocation, 'read-only'),
     onToken: (token) => print('signed in; for another browser', token),
   })
   const inFlight = new Set<Promise<unknown>>()

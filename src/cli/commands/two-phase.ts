@@ -20,7 +20,7 @@ import { IN_DOUBT_MS } from '../../two-phase/options.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { CliError } from '../cli-error.ts'
-import { type Command, EXIT, type Given, hasFlag, type OptionSpec, textValue } from '../command.ts'
+import { type Command, EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { withParticipants } from '../participants.ts'
 import { alignColumns } from '../text-table.ts'
@@ -42,7 +42,7 @@ const LOG_OPTIONS: Readonly<Record<string, OptionSpec>> = {
 const ABOUT_PARTICIPANTS =
   'Write each participant as NAME=postgres://…, with the same name and database role as in your application.'
 
-const list: Command = {
+const listCommand: Command = {
   name: 'two-phase list',
   summary: 'list unfinished decisions and prepared transactions',
   description: `${ABOUT_PARTICIPANTS}\nChanges nothing.`,
@@ -61,10 +61,10 @@ const list: Command = {
       does: 'also list the prepared transactions of a participant; the log comes from HOLDFAST_STORE',
     },
   ],
-  run: (given) =>
-    withLog(given, given.positionals, async (log) => {
+  run: (invocation) =>
+    withLog(invocation, invocation.positionals, async (log) => {
       const { label } = log
-      const { decisions, prepared, unreachable } = await read(log, { finished: hasFlag(given, 'all') })
+      const { decisions, prepared, unreachable } = await read(log, { finished: hasFlag(invocation, 'all') })
       return {
         exitCode: unreachable.length > 0 ? EXIT.unreachable : EXIT.ok,
         text: [
@@ -80,7 +80,7 @@ const list: Command = {
     }),
 }
 
-const show: Command = {
+const showCommand: Command = {
   name: 'two-phase show',
   summary: 'show the decision for one transaction, and where it is still prepared',
   description: ABOUT_PARTICIPANTS,
@@ -92,9 +92,9 @@ const show: Command = {
       does: 'take the id from an error, a log entry or the name of a prepared transaction',
     },
   ],
-  run: (given) =>
-    withLog(given, given.positionals.slice(1), async (log) => {
-      const id = given.positionals[0] as string
+  run: (invocation) =>
+    withLog(invocation, invocation.positionals.slice(1), async (log) => {
+      const id = invocation.positionals[0] as string
       const { decisions, prepared, unreachable } = await read(log, { ids: [id], finished: true })
       if (decisions.length === 0 && prepared.length === 0 && unreachable.length === 0) {
         throw new CliError(
@@ -116,7 +116,7 @@ const show: Command = {
     }),
 }
 
-const recover: Command = {
+const recoverCommand: Command = {
   name: 'two-phase recover',
   summary: 'finish the transactions that a coordinator has abandoned',
   description: [
@@ -143,38 +143,45 @@ const recover: Command = {
     },
     { line: 'holdfast two-phase recover payments=postgres://app@pay/payments', does: 'run the recovery' },
   ],
-  run(given) {
-    const age = textValue(given, 'in-doubt')
+  run(invocation) {
+    const age = textValue(invocation, 'in-doubt')
     const inDoubtMs = age === undefined ? IN_DOUBT_MS : parseAge('in-doubt', age)
-    return withLog(given, given.positionals, async ({ store, participants = {}, name: log, id }) => {
-      const twoPhase = createTwoPhase(store, { participants, name: log, owner: 'holdfast two-phase' })
-      if (hasFlag(given, 'dry-run')) return reportDryRun(twoPhase, id, inDoubtMs)
-      const report = await audited(
-        store,
-        { actor: actorOf(given), action: 'two-phase.recover', item: log, filter: { log, inDoubtMs } },
-        () => twoPhase.recover({ inDoubtMs }),
-        ({ pending, unreachable }) => (pending.length + unreachable.length === 0 ? 'done' : 'unknown'),
-      )
-      const isUnfinished = report.pending.some((p) => !report.unreachable.includes(p.participant))
-      const ifReachable = isUnfinished ? EXIT.problem : EXIT.ok
-      return {
-        exitCode: report.unreachable.length > 0 ? EXIT.unreachable : ifReachable,
-        text: [
-          `committed ${report.committed}, rolled back ${report.rolledBack}, waiting for a decision ${report.waiting}`,
-          ...printPending(report),
-          ...printUnreachable(report.unreachable),
-        ],
-        data: {
-          ...report,
-          pending: report.pending.map(({ error, ...p }) => ({ ...p, error: messageOf(error) })),
-          dryRun: false,
-        },
-      }
-    })
+    return withLog(
+      invocation,
+      invocation.positionals,
+      async ({ store, participants = {}, name: log, id }) => {
+        const twoPhase = createTwoPhase(store, { participants, name: log, owner: 'holdfast two-phase' })
+        if (hasFlag(invocation, 'dry-run')) return reportDryRun(twoPhase, id, inDoubtMs)
+        const report = await audited(
+          store,
+          { actor: actorOf(invocation), action: 'two-phase.recover', item: log, filter: { log, inDoubtMs } },
+          () => twoPhase.recover({ inDoubtMs }),
+          ({ pending, unreachable }) => (pending.length + unreachable.length === 0 ? 'done' : 'unknown'),
+        )
+        const isUnfinished = report.pending.some((p) => !report.unreachable.includes(p.participant))
+        const ifReachable = isUnfinished ? EXIT.problem : EXIT.ok
+        return {
+          exitCode: report.unreachable.length > 0 ? EXIT.unreachable : ifReachable,
+          text: [
+            `committed ${report.committed}, rolled back ${report.rolledBack}, waiting for a decision ${report.waiting}`,
+            ...printPending(report),
+            ...printUnreachable(report.unreachable),
+          ],
+          data: {
+            ...report,
+            pending: report.pending.map(({ error, ...p }) => ({
+              ...p,
+              error: describeParticipantError(error),
+            })),
+            dryRun: false,
+          },
+        }
+      },
+    )
   },
 }
 
-export const twoPhaseCommands: readonly Command[] = [list, show, recover]
+export const twoPhaseCommands: readonly Command[] = [listCommand, showCommand, recoverCommand]
 
 async function reportDryRun(twoPhase: TwoPhase, logId: string | undefined, inDoubtMs: number) {
   const { would, unreachable } = await previewRecovery(twoPhase, logId, inDoubtMs)
@@ -200,14 +207,14 @@ interface OpenedLog {
 }
 
 function withLog<T>(
-  given: Given,
+  invocation: Invocation,
   addresses: readonly string[],
   use: (log: OpenedLog) => Promise<T>,
 ): Promise<T> {
-  const named = textValue(given, 'log-name')
+  const named = textValue(invocation, 'log-name')
   const name = named ?? 'default'
-  return withParticipants(given, addresses, (stores) =>
-    withStore(given, async ({ store, label }) => {
+  return withParticipants(invocation, addresses, (stores) =>
+    withStore(invocation, async ({ store, label }) => {
       const logs = await listLogs(store)
       const id = logs.find((log) => log.name === name)?.id
       // A mistyped name must not look like a log without open transactions.
@@ -250,7 +257,8 @@ function printPrepared(shares: readonly BranchWithDecision[]): string[] {
 
 function printPending({ pending }: RecoveryReport): string[] {
   return pending.map(
-    (p) => `unfinished: ${p.id} at ${p.participant} (${p.decision ?? 'in doubt'}): ${messageOf(p.error)}`,
+    (p) =>
+      `unfinished: ${p.id} at ${p.participant} (${p.decision ?? 'in doubt'}): ${describeParticipantError(p.error)}`,
   )
 }
 
@@ -258,7 +266,7 @@ function printUnreachable(names: readonly string[]): string[] {
   return names.map((name) => `participant "${name}" cannot be reached`)
 }
 
-function messageOf(error: unknown): string {
+function describeParticipantError(error: unknown): string {
   if (isHoldfastError(error)) return `${error.code}: ${error.message}`
   return error instanceof Error ? error.message : 'the participant was not contacted'
 }

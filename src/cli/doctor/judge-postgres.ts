@@ -21,7 +21,7 @@ export function judgePostgres(facts: PostgresFacts, plan: PoolPlan): DoctorFindi
     writable(facts),
     encoding(facts),
     durability(facts),
-    isolation(facts),
+    judgeIsolation(facts),
     idleInTransaction(facts, plan),
     ...timeouts(facts),
     connections(facts, plan),
@@ -93,7 +93,7 @@ function durability({ settings }: PostgresFacts): DoctorFinding {
   return ok('durability', found)
 }
 
-function isolation({ settings }: PostgresFacts): DoctorFinding {
+function judgeIsolation({ settings }: PostgresFacts): DoctorFinding {
   const level = settings.default_transaction_isolation
   const found = `the default isolation level is ${level}`
   if (level === 'read committed') return ok('isolation', found)

@@ -4,7 +4,7 @@ import { withHost } from '../../hunt/host.ts'
 import type { RecordedRace } from '../../hunt/race-file.ts'
 import type { RaceOptions, RaceReport } from '../../race/index.ts'
 import { usageError } from '../cli-error.ts'
-import { type Given, textValue } from '../command.ts'
+import { type Invocation, textValue } from '../command.ts'
 import { importModule } from '../import-module.ts'
 import { withProject } from './with-project.ts'
 
@@ -15,20 +15,20 @@ const SCHEDULES = 300
 export async function searchRecorded(
   file: string,
   options: RaceOptions,
-  given: Given,
+  invocation: Invocation,
 ): Promise<{ readonly report: RaceReport; readonly databases: readonly string[] } | undefined> {
   const { recordedByHunt } = (await importModule(file)) as { recordedByHunt: RecordedRace }
   const { command, root, allow, entry, ...scenario } = recordedByHunt
   const name = scenario.actions.map((action) => action.name).join(' × ')
-  if ((textValue(given, 'only') ?? name) !== name) return undefined
+  if ((textValue(invocation, 'only') ?? name) !== name) return undefined
   if (options.workers !== undefined)
     throw usageError('--workers is not supported for race files that holdfast hunt wrote')
   return withProject(
-    given,
+    invocation,
     { command, allow, root: resolve(dirname(file), root) },
     async ({ project, signal }) => {
       await project.databases.save()
-      given.io.err(
+      invocation.io.err(
         `holdfast: starting ${command[0]} for ${entry.script}; this repeats its start-up, with any calls to other services\n`,
       )
       const verdict = await withHost(project, { entry, startMs: START_MS, signal }, (host) =>

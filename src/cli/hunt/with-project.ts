@@ -4,7 +4,7 @@ import { HuntCache } from '../../hunt/cache.ts'
 import { Databases } from '../../hunt/databases.ts'
 import type { Project } from '../../hunt/launch.ts'
 import { CliError, usageError } from '../cli-error.ts'
-import { type Given, textValue } from '../command.ts'
+import { type Invocation, textValue } from '../command.ts'
 import { asSearchFailure } from '../race/exit-guard.ts'
 import { databaseNotEmptyError } from '../race/guard-database.ts'
 import { prepareDatabase } from '../race/race-database.ts'
@@ -27,11 +27,11 @@ const DUPLICATE_SIGINT_MS = 1_000
  * SIGHUP do not end the process until the rows are restored.
  */
 export async function withProject<T>(
-  given: Given,
+  invocation: Invocation,
   base: Pick<Project, 'command' | 'root' | 'allow'>,
   use: (session: HuntSession) => Promise<T>,
 ): Promise<T> {
-  const store = textValue(given, 'store')
+  const store = textValue(invocation, 'store')
   if (store?.startsWith('sqlite:')) throw usageError('hunt needs PostgreSQL: for SQLite, write a race file')
   if (process.platform === 'win32') throw usageError('hunt needs process groups: on Windows, run it in WSL')
   const session = new AbortController()
@@ -41,7 +41,7 @@ export async function withProject<T>(
     recording?.abort()
     if (name === 'SIGINT' && recording !== undefined) pressedMs = performance.now()
     if (name === 'SIGINT' && performance.now() - pressedMs < DUPLICATE_SIGINT_MS) return
-    given.io.err('holdfast: stopping, and restoring the database\n')
+    invocation.io.err('holdfast: stopping, and restoring the database\n')
     session.abort(new CliError('INTERRUPTED', 128 + constants.signals[name], `ended by ${name}`))
   }
   const untilCtrlC: HuntSession['untilCtrlC'] = async (work) => {
@@ -54,7 +54,7 @@ export async function withProject<T>(
     }
   }
   const { root } = base
-  const server = await prepareDatabase(join(root, 'package.json'), given, { survivesSignals: true })
+  const server = await prepareDatabase(join(root, 'package.json'), invocation, { survivesSignals: true })
   for (const name of EXIT_SIGNALS) process.on(name, onSignal)
   try {
     await server.start?.()

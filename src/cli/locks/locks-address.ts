@@ -1,5 +1,5 @@
 import { usageError } from '../cli-error.ts'
-import { type Given, type OptionSpec, textValue } from '../command.ts'
+import { type Invocation, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
 
 /** The options of all `locks` commands. */
@@ -37,19 +37,20 @@ export interface Ensemble {
 const DEFAULT_PORTS = { etcd: 2379, zookeeper: 2181 } as const
 
 /** Parses --locks or HOLDFAST_LOCKS. Its usage errors never contain the password. */
-export function locksAddress(given: Given): LocksAddress {
-  const option = textValue(given, 'locks')
-  const store = textValue(given, 'store')
+export function locksAddress(invocation: Invocation): LocksAddress {
+  const option = textValue(invocation, 'locks')
+  const store = textValue(invocation, 'store')
   if (option !== undefined && store !== undefined) {
     throw usageError('--locks and --store cannot be used together')
   }
   if (/^(rediss?|etcd|zookeeper):/i.test(store ?? '')) {
     throw usageError('use --locks instead of --store for Redis, etcd or ZooKeeper')
   }
-  const text = option ?? (store === undefined ? given.io.env.HOLDFAST_LOCKS : undefined)
+  const text = option ?? (store === undefined ? invocation.io.env.HOLDFAST_LOCKS : undefined)
   if (text === undefined || text === '') return { kind: 'store' }
   const named = option === undefined ? 'HOLDFAST_LOCKS' : '--locks'
-  if (textValue(given, 'schema') !== undefined) throw usageError(`--schema is for a store, not for ${named}`)
+  if (textValue(invocation, 'schema') !== undefined)
+    throw usageError(`--schema is for a store, not for ${named}`)
   const [, scheme = '', rest = ''] = /^([a-z][a-z0-9+.-]*):\/\/(.*)$/i.exec(text) ?? []
   switch (scheme.toLowerCase()) {
     case 'redis':

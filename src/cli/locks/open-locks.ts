@@ -4,7 +4,7 @@ import { type RedisLike, redisLocks } from '../../lock/redis/index.ts'
 import { type ZookeeperLike, zookeeperLocks } from '../../lock/zookeeper/index.ts'
 import type { Store } from '../../store/index.ts'
 import { CliError } from '../cli-error.ts'
-import { EXIT, type Given, textValue } from '../command.ts'
+import { EXIT, type Invocation, textValue } from '../command.ts'
 import { loadDriver } from '../load-driver.ts'
 import { withStore } from '../open-store.ts'
 import { type Ensemble, type LocksAddress, locksAddress } from './locks-address.ts'
@@ -21,12 +21,12 @@ interface OpenedEngine {
  * @throws CliError if the address is invalid, the server is unreachable or the driver is missing
  */
 export async function withLocks<T>(
-  given: Given,
+  invocation: Invocation,
   use: (locks: Locks, store?: Store) => Promise<T>,
 ): Promise<T> {
-  const address = locksAddress(given)
-  if (address.kind === 'store') return withStore(given, ({ store }) => use(createLocks(store), store))
-  const { engine, close } = await open(address, textValue(given, 'prefix'))
+  const address = locksAddress(invocation)
+  if (address.kind === 'store') return withStore(invocation, ({ store }) => use(createLocks(store), store))
+  const { engine, close } = await open(address, textValue(invocation, 'prefix'))
   const locks = createLocks(engine)
   try {
     return await use(locks)

@@ -1,7 +1,7 @@
 /** Prevents the code in a race file from choosing the exit code of the command. */
 import { toInspectable } from '../../core/thrown.ts'
 import { CliError } from '../cli-error.ts'
-import { EXIT, type Given, hasFlag } from '../command.ts'
+import { EXIT, hasFlag, type Invocation } from '../command.ts'
 import { describeCommandError } from '../describe-error.ts'
 import { framesOf } from '../frames.ts'
 import { printCommandError } from '../print-error.ts'
@@ -22,13 +22,13 @@ let isFinished = true
  * `process.exit` in the user's code, uncaught exceptions and an empty event loop. Node would exit with 0 or
  * 1, which mean "no race found" and "race found".
  */
-export async function withExitGuard<T>(given: Given, work: () => Promise<T>): Promise<T> {
-  const end = (error: unknown): never => exitAsCommand(printFailure(error, given))
+export async function withExitGuard<T>(invocation: Invocation, work: () => Promise<T>): Promise<T> {
+  const end = (error: unknown): never => exitAsCommand(printFailure(error, invocation))
   const onExit = (): void => {
     if (isFinished) return
     isFinished = true
     const message = 'the search could not start: a top-level await in the race file never resolves'
-    process.exitCode = printFailure(new CliError('RACE_ENDED', EXIT.unreachable, message), given)
+    process.exitCode = printFailure(new CliError('RACE_ENDED', EXIT.unreachable, message), invocation)
   }
   exit = process.exit
   isFinished = false
@@ -52,10 +52,13 @@ export async function withExitGuard<T>(given: Given, work: () => Promise<T>): Pr
 }
 
 /** Formats an error in advance, so that the watchdog thread can print it while the main thread is blocked. */
-export function formatSearchFailure(cause: unknown, given: Given): { error: string; output: string } {
+export function formatSearchFailure(
+  cause: unknown,
+  invocation: Invocation,
+): { error: string; output: string } {
   const texts = { error: '', output: '' }
   const io = {
-    ...given.io,
+    ...invocation.io,
     err: (text: string) => {
       texts.error += text
     },
@@ -63,15 +66,15 @@ export function formatSearchFailure(cause: unknown, given: Given): { error: stri
       texts.output += text
     },
   }
-  printFailure(cause, { ...given, io })
+  printFailure(cause, { ...invocation, io })
   return texts
 }
 
-function printFailure(error: unknown, given: Given): number {
+function printFailure(error: unknown, invocation: Invocation): number {
   return printCommandError(asSearchFailure(toInspectable(error)), {
-    io: given.io,
-    json: hasFlag(given, 'json'),
-    verbose: hasFlag(given, 'verbose'),
+    io: invocation.io,
+    json: hasFlag(invocation, 'json'),
+    verbose: hasFlag(invocation, 'verbose'),
   })
 }
 

@@ -6,7 +6,7 @@ import { openControl } from '../../race/pg-control-connection.ts'
 import { fileOf, type SqliteHandle, sqliteOf } from '../../race/sqlite/handle.ts'
 import { SqliteState } from '../../race/sqlite/sqlite-state.ts'
 import { CliError } from '../cli-error.ts'
-import { EXIT, type Given, textValue } from '../command.ts'
+import { EXIT, type Invocation, textValue } from '../command.ts'
 import { storeAddress } from '../open-store.ts'
 import { findRacePool, type RacePool } from './race-pool.ts'
 
@@ -47,7 +47,7 @@ const TABLES = `
  */
 export async function guardDatabases(
   races: readonly Race[],
-  given: Given,
+  invocation: Invocation,
   temporaryUrl: string | undefined,
 ): Promise<GuardedDatabase[]> {
   const pools = new Map<string, RacePool>()
@@ -55,7 +55,7 @@ export async function guardDatabases(
     const pool = sqliteOf(race) === undefined ? findRacePool(race) : undefined
     if (pool !== undefined) pools.set(addressOf(new pool.Client(pool.options)), pool)
   }
-  const confirmed = confirmedAddress([...pools.values()][0], given, temporaryUrl)
+  const confirmed = confirmedAddress([...pools.values()][0], invocation, temporaryUrl)
   const guarded: GuardedDatabase[] = []
   for (const [address, pool] of pools) guarded.push(await guard(address, pool, address === confirmed))
   const files = new Set<string>()
@@ -65,18 +65,18 @@ export async function guardDatabases(
     if (opened === undefined || file === undefined || files.has(file)) opened?.close()
     else {
       files.add(file)
-      guarded.push(guardFile(file, opened, given))
+      guarded.push(guardFile(file, opened, invocation))
     }
   }
   return guarded
 }
 
-function guardFile(file: string, { handle, close }: SqliteHandle, given: Given): GuardedDatabase {
+function guardFile(file: string, { handle, close }: SqliteHandle, invocation: Invocation): GuardedDatabase {
   const state = new SqliteState(handle, 'holdfast_found')
   state.restore()
-  const { DATABASE_URL: named } = given.io.env
+  const { DATABASE_URL: named } = invocation.io.env
   const isImplied = named !== undefined && resolve(named.replace(/^(sqlite|file):/, '')) === resolve(file)
-  if (isImplied && textValue(given, 'store') === undefined && state.hadRows) {
+  if (isImplied && textValue(invocation, 'store') === undefined && state.hadRows) {
     state.end()
     close()
     throw databaseNotEmptyError(file, [], 'sqlite:PATH')
@@ -91,14 +91,14 @@ function guardFile(file: string, { handle, close }: SqliteHandle, given: Given):
 }
 
 async function guard(name: string, pool: RacePool, isConfirmed: boolean): Promise<GuardedDatabase> {
-  const full = await withClient(pool, filledTables)
+  const full = await withClient(pool, readFilledTables)
   if (full.length > 0 && !isConfirmed) throw databaseNotEmptyError(name, full)
   return {
     name,
     async clear() {
       if (full.length > 0) return
       await withClient(pool, async (client) => {
-        const filled = await filledTables(client)
+        const filled = await readFilledTables(client)
         if (filled.length > 0) await client.query(`truncate ${filled.join(', ')} restart identity cascade`)
       })
     },
@@ -106,7 +106,7 @@ async function guard(name: string, pool: RacePool, isConfirmed: boolean): Promis
 }
 
 /** Returns the tables that have rows. */
-async function filledTables(client: RawClient): Promise<readonly string[]> {
+async function readFilledTables(client: RawClient): Promise<readonly string[]> {
   const names = (await client.query(TABLES)).rows.map(({ name }) => String(name))
   if (names.length === 0) return []
   const exist = names.map((name, at) => `exists (select from ${name}) as t${at}`)
@@ -146,13 +146,13 @@ function addressOf(client: unknown): string {
 /** Returns the address of the temporary server or of --store, as parsed by the race's driver. */
 function confirmedAddress(
   pool: RacePool | undefined,
-  given: Given,
+  invocation: Invocation,
   temporaryUrl: string | undefined,
 ): string | undefined {
   if (pool !== undefined && temporaryUrl !== undefined)
     return addressOf(new pool.Client({ connectionString: temporaryUrl }))
-  if (pool === undefined || !/^postgres(ql)?:/.test(textValue(given, 'store') ?? '')) return undefined
-  const address = storeAddress(given)
+  if (pool === undefined || !/^postgres(ql)?:/.test(textValue(invocation, 'store') ?? '')) return undefined
+  const address = storeAddress(invocation)
   if (address.kind !== 'postgres') return undefined
   return addressOf(new pool.Client({ connectionString: address.url }))
 }

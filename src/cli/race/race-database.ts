@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { type AddressInfo, createServer, type Server } from 'node:net'
 import type { Race } from '../../race/index.ts'
 import { CliError, usageError } from '../cli-error.ts'
-import { EXIT, type Given, textValue } from '../command.ts'
+import { EXIT, type Invocation, textValue } from '../command.ts'
 import { storeAddress } from '../open-store.ts'
 import { findRacePool, type RacePool } from './race-pool.ts'
 import {
@@ -45,24 +45,24 @@ const NAMES = ['DATABASE_URL', ...PG_NAMES]
  */
 export async function prepareDatabase(
   file: string,
-  given: Given,
+  invocation: Invocation,
   options?: ServerOptions,
 ): Promise<RaceFileDatabase> {
-  const store = textValue(given, 'store')
+  const store = textValue(invocation, 'store')
   if (store !== undefined && store !== EMBEDDED) {
-    const address = storeAddress(given)
+    const address = storeAddress(invocation)
     return address.kind === 'sqlite'
       ? sqliteFile(address.path)
       : existingDatabase(setEnvironment(environmentOf(address.url)))
   }
-  if (store === undefined && isNamed(given.io.env))
-    return existingDatabase(setEnvironment(pgVariablesFromUrl(given.io.env)))
+  if (store === undefined && isNamed(invocation.io.env))
+    return existingDatabase(setEnvironment(pgVariablesFromUrl(invocation.io.env)))
   const installed = findPostgres(file)
   if (installed === undefined) {
     if (store === EMBEDDED) throw databaseMissingError()
     return withoutServer()
   }
-  const temporary = await reserve(installed, given, options)
+  const temporary = await reserve(installed, invocation, options)
   if (store === EMBEDDED) await temporary.start()
   return temporary
 }
@@ -91,7 +91,7 @@ function withoutServer(): RaceFileDatabase {
     async ready(races) {
       if (races.some((race) => hasNoAddress(findRacePool(race)?.options))) throw databaseMissingError()
     },
-    explain: (error) => (isRefused(error) ? databaseMissingError(error) : error),
+    explain: (error) => (isConnectionRefused(error) ? databaseMissingError(error) : error),
     stop: async () => {},
   }
 }
@@ -106,7 +106,7 @@ interface Reserved extends RaceFileDatabase {
  */
 async function reserve(
   installed: InstalledPostgres,
-  { io }: Given,
+  { io }: Invocation,
   options?: ServerOptions,
 ): Promise<Reserved> {
   let early = false
@@ -173,7 +173,7 @@ function hasNoAddress(options: Readonly<Record<string, unknown>> | undefined): b
 }
 
 /** Also checks .env in the current folder, because the race file may load it. */
-function isNamed(env: Given['io']['env']): boolean {
+function isNamed(env: Invocation['io']['env']): boolean {
   if (isAnySet(env, NAMES)) return true
   const pattern = new RegExp(`^\\s*(?:export\\s+)?(?:${NAMES.join('|')})\\s*=\\s*\\S`, 'm')
   return existsSync('.env') && pattern.test(readFileSync('.env', 'utf8'))
@@ -182,13 +182,13 @@ function isNamed(env: Given['io']['env']): boolean {
 /**
  * `new pg.Pool()` ignores DATABASE_URL. If only that variable is set, returns the equivalent PG* variables.
  */
-function pgVariablesFromUrl(env: Given['io']['env']): Readonly<Record<string, string>> {
+function pgVariablesFromUrl(env: Invocation['io']['env']): Readonly<Record<string, string>> {
   const url = env.DATABASE_URL ?? ''
   if (!/^postgres(ql)?:\/\//.test(url) || !URL.canParse(url) || isAnySet(env, PG_NAMES)) return {}
   return environmentOf(url)
 }
 
-function isAnySet(env: Given['io']['env'], variables: readonly string[]): boolean {
+function isAnySet(env: Invocation['io']['env'], variables: readonly string[]): boolean {
   return variables.some((name) => (env[name] ?? '') !== '')
 }
 
@@ -226,7 +226,7 @@ function setEnvironment(values: Readonly<Record<string, string>>): () => void {
 }
 
 /** Also checks `cause`, because the error from loading a file wraps the driver's error. */
-function isRefused(error: unknown): boolean {
+function isConnectionRefused(error: unknown): boolean {
   const { code, cause } = error as { code?: unknown; cause?: { code?: unknown } }
   return code === 'ECONNREFUSED' || cause?.code === 'ECONNREFUSED'
 }

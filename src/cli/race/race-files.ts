@@ -10,8 +10,8 @@ const SKIPPED = /^(node_modules|dist|build|coverage|\..*)$/
  * Replaces each folder by the race files in it, sorted by name.
  * @throws CliError if a path does not exist or a folder has no race files
  */
-export function raceFiles(given: readonly string[]): string[] {
-  const files = given.flatMap((path) => {
+export function raceFiles(paths: readonly string[]): string[] {
+  const files = paths.flatMap((path) => {
     const full = resolve(path)
     if (!existsSync(full)) throw usageError(`${full} does not exist`)
     if (!statSync(full).isDirectory()) return [full]

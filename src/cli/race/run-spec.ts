@@ -9,7 +9,7 @@ import { parseSpec } from '../../race/spec/parse.ts'
 import { runSpec, type SpecRun } from '../../race/spec/run-spec.ts'
 import type { SpecClient } from '../../race/spec/spec-connection.ts'
 import { CliError, usageError } from '../cli-error.ts'
-import { EXIT, type Given, hasFlag, type OptionSpec, type Report, textValue } from '../command.ts'
+import { EXIT, hasFlag, type Invocation, type OptionSpec, type Report, textValue } from '../command.ts'
 import type { Io } from '../io.ts'
 import { loadPg, storeAddress } from '../open-store.ts'
 
@@ -30,20 +30,20 @@ export const SPEC_OPTION: OptionSpec = {
 }
 
 /** Runs the spec and streams its output. With `--json`, the output is collected in one field instead. */
-export async function runSpecCommand(given: Given): Promise<Report> {
-  const file = resolve(textValue(given, 'spec') as string)
+export async function runSpecCommand(invocation: Invocation): Promise<Report> {
+  const file = resolve(textValue(invocation, 'spec') as string)
   if (!existsSync(file)) throw usageError(`${file} does not exist`)
-  const address = storeAddress(given)
+  const address = storeAddress(invocation)
   if (address.kind !== 'postgres') throw usageError('--spec needs PostgreSQL: pass --store postgres://…')
   const { Client } = await loadPg()
   const began = performance.now()
   let output = ''
-  const asJson = hasFlag(given, 'json')
+  const asJson = hasFlag(invocation, 'json')
   const to = (print: (text: string) => void) => (text: string) => {
     if (asJson) output += text
     else print(text)
   }
-  const err = to(given.io.err)
+  const err = to(invocation.io.err)
   const report = (exitCode: number, found: object): Report => {
     const seconds = (performance.now() - began) / 1000
     return { exitCode, text: [], data: { ok: exitCode === EXIT.ok, ...found, seconds, output } }
@@ -52,8 +52,8 @@ export async function runSpecCommand(given: Given): Promise<Report> {
     const run = await runSpecFile({
       file,
       client: (options) => new Client({ connectionString: address.url, ...options }),
-      env: given.io.env,
-      out: to(given.io.out),
+      env: invocation.io.env,
+      out: to(invocation.io.out),
       err,
     })
     return report(EXIT.ok, run)

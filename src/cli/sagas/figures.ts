@@ -1,10 +1,10 @@
 import { printAge } from '../../core/print-age.ts'
 import type { SagaCounts } from '../../saga/operations.ts'
-import { STATES } from './filters.ts'
+import { FILTER_STATES } from './filters.ts'
 
 /** Returns one line with the number of sagas per state, the age of the oldest, and the duration of steps. */
 export function printFigures({ byState, inFlight, stuck, oldestAgeMs, stepMs }: SagaCounts): string {
-  const counts = STATES.flatMap((state) => {
+  const counts = FILTER_STATES.flatMap((state) => {
     const n = byState[state]
     return n === undefined ? [] : [`${n} ${state}`]
   })

@@ -8,10 +8,10 @@ import type { Store } from '../../store/index.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
-import { type Given, hasFlag, type OptionSpec, textValue } from '../command.ts'
+import { hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
 
-export const STATES: readonly SagaState[] = [
+export const FILTER_STATES: readonly SagaState[] = [
   'running',
   'undoing',
   'stuck',
@@ -20,9 +20,9 @@ export const STATES: readonly SagaState[] = [
   'cancelled',
 ]
 
-export const FILTERS: Readonly<Record<string, OptionSpec>> = {
+export const SAGA_FILTERS: Readonly<Record<string, OptionSpec>> = {
   name: { type: 'string', value: 'NAME', summary: 'filter by saga name' },
-  state: { type: 'string', value: 'STATE', summary: `filter by state: ${STATES.join(', ')}` },
+  state: { type: 'string', value: 'STATE', summary: `filter by state: ${FILTER_STATES.join(', ')}` },
   'older-than': {
     type: 'string',
     value: 'AGE',
@@ -32,7 +32,7 @@ export const FILTERS: Readonly<Record<string, OptionSpec>> = {
 
 export const BULK: Readonly<Record<string, OptionSpec>> = {
   ...STORE_OPTIONS,
-  ...FILTERS,
+  ...SAGA_FILTERS,
   all: { type: 'boolean', summary: 'select all eligible sagas; required if you pass no id or filter' },
   'dry-run': { type: 'boolean', summary: 'report the selection, and change nothing' },
 }
@@ -41,14 +41,14 @@ type BulkAction = 'sagas.cancel' | 'sagas.retry' | 'sagas.purge'
 
 /** Applies the action to the selected sagas, and returns the ids of the changed sagas. */
 export async function changeSagas(
-  given: Given,
+  invocation: Invocation,
   store: Store,
   action: BulkAction,
   filter: SagaFilter,
 ): Promise<string[]> {
-  const all = hasFlag(given, 'all')
+  const all = hasFlag(invocation, 'all')
   const changed: string[] = []
-  const options = { actor: actorOf(given), dryRun: hasFlag(given, 'dry-run') }
+  const options = { actor: actorOf(invocation), dryRun: hasFlag(invocation, 'dry-run') }
   for await (const ids of actOnAll(store, { action, filter: all ? { all } : filter }, options))
     changed.push(...ids)
   return changed
@@ -71,23 +71,23 @@ export async function checkSelectedIds(store: Store, action: BulkAction, { ids }
 }
 
 /** Reads the filter of a bulk command. Requires either a filter or --all, to prevent accidents. */
-export function readBulkFilter(given: Given): SagaFilter {
-  const filter = readFilter(given)
-  const all = hasFlag(given, 'all')
+export function readBulkFilter(invocation: Invocation): SagaFilter {
+  const filter = readSagaFilter(invocation)
+  const all = hasFlag(invocation, 'all')
   if (Object.keys(filter).length === 0 && !all)
     throw usageError('no sagas are selected: pass an id, --name, --state, --older-than or --all')
   if (Object.keys(filter).length > 0 && all) throw usageError('--all cannot be combined with ids or filters')
   return filter
 }
 
-export function readFilter(given: Given): SagaFilter {
-  const name = textValue(given, 'name')
-  const state = textValue(given, 'state')
-  const olderThan = textValue(given, 'older-than')
-  if (state !== undefined && !STATES.includes(state as SagaState))
-    throw usageError(`--state must be one of ${STATES.join(', ')}, got "${state}"`)
+export function readSagaFilter(invocation: Invocation): SagaFilter {
+  const name = textValue(invocation, 'name')
+  const state = textValue(invocation, 'state')
+  const olderThan = textValue(invocation, 'older-than')
+  if (state !== undefined && !FILTER_STATES.includes(state as SagaState))
+    throw usageError(`--state must be one of ${FILTER_STATES.join(', ')}, got "${state}"`)
   return {
-    ...(given.positionals.length > 0 && { ids: given.positionals }),
+    ...(invocation.positionals.length > 0 && { ids: invocation.positionals }),
     ...(name !== undefined && { name }),
     ...(state !== undefined && { state: state as SagaState }),
     ...(olderThan !== undefined && { olderThanMs: parseAge('older-than', olderThan) }),

@@ -3,7 +3,10 @@ import type { SagaInfo } from '../../saga/operations.ts'
 import { alignColumns } from '../text-table.ts'
 import { truncateToLine } from './one-line.ts'
 
-export function printList(sagas: readonly (SagaInfo & { readonly why: string })[], nowMs: number): string {
+export function printSagaList(
+  sagas: readonly (SagaInfo & { readonly why: string })[],
+  nowMs: number,
+): string {
   const rows = sagas.map((saga) => [
     saga.id,
     saga.name,

@@ -11,7 +11,7 @@ export async function loadSagas(path: string): Promise<AnySaga[]> {
 
 export function sagasOf(module: Record<string, unknown>): AnySaga[] {
   // The exports of a CommonJS module may appear under `default`.
-  const values = [module, module.default ?? {}].flatMap((given) => Object.values(given).flat())
+  const values = [module, module.default ?? {}].flatMap((exported) => Object.values(exported).flat())
   const sagas = values.filter(
     (value): value is AnySaga => typeof value?.code === 'function' && typeof value?.start === 'function',
   )

@@ -49,10 +49,10 @@ function markOf({ kind, stage, outcome }: CallRow): string {
 function describeCall(row: CallRow): string {
   const { kind, step, stage, outcome, result, attempts, dueAtMs } = row
   if (kind === 'compensate')
-    return `compensates: ${messageOf((JSON.parse(result ?? '{}') as { error?: object }).error)}`
+    return `compensates: ${recordedReason((JSON.parse(result ?? '{}') as { error?: object }).error)}`
   if (kind === 'confirm') return 'confirms its reservations'
   const name = `${step.slice(step.lastIndexOf('/') + 1)}${kind === 'step' ? '' : ` (${kind})`}`
-  const error = row.error === null ? '' : truncateToLine(messageOf(JSON.parse(row.error) as object))
+  const error = row.error === null ? '' : truncateToLine(recordedReason(JSON.parse(row.error) as object))
   const value = outcome === 'done' && result !== null ? ` → ${truncateToLine(result)}` : ''
   const failures =
     attempts === 0
@@ -68,6 +68,6 @@ function describeCall(row: CallRow): string {
   return `${name}: begun${outcome === 'failed' ? '; an earlier attempt may have had its effect' : ''}${failures}`
 }
 
-function messageOf(error: object | undefined): string {
+function recordedReason(error: object | undefined): string {
   return (error as { message?: string } | undefined)?.message ?? 'no reason is recorded'
 }

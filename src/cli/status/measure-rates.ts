@@ -8,7 +8,7 @@ export interface Rates {
   readonly overMs: number
 }
 
-interface Sample {
+interface RateSample {
   /** The last sequence number assigned. It counts all published messages, including deleted rows. */
   readonly last: number
   readonly waiting: number
@@ -27,7 +27,7 @@ export async function measureRates(store: Store, overMs: number): Promise<Rates 
   return after && ratesBetween(before, after)
 }
 
-export function ratesBetween(before: Sample, after: Sample): Rates {
+export function ratesBetween(before: RateSample, after: RateSample): Rates {
   const overMs = Math.round(after.atMs - before.atMs)
   const published = Math.max(0, after.last - before.last)
   const relayed = Math.max(0, published - (after.waiting - before.waiting))
@@ -35,7 +35,7 @@ export function ratesBetween(before: Sample, after: Sample): Rates {
   return { publishedPerSecond: perSecond(published), relayedPerSecond: perSecond(relayed), overMs }
 }
 
-async function sample(store: Store): Promise<Sample | undefined> {
+async function sample(store: Store): Promise<RateSample | undefined> {
   return store.transaction(
     async (tx) => {
       const [row] = await tx.query<{ last: unknown; waiting: unknown }>(

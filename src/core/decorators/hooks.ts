@@ -5,7 +5,7 @@
 import { fileURLToPath } from 'node:url'
 import { compileDecorated, formatOf } from './compile.ts'
 
-interface Loaded {
+interface LoadedModule {
   readonly format: string
   readonly source?: unknown
   readonly shortCircuit?: boolean
@@ -14,7 +14,11 @@ interface Loaded {
 type NextLoad<Result> = (url: string, context: object) => Result
 
 /** Compiles ES modules that use decorators. `register.ts` handles CommonJS modules. */
-export function load<Result>(url: string, context: object, nextLoad: NextLoad<Result>): Result | Loaded {
+export function load<Result>(
+  url: string,
+  context: object,
+  nextLoad: NextLoad<Result>,
+): Result | LoadedModule {
   const path = url.startsWith('file:') ? fileURLToPath(url) : undefined
   const source =
     path !== undefined && formatOf(path) === 'module' ? compileDecorated(path, 'module') : undefined

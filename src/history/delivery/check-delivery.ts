@@ -22,7 +22,7 @@ const Options = v.object({
   expired: expiredOption,
 } satisfies EntriesOf<CheckDeliveryOptions>)
 
-interface Message {
+interface TrackedMessage {
   readonly name: string
   readonly key: string | undefined
   status: 'ok' | 'info' | 'fail'
@@ -32,7 +32,7 @@ interface Message {
   readonly sent: HistoryEvent
 }
 
-interface Delivery {
+interface DeliveryEvent {
   readonly event: HistoryEvent
   readonly at: number
 }
@@ -73,14 +73,14 @@ export function checkDelivery(events: readonly HistoryEvent[], options: CheckDel
 }
 
 function* anomaliesOfGroup(
-  messages: ReadonlyMap<string, Message>,
+  messages: ReadonlyMap<string, TrackedMessage>,
   { confirmed, uncertain }: Deliveries,
   { group, allowDuplicates }: { readonly group: string; readonly allowDuplicates: boolean },
 ): Generator<Anomaly> {
   const toGroup = group === '' ? '' : ` to ${group}`
   for (const [id, list] of confirmed) {
     const message = messages.get(id)
-    const first = list[0] as Delivery
+    const first = list[0] as DeliveryEvent
     const phantom = phantomReason(message, first)
     const isDuplicated = list.length > 1 && !allowDuplicates
     if (phantom === undefined && !isDuplicated) continue
@@ -103,38 +103,38 @@ function* anomaliesOfGroup(
     yield { type: 'lost', explanation, operations: [published(message)] }
   }
   for (const [a, b] of reordered(messages, confirmed)) {
-    const [first, second] = [messages.get(a) as Message, messages.get(b) as Message]
+    const [first, second] = [messages.get(a) as TrackedMessage, messages.get(b) as TrackedMessage]
     yield {
       type: 'reordered',
       explanation: `Key ${first.key}: message ${first.name} was published before ${second.name} was sent, but ${second.name} was delivered${toGroup} first.`,
       operations: [
         published(first),
         published(second),
-        ...[b, a].map((id) => delivered(confirmed.get(id)?.[0] as Delivery)),
+        ...[b, a].map((id) => delivered(confirmed.get(id)?.[0] as DeliveryEvent)),
       ],
     }
   }
 }
 
-function phantomReason(message: Message | undefined, first: Delivery): string | undefined {
+function phantomReason(message: TrackedMessage | undefined, first: DeliveryEvent): string | undefined {
   if (message === undefined) return 'although it was never published'
   if (message.status === 'fail') return 'although its publish failed'
   return first.at < message.sentAt ? 'before it was published' : undefined
 }
 
 interface Deliveries {
-  readonly confirmed: Map<string, Delivery[]>
+  readonly confirmed: Map<string, DeliveryEvent[]>
   readonly uncertain: Set<string>
 }
 
 function indexEvents(events: readonly HistoryEvent[]): {
-  messages: Map<string, Message>
+  messages: Map<string, TrackedMessage>
   groups: Map<string, Deliveries>
   operations: number
 } {
-  const messages = new Map<string, Message>()
+  const messages = new Map<string, TrackedMessage>()
   const groups = new Map<string, Deliveries>()
-  const sending = new Map<string, Message>()
+  const sending = new Map<string, TrackedMessage>()
   let operations = 0
   events.forEach((event, at) => {
     if (!isClient(event.process)) return
@@ -170,7 +170,7 @@ function indexEvents(events: readonly HistoryEvent[]): {
     if (event.f === 'publish') {
       if (messages.has(id))
         throw malformedEvent(event, at, `message ${formatHistoryValue(event.value)} is published twice`)
-      const message: Message = {
+      const message: TrackedMessage = {
         name: formatHistoryValue(event.value),
         key: event.key === undefined || event.key === null ? undefined : formatHistoryValue(event.key),
         status: event.type === 'invoke' ? 'info' : event.type,
@@ -203,14 +203,14 @@ function indexEvents(events: readonly HistoryEvent[]): {
  * delivery of each message counts.
  */
 function reordered(
-  messages: ReadonlyMap<string, Message>,
-  confirmed: ReadonlyMap<string, readonly Delivery[]>,
+  messages: ReadonlyMap<string, TrackedMessage>,
+  confirmed: ReadonlyMap<string, readonly DeliveryEvent[]>,
 ): [string, string][] {
-  const byKey = new Map<string, { id: string; message: Message; at: number }[]>()
+  const byKey = new Map<string, { id: string; message: TrackedMessage; at: number }[]>()
   for (const [id, list] of confirmed) {
     const message = messages.get(id)
     if (message?.key === undefined) continue
-    const entry = { id, message, at: (list[0] as Delivery).at }
+    const entry = { id, message, at: (list[0] as DeliveryEvent).at }
     const entries = byKey.get(message.key)
     if (entries === undefined) byKey.set(message.key, [entry])
     else entries.push(entry)
@@ -229,7 +229,7 @@ function reordered(
   return pairs
 }
 
-function published(message: Message): InvolvedOperation {
+function published(message: TrackedMessage): InvolvedOperation {
   const { status, sent, sentAt, completedAt, name, key } = message
   return {
     name: placeOfEvent(sent, sentAt),
@@ -241,7 +241,7 @@ function published(message: Message): InvolvedOperation {
   }
 }
 
-function delivered({ event, at }: Delivery): InvolvedOperation {
+function delivered({ event, at }: DeliveryEvent): InvolvedOperation {
   return {
     name: placeOfEvent(event, at),
     session: String(event.process),

@@ -1,4 +1,4 @@
-const MARK = '\u0001big:'
+const BIGINT_MARK = '\u0001big:'
 
 /**
  * Parses JSON without rounding large integers. `JSON.parse` reads 9007199254740993 as ...992, so two values
@@ -14,8 +14,8 @@ export function parseExact(text: string): unknown {
   )
   return JSON.parse(marked, (_, value) => {
     if (typeof value === 'number' && !Number.isFinite(value)) throw new SyntaxError('a number is too large')
-    if (typeof value !== 'string' || !value.startsWith(MARK)) return value
-    const digits = value.slice(MARK.length)
+    if (typeof value !== 'string' || !value.startsWith(BIGINT_MARK)) return value
+    const digits = value.slice(BIGINT_MARK.length)
     return /^-?\d+$/.test(digits) ? BigInt(digits) : value
   })
 }

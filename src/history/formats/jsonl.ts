@@ -50,7 +50,7 @@ const TYPES = ['invoke', 'ok', 'fail', 'info']
 export function eventOf(fields: Readonly<Record<string, unknown>>, line: number): HistoryEvent {
   const { type, value, key, time, result, group } = fields
   // Elle's example histories omit `process` and `f` for transactions.
-  const transaction = isTransaction(value)
+  const transaction = isMicroOpList(value)
   const process = fields.process ?? (transaction ? NO_PROCESS : undefined)
   const f = fields.f ?? (transaction ? 'txn' : undefined)
   if (typeof type !== 'string' || !TYPES.includes(type)) {
@@ -76,7 +76,7 @@ export function eventOf(fields: Readonly<Record<string, unknown>>, line: number)
 }
 
 /** Returns whether the value is a list of micro-operations, such as `[["r", "x", 1]]`. */
-function isTransaction(value: unknown): boolean {
+function isMicroOpList(value: unknown): boolean {
   return (
     Array.isArray(value) &&
     value.length > 0 &&

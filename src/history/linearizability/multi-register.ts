@@ -20,12 +20,12 @@ export function multiRegister(initial: unknown = null): Model<Registers> {
     name: 'multi-register',
     operations: ['txn'],
     init: () => new Map(),
-    problem,
+    problem: operationProblem,
     readOnly: ({ input }) => (input as MicroOp[]).every(isRead),
     step(state, { input, output, known }) {
       let next: Map<unknown, unknown> | undefined
       for (const [f, key, value] of (known ? output : input) as MicroOp[]) {
-        const at = nameOf(key)
+        const at = comparableKey(key)
         if (!isRead([f])) {
           next ??= new Map(state)
           next.set(at, value ?? null)
@@ -42,23 +42,23 @@ export function multiRegister(initial: unknown = null): Model<Registers> {
 
 type MicroOp = readonly [f: unknown, key?: unknown, value?: unknown]
 
-const READS = ['r', 'read']
-const WRITES = ['w', 'write']
+const READ_NAMES = ['r', 'read']
+const WRITE_NAMES = ['w', 'write']
 
 function isRead([f]: MicroOp): boolean {
-  return READS.includes(f as string)
+  return READ_NAMES.includes(f as string)
 }
 
-function nameOf(key: unknown): unknown {
+function comparableKey(key: unknown): unknown {
   return typeof key === 'object' ? `\u0000${canonical(key)}` : key
 }
 
-function problem({ input, output, known }: ModelOperation): string | undefined {
-  if (!isTransaction(input)) {
+function operationProblem({ input, output, known }: ModelOperation): string | undefined {
+  if (!isMicroOpList(input)) {
     return `txn takes a list of ["r", key, value] and ["w", key, value], got ${formatHistoryValue(input)}`
   }
   if (!known || output === input) return undefined
-  const isMatch = isTransaction(output) && output.length === input.length && output.every(matches)
+  const isMatch = isMicroOpList(output) && output.length === input.length && output.every(matches)
   return isMatch
     ? undefined
     : `the response of a txn must match its invocation, got ${formatHistoryValue(output)} for ${formatHistoryValue(input)}`
@@ -71,14 +71,14 @@ function problem({ input, output, known }: ModelOperation): string | undefined {
   }
 }
 
-function isTransaction(value: unknown): value is MicroOp[] {
+function isMicroOpList(value: unknown): value is MicroOp[] {
   return (
     Array.isArray(value) &&
     value.length > 0 &&
     value.every(
       (micro) =>
         Array.isArray(micro) &&
-        [...READS, ...WRITES].includes(micro[0]) &&
+        [...READ_NAMES, ...WRITE_NAMES].includes(micro[0]) &&
         micro[1] !== undefined &&
         micro[1] !== null,
     )

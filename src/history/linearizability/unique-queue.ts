@@ -22,7 +22,7 @@ interface Values {
 }
 
 /** A dequeue that found the queue empty at some instant between `from` and `until`. */
-interface Empty {
+interface EmptyDequeue {
   readonly operation: number
   from: number
   readonly until: number
@@ -63,7 +63,7 @@ export function checkUniqueQueue(
     enqueueOf[count++] = i
   }
   const values = valueColumns(operations, enqueueOf.subarray(0, count))
-  const empties: Empty[] = []
+  const empties: EmptyDequeue[] = []
   let steps = false
   for (let i = 0; i < size; i++) {
     const operation = operations[i]!
@@ -136,7 +136,7 @@ function take(values: Values, v: number, i: number, { invokedAt, completedAt }: 
 function checkDrainOrder(
   operations: readonly Operation[],
   values: Values,
-  { empties, ordered }: { readonly empties: readonly Empty[]; readonly ordered: boolean },
+  { empties, ordered }: { readonly empties: readonly EmptyDequeue[]; readonly ordered: boolean },
 ): FastFailure | null {
   const { enqueueStart, enqueueEnd, dequeueOf, enqueueOf } = values
   const valueOfStep = new Int32Array(operations.length).fill(-1)
@@ -175,7 +175,7 @@ function assignLostDequeues(
     unanswered,
     ordered,
   }: {
-    readonly empties: readonly Empty[]
+    readonly empties: readonly EmptyDequeue[]
     readonly unanswered: readonly number[]
     readonly ordered: boolean
   },
@@ -246,7 +246,7 @@ function outOfOrder(operations: readonly Operation[], values: Values): FastCheck
 function findFalseEmpty(
   operations: readonly Operation[],
   values: Values,
-  empties: readonly Empty[],
+  empties: readonly EmptyDequeue[],
 ): FastCheckResult {
   if (empties.length === 0) return null
   const { count, enqueueOf, enqueueEnd, dequeueStart } = values

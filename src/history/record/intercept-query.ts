@@ -8,7 +8,7 @@ export interface RecordedResult {
   readonly rows?: readonly unknown[]
 }
 
-export type Callback = (error: unknown, result: RecordedResult | undefined) => void
+export type QueryCallback = (error: unknown, result: RecordedResult | undefined) => void
 
 /**
  * One call of `query`. `before` and `after` are statements such as BEGIN and COMMIT that a Holdfast store
@@ -49,8 +49,8 @@ interface QueryObject {
 }
 
 /** Sends the query and passes its result to `onResult` before the caller receives the result. */
-export function interceptResult(onResult: Callback, args: unknown[], send: () => unknown): unknown {
-  const wrap = (callback: Callback): Callback => {
+export function interceptResult(onResult: QueryCallback, args: unknown[], send: () => unknown): unknown {
+  const wrap = (callback: QueryCallback): QueryCallback => {
     return (error, result) => {
       onResult(error, result)
       callback(error, result)
@@ -58,12 +58,12 @@ export function interceptResult(onResult: Callback, args: unknown[], send: () =>
   }
   const last = args.at(-1)
   if (typeof last === 'function') {
-    args[args.length - 1] = wrap(last as Callback)
+    args[args.length - 1] = wrap(last as QueryCallback)
     return send()
   }
   const { callback } = args[0] as QueryObject
   if (typeof callback === 'function') {
-    ;(args[0] as QueryObject).callback = wrap(callback as Callback)
+    ;(args[0] as QueryObject).callback = wrap(callback as QueryCallback)
     return send()
   }
   const promise = send() as Promise<RecordedResult> | undefined

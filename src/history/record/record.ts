@@ -3,9 +3,9 @@ import { checkArguments, hasMethods, isName, isObject } from '../../core/argumen
 import { resolveOptions, valueThat } from '../../core/option-schemas.ts'
 import type { HistoryEvent } from '../event.ts'
 import {
-  type Callback,
   describeQuery,
   interceptResult,
+  type QueryCallback,
   type RecordedResult,
   type SentQuery,
 } from './intercept-query.ts'
@@ -98,7 +98,7 @@ export async function record(pool: RecordedPool, options: RecordOptions): Promis
 }
 
 /** The transaction that is currently open on a connection. */
-interface OpenTransaction {
+interface RecordedTransaction {
   readonly invoke: Entry
   readonly operations: MicroOp[]
   readonly savepoints: { readonly name: string; readonly length: number }[]
@@ -119,7 +119,7 @@ class Recorder {
   readonly #mentions: RegExp
   readonly #entries: Entry[] = []
   readonly #original = new Map<RecordedClient, RecordedClient['query']>()
-  readonly #open = new WeakMap<RecordedClient, OpenTransaction>()
+  readonly #open = new WeakMap<RecordedClient, RecordedTransaction>()
   readonly #process = new WeakMap<RecordedClient, number>()
   #processes = 0
 
@@ -150,7 +150,7 @@ class Recorder {
     const endsTransaction = sent.after !== undefined
     if (sent.kind === 'statement' && !mentionsTable && !endsTransaction) return original.apply(client, args)
     if (mentionsTable && !inTransaction) this.#begin(client)
-    const onResult: Callback = (error, result) =>
+    const onResult: QueryCallback = (error, result) =>
       this.#onResult(
         client,
         { ...sent, mentionsTable, autocommit: mentionsTable && !inTransaction },
@@ -239,7 +239,7 @@ class Recorder {
     if (!explicit) this.#end(client, 'ok')
   }
 
-  #recordRows(open: OpenTransaction, result: RecordedResult): void {
+  #recordRows(open: RecordedTransaction, result: RecordedResult): void {
     const { command, fields = [], rows = [] } = result
     const writes = command === 'UPDATE' || command === 'INSERT' || command === 'MERGE'
     if (!writes && command !== 'SELECT') {

@@ -66,7 +66,7 @@ const MEANING: Readonly<Record<string, string>> = {
   'G2-item': 'Each of these transactions would have to come before the others: no serial order explains them',
 }
 
-function nameOf(cycle: FoundCycle, h: TransactionHistory): string | undefined {
+function commonCycleName(cycle: FoundCycle, h: TransactionHistory): string | undefined {
   const rw = cycle.steps.filter((s) => s.kind === RW)
   if (cycle.steps.length !== 2) return undefined
   const keys = cycle.steps.map((s) => (s.via < 0 ? -1 : (h.key[s.via] as number)))
@@ -82,7 +82,7 @@ export function explainCycle(
 ): string {
   const base = cycle.type.replace(/-(process|realtime)$/, '')
   const meaning = MEANING[base]
-  const name = nameOf(cycle, h)
+  const name = commonCycleName(cycle, h)
   const opening = meaning === undefined ? '' : `${meaning}${name === undefined ? '' : ` (${name})`}. `
   const text = `${opening}${steps.map((s) => s.text).join(' ')}`
   if (cycle.type.endsWith('-realtime')) return `${text} Real-time order closes the cycle.`

@@ -1,4 +1,4 @@
-import type { Channel } from '../channel.ts'
+import type { AgentChannel } from '../channel.ts'
 import type { AgentSettings } from '../model.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the agent wraps methods with many different signatures
@@ -6,7 +6,7 @@ export type Any = any
 
 export interface Agent {
   readonly settings: AgentSettings
-  readonly channel: Channel
+  readonly channel: AgentChannel
   /** The methods that the `holdfast` process may call. */
   readonly handlers: Record<string, (argument: never) => unknown>
   /** The folders from which to look for the application's `pg` package. */

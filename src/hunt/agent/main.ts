@@ -6,13 +6,13 @@ import { ChildProcess } from 'node:child_process'
 import { connect } from 'node:net'
 import { dirname, relative } from 'node:path'
 import { isMainThread } from 'node:worker_threads'
-import { Channel } from '../channel.ts'
-import { type AgentSettings, SETTINGS } from '../model.ts'
+import { AgentChannel } from '../channel.ts'
+import { type AgentSettings, SETTINGS_VARIABLE } from '../model.ts'
 import { type Agent, type Any, wrap } from './agent.ts'
 
-const text = process.env[SETTINGS]
-if (text !== undefined && isMainThread) {
-  const settings: AgentSettings = JSON.parse(text)
+const settingsJson = process.env[SETTINGS_VARIABLE]
+if (settingsJson !== undefined && isMainThread) {
+  const settings: AgentSettings = JSON.parse(settingsJson)
   const socket = connect(settings.socket)
   // The `holdfast` process has exited, so nothing else would stop this process.
   socket.on('close', () => process.kill(process.pid, 'SIGKILL'))
@@ -22,7 +22,7 @@ if (text !== undefined && isMainThread) {
   const agent: Agent = {
     settings,
     handlers,
-    channel: new Channel(socket, handlers),
+    channel: new AgentChannel(socket, handlers),
     folders: [process.cwd(), dirname(main)],
     // Use one name for all Jest processes, because Jest may use worker processes in one run but not in the
     // next.
@@ -30,7 +30,7 @@ if (text !== undefined && isMainThread) {
     isTest: () => (testFile() ?? process.env.NODE_TEST_CONTEXT ?? process.env.JEST_WORKER_ID) !== undefined,
   }
   agent.channel.notify('hello', process.pid)
-  injectIntoChildren(text)
+  injectIntoChildren(settingsJson)
   if (settings.entry === undefined) (await import('./recorder.ts')).startRecorder(agent)
   else (await import('./second-run.ts')).awaitEntry(agent, settings.entry)
 }
@@ -41,10 +41,10 @@ function injectIntoChildren(settings: string): void {
   wrap(ChildProcess.prototype, 'spawn', (spawn, _, [options]) => {
     const pairs: string[] = options.envPairs ?? []
     const given = pairs.find((pair) => pair.startsWith('NODE_OPTIONS=')) ?? 'NODE_OPTIONS='
-    const rest = pairs.filter((pair) => pair !== given && !pair.startsWith(`${SETTINGS}=`))
+    const rest = pairs.filter((pair) => pair !== given && !pair.startsWith(`${SETTINGS_VARIABLE}=`))
     options.envPairs = [
       ...rest,
-      `${SETTINGS}=${settings}`,
+      `${SETTINGS_VARIABLE}=${settings}`,
       given.includes(option) ? given : `${given} ${option}`,
     ]
     return spawn(options)

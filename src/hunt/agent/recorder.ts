@@ -51,7 +51,7 @@ export function startRecorder(agent: Agent): void {
         statement: {
           task: '',
           text: withoutComments(String(config?.text ?? config?.cursor?.text ?? config)).trim(),
-          values: Array.from(Array.isArray(values) ? values : (config?.values ?? []), keyText),
+          values: Array.from(Array.isArray(values) ? values : (config?.values ?? []), normalizedKey),
           ...(config?.[PIPELINED_CONTROL] && { with: config[PIPELINED_CONTROL] }),
         },
       }))
@@ -85,7 +85,7 @@ export function startRecorder(agent: Agent): void {
     const { request, server, isInjected } = arrival
     if (isInjected && current.getStore() !== undefined) return arrival.handle()
     if (request.method === 'GET' && ASSET.test(request.url ?? '')) return arrival.handle()
-    observe(arrival, (ended, obstacle) => {
+    observeArrival(arrival, (ended, obstacle) => {
       if (obstacle !== undefined) channel.notify('note', { id, obstacle })
       end(id, ended)
     })
@@ -108,7 +108,7 @@ export function startRecorder(agent: Agent): void {
 }
 
 /** Copies the request without consuming it. Calls `report` before and after the response is sent. */
-function observe(
+function observeArrival(
   { request, response }: Arrival,
   report: (ended: CallEnd, obstacle: string | undefined) => void,
 ): void {
@@ -160,7 +160,7 @@ function observe(
  * Converts an SQL parameter to a text that is used only to distinguish rows. All objects get the same text.
  * As a result, the hunt may suspect too many pairs of requests, but never too few.
  */
-function keyText(value: unknown): string {
+function normalizedKey(value: unknown): string {
   return typeof value === 'object' ? '' : String(value).slice(0, 200).toLowerCase()
 }
 

@@ -115,7 +115,7 @@ export class Searcher {
       if (setting === 'new login' && search.scenario.actions.every(({ login }) => login === undefined))
         continue
       let isFinal = false
-      const verdict = await this.#attempt(search, setting, endMs).catch((error): Attempt => {
+      const verdict = await this.#attempt(search, setting, endMs).catch((error): SearchAttempt => {
         isFinal = !isHoldfastError(error, 'RACE_SCHEDULE_DIVERGED')
         return unknown(messageOf(error))
       })
@@ -155,7 +155,7 @@ export class Searcher {
     return results.every(({ result }) => result === 'not tried') ? undefined : recommended(finding, results)
   }
 
-  async #attempt(search: Search, setting: Setting, endMs: number): Promise<Attempt> {
+  async #attempt(search: Search, setting: Setting, endMs: number): Promise<SearchAttempt> {
     const { scenario } = search
     const race = await this.#prepare(scenario, setting)
     const needed = await rehearse(race, search, setting === 'no cache')
@@ -254,8 +254,8 @@ export class Searcher {
   }
 }
 
-type Attempt = PairVerdict & { readonly isUnauthorized?: boolean }
-type Declined = Exclude<Attempt, { kind: 'searched' }>
+type SearchAttempt = PairVerdict & { readonly isUnauthorized?: boolean }
+type Declined = Exclude<SearchAttempt, { kind: 'searched' }>
 
 function unknown(reason: string): Declined {
   return { kind: 'unknown', reason }
@@ -298,7 +298,7 @@ async function rehearse(
     return {
       kind: 'apart',
       reason: other,
-      isUnauthorized: statusOf(scenario.actions[1], reversed.results[1]) === UNAUTHORIZED,
+      isUnauthorized: responseStatusOf(scenario.actions[1], reversed.results[1]) === UNAUTHORIZED,
     }
   } finally {
     await backend.end()
@@ -316,7 +316,7 @@ function deviationOf(action: Action, result: Result, steps: readonly Step[]): st
   const { name, writes } = action
   if (result !== undefined && 'error' in result)
     return `${name} failed when it was repeated: ${messageOf(result.error)}`
-  const status = statusOf(action, result)
+  const status = responseStatusOf(action, result)
   if (status !== action.status && Math.max(status, action.status) >= 300)
     return `${name} returned status ${status} when it was repeated, instead of ${action.status}`
   const written = writtenTables(steps)
@@ -326,7 +326,7 @@ function deviationOf(action: Action, result: Result, steps: readonly Step[]): st
     : undefined
 }
 
-function statusOf({ request }: Action, result: Result): number {
+function responseStatusOf({ request }: Action, result: Result): number {
   if (result === undefined || 'error' in result) return 500
   return request === undefined ? 200 : (result.value as { status: number }).status
 }

@@ -6,7 +6,7 @@ import { clock, durationMs, type EntriesOf, resolveOptions, storedName } from '.
 import { within } from '../../core/timer.ts'
 import type { LockEngine, LockEntryInfo, LockInfo, LockReply, LockRequest } from '../engine.ts'
 import { clientClosed, diagnoseEngineError } from '../errors.ts'
-import { describeQueue, heldBy, holdsAt, LIMIT_MAX, predecessorOf, type QueueEntry } from '../queue.ts'
+import { describeQueue, heldBy, holdsAt, LOCK_LIMIT_MAX, predecessorOf, type QueueEntry } from '../queue.ts'
 import type { EtcdLike, EtcdRangeResponse, EtcdWatcher } from './etcd-client.ts'
 import { ETCD_DIAGNOSES, FOREIGN_VALUE } from './etcd-errors.ts'
 
@@ -28,7 +28,7 @@ const Options = v.object({
  * The smallest allowed `ttlMs`. etcd grants leases in whole seconds, and its shortest lease is 1.5 times its
  * election timeout.
  */
-const TTL_MIN_MS = 2_000
+const ETCD_TTL_MIN_MS = 2_000
 /** The number of leases that `list` queries concurrently. */
 const LIST_CONCURRENCY = 100
 
@@ -75,7 +75,7 @@ class EtcdEngine implements LockEngine {
   }
 
   ttlBounds() {
-    return { minMs: TTL_MIN_MS, maxMs: 2_147_483_647 }
+    return { minMs: ETCD_TTL_MIN_MS, maxMs: 2_147_483_647 }
   }
 
   async enqueue(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockReply> {
@@ -225,7 +225,9 @@ class EtcdEngine implements LockEngine {
   }: LockRequest): Promise<{ entries: KeyEntry[]; revision: string }> {
     const prefix = this.#keysOf(name)
     const key = Buffer.from(prefix + encodeURIComponent(holder))
-    const value = Buffer.from(JSON.stringify([holder, mode, Math.min(limit, LIMIT_MAX), this.clock.now()]))
+    const value = Buffer.from(
+      JSON.stringify([holder, mode, Math.min(limit, LOCK_LIMIT_MAX), this.clock.now()]),
+    )
     const read = { request_range: rangeOf(prefix) }
     const { header, responses } = await this.#client.kv.txn(
       {
@@ -235,11 +237,11 @@ class EtcdEngine implements LockEngine {
       },
       this.#deadline(),
     )
-    return { entries: toEntries(responses.at(-1)?.response_range), revision: header.revision }
+    return { entries: toKeyEntries(responses.at(-1)?.response_range), revision: header.revision }
   }
 
   async #range(prefix: string): Promise<{ entries: KeyEntry[] }> {
-    return { entries: toEntries(await this.#client.kv.range(rangeOf(prefix), this.#deadline())) }
+    return { entries: toKeyEntries(await this.#client.kv.range(rangeOf(prefix), this.#deadline())) }
   }
 
   /**
@@ -321,7 +323,7 @@ function rangeOf(prefix: string): { key: Buffer; range_end: Buffer } {
   return { key: Buffer.from(prefix), range_end: end }
 }
 
-function toEntries(response: EtcdRangeResponse | undefined): KeyEntry[] {
+function toKeyEntries(response: EtcdRangeResponse | undefined): KeyEntry[] {
   return (response?.kvs ?? [])
     .map(({ key, value, create_revision }) => {
       const [holder, mode, limit, arrivedMs] = parseValue(value)

@@ -14,7 +14,7 @@ import type {
   LockRequest,
 } from '../engine.ts'
 import { clientClosed, diagnoseEngineError } from '../errors.ts'
-import { describeQueue, ENTRIES_MAX, heldBy, LIMIT_MAX, type QueueEntry } from '../queue.ts'
+import { describeQueue, ENTRIES_MAX, heldBy, LOCK_LIMIT_MAX, type QueueEntry } from '../queue.ts'
 import type { RedisLike, RedisSubscriberLike } from './redis-client.ts'
 import { REDIS_DIAGNOSES } from './redis-errors.ts'
 import { ENQUEUE, READ_QUEUE, REMOVE, RENEW, SCAN } from './scripts.ts'
@@ -101,7 +101,7 @@ class RedisEngine implements LockEngine {
   async enqueue(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockReply> {
     const { name, holder, mode, ttlMs } = request
     const sentAtMs = this.clock.monotonic()
-    const permits = Math.min(request.limit, LIMIT_MAX)
+    const permits = Math.min(request.limit, LOCK_LIMIT_MAX)
     const entry = ` ${mode} ${permits} ${ttlMs} - ${this.#channel} ${escapeHolder(holder)}`
     const args = [this.#prefix + name, this.#tokenKey, entry, ttlMs]
     if (!wait) args.push('try')
@@ -214,7 +214,7 @@ class RedisEngine implements LockEngine {
       const [nowMs, ...texts] = read[i] as [RedisInteger, ...string[]]
       const info = describeQueue(
         name,
-        texts.flatMap((text) => toInfo(text, Number(nowMs)) ?? []),
+        texts.flatMap((text) => parseEntry(text, Number(nowMs)) ?? []),
       )
       return info.holders.length > 0 ? [info] : []
     })
@@ -288,7 +288,7 @@ function unescapeHolder(text: string): string {
 }
 
 /** Parses an entry (see scripts.ts). Returns undefined if it has expired. */
-function toInfo(text: string, nowMs: number): (QueueEntry & LockEntryInfo) | undefined {
+function parseEntry(text: string, nowMs: number): (QueueEntry & LockEntryInfo) | undefined {
   const [, until, token, mode, limit, ttl, arrived, , holder] =
     /^(\d+) (\d+) ([a-z]+) (\d+) (\d+) (\d+) (\S+) (.*)$/s.exec(text) as string[]
   const leftMs = Math.min(Number(until) - nowMs, Number(ttl))

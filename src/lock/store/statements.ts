@@ -18,7 +18,7 @@
 import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { LockRequest } from '../engine.ts'
-import { ENTRIES_MAX, LIMIT_MAX } from '../queue.ts'
+import { ENTRIES_MAX, LOCK_LIMIT_MAX } from '../queue.ts'
 import type { StoredEntry } from './tables.ts'
 
 export interface LockRow {
@@ -56,7 +56,7 @@ export function enqueueStatement(store: Store, request: LockRequest, wait: boole
   const { nowMs } = store.dialect
   const hasRoom = wait
     ? sql`count(value) < ${ENTRIES_MAX}`
-    : sql`count(value) < ${Math.min(limit, LIMIT_MAX)} and count(*) filter (where value ->> 'mode' <> ${mode}) = 0`
+    : sql`count(value) < ${Math.min(limit, LOCK_LIMIT_MAX)} and count(*) filter (where value ->> 'mode' <> ${mode}) = 0`
   const joins = sql`count(*) filter (where value ->> 'holder' = ${holder}) = 0 and ${hasRoom}`
   return sql`insert into ${store.table('lock')} as l (name, token, entries, changed_ms)
     values (${name}, ${nowMs} * 1000, ${`[${newEntry(request)}]`}, ${nowMs})
@@ -121,7 +121,7 @@ function newEntry({ holder, mode, limit, ttlMs }: LockRequest): string {
   const entry: StoredEntry = {
     holder,
     mode,
-    limit: Math.min(limit, LIMIT_MAX),
+    limit: Math.min(limit, LOCK_LIMIT_MAX),
     leftMs: ttlMs,
     ageMs: 0,
     behind: 0,

@@ -1,5 +1,5 @@
 import type { LockMode, LockRequest } from '../engine.ts'
-import { LIMIT_MAX, type QueueEntry } from '../queue.ts'
+import { LOCK_LIMIT_MAX, type QueueEntry } from '../queue.ts'
 
 /** A queue entry with the path and sequence number of its node. */
 export interface NodeEntry extends QueueEntry {
@@ -19,7 +19,7 @@ export function lockNameOf(node: string): string {
 
 /** Returns the prefix of an entry's node name. ZooKeeper appends the sequence number. */
 export function entryPrefix({ mode, limit, holder }: LockRequest): string {
-  return `${mode}_${Math.min(limit, LIMIT_MAX)}_${encodeURIComponent(holder)}_`
+  return `${mode}_${Math.min(limit, LOCK_LIMIT_MAX)}_${encodeURIComponent(holder)}_`
 }
 
 /** Parses the children of a lock's node into entries, in arrival order. Skips nodes with other names. */

@@ -99,7 +99,7 @@ export async function answerStep<Input>(
   request: StepRequest,
 ): Promise<StepAnswer> {
   try {
-    const { kind, result } = await perform(participant, step, request)
+    const { kind, result } = await performRequest(participant, step, request)
     return json(200, { result: result ?? null }, kind === 'done' ? {} : { [STEP_HEADERS.repeated]: 'true' })
   } catch (error) {
     return answerError(error, step.log)
@@ -115,7 +115,7 @@ export function answerError(error: unknown, log?: Logger): StepAnswer {
   return json(status, body, headers)
 }
 
-async function perform<Input>(participant: Participant, step: HttpStep<Input>, request: StepRequest) {
+async function performRequest<Input>(participant: Participant, step: HttpStep<Input>, request: StepRequest) {
   if (request.method !== 'POST') throw invalidCall('the method must be POST', { status: 405 })
   const call = readStepHeaders((name) => request.header(name))
   if (step.step !== undefined && step.step !== call.step) {
@@ -136,7 +136,7 @@ async function readInput<Input>(
   phase: StepPhase,
   { body, header }: StepRequest,
 ): Promise<unknown> {
-  const value = 'json' in body ? body.json : parseText(body.text, header('content-type'), limitBytes)
+  const value = 'json' in body ? body.json : parseBodyText(body.text, header('content-type'), limitBytes)
   if (schema === undefined || !isForward(phase)) return value
   try {
     return await checkSchema('input of the step', schema, value)
@@ -146,7 +146,7 @@ async function readInput<Input>(
   }
 }
 
-function parseText(text: string, contentType: string | undefined, limitBytes: number): unknown {
+function parseBodyText(text: string, contentType: string | undefined, limitBytes: number): unknown {
   if (text === '') return null
   if (Buffer.byteLength(text) > limitBytes)
     throw invalidCall(`the body has more than ${limitBytes} bytes`, { status: 413 })

@@ -95,7 +95,7 @@ function decodeHeader(name: string, text: string): string {
   }
 }
 
-const BUSY: ReadonlySet<string> = new Set([
+const BUSY_CODES: ReadonlySet<string> = new Set([
   'SERIALIZATION_FAILURE',
   'DEADLOCK',
   'STORE_BUSY',
@@ -134,7 +134,7 @@ export function answerOfError(error: unknown): {
     const { status = 400, issues } = error.details
     return { status, body: { error: { code, message, ...(issues && { issues }) } } }
   }
-  if (BUSY.has(code)) {
+  if (BUSY_CODES.has(code)) {
     return {
       status: 503,
       body: {

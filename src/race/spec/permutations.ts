@@ -6,14 +6,14 @@ import type { Spec, SpecPermutation, SpecStep } from './spec.ts'
  */
 export function* permutationsOf({ permutations, sessions }: Spec): Generator<SpecPermutation> {
   if (permutations !== undefined) yield* permutations
-  else yield* interleavings(sessions.map(({ steps }) => steps))
+  else yield* allPermutations(sessions.map(({ steps }) => steps))
 }
 
 /** Yields every merge of the sessions' step lists, starting with the merges that favor the first session. */
-function* interleavings(sessions: readonly (readonly SpecStep[])[]): Generator<SpecPermutation> {
+function* allPermutations(sessions: readonly (readonly SpecStep[])[]): Generator<SpecPermutation> {
   if (sessions.every((steps) => steps.length === 0)) yield []
   for (const [index, [step, ...rest]] of sessions.entries()) {
     if (step === undefined) continue
-    for (const after of interleavings(sessions.with(index, rest))) yield [{ step, blockers: [] }, ...after]
+    for (const after of allPermutations(sessions.with(index, rest))) yield [{ step, blockers: [] }, ...after]
   }
 }

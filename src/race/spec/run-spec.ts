@@ -81,7 +81,7 @@ async function connect(connections: readonly SpecConnection[], applicationName: 
   }
 }
 
-interface RunContext {
+interface SpecRunContext {
   readonly spec: Spec
   readonly control: SpecConnection
   readonly sessions: readonly SpecConnection[]
@@ -90,7 +90,7 @@ interface RunContext {
 }
 
 async function prepare(
-  { spec, control, sessions, out }: RunContext,
+  { spec, control, sessions, out }: SpecRunContext,
   permutation: SpecPermutation,
 ): Promise<void> {
   out(`\nstarting permutation:${permutation.map(({ step }) => ` ${step.name}`).join('')}\n`)
@@ -110,7 +110,7 @@ async function prepare(
 }
 
 /** A failed teardown is reported, and the run continues. If the failure matters, the next setup fails. */
-async function tearDown({ spec, control, sessions, out, err }: RunContext): Promise<void> {
+async function tearDown({ spec, control, sessions, out, err }: SpecRunContext): Promise<void> {
   const jobs = [
     ...spec.sessions.map(({ name, teardown }, at) => ({
       connection: sessions[at] as SpecConnection,

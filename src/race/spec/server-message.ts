@@ -47,7 +47,7 @@ function lineAt(sql: string, position: number): string {
   const column = [...(before.at(-1) as string)].length
   const rest = characters.slice(at).join('').split(/\r?\n/)[0] as string
   const line = [...`${before.at(-1)}${rest}`.replaceAll('\t', ' ')]
-  const { from, to } = cut(line.length, column)
+  const { from, to } = visibleRange(line.length, column)
   const start = `LINE ${before.length}: ${from > 0 ? '...' : ''}`
   const text = `${start}${line.slice(from, to).join('')}${to < line.length ? '...' : ''}`
   return `${text}\n${' '.repeat(start.length + column - from)}^\n`
@@ -56,7 +56,7 @@ function lineAt(sql: string, position: number): string {
 /**
  * Returns the part of a line to show. Cuts the end first, and also the start if `column` is too far right.
  */
-function cut(length: number, column: number): { from: number; to: number } {
+function visibleRange(length: number, column: number): { from: number; to: number } {
   if (length <= SHOWN) return { from: 0, to: length }
   if (SHOWN >= column + SHOWN_RIGHT) return { from: 0, to: SHOWN }
   const to = Math.min(length, column + SHOWN_RIGHT)

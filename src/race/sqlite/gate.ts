@@ -213,7 +213,7 @@ export class StatementGate {
     if (this.#aborted) return this.#runAfterAbort(call)
     const { post, wait } = this.#parts
     post({ kind: 'ask', text: call.text.trim(), values: call.values.map(cloneable) })
-    let last: Attempt | undefined
+    let last: StatementAttempt | undefined
     for (;;) {
       const signal = wait()
       if (signal === GO) {
@@ -235,7 +235,7 @@ export class StatementGate {
   }
 
   /** Runs the statement without a busy timeout, because waiting inside the driver would block the thread. */
-  #attempt(call: Call): Attempt {
+  #attempt(call: Call): StatementAttempt {
     const { db, text } = call
     this.#bypassing = true
     try {
@@ -275,7 +275,7 @@ export class StatementGate {
   /**
    * Records and returns whether a transaction is open. Also called after errors, which may cause a rollback.
    */
-  #trackTransaction({ db, text }: Call, attempt: Attempt): boolean {
+  #trackTransaction({ db, text }: Call, attempt: StatementAttempt): boolean {
     const open = this.#isOpen(db)
     if (!open) {
       this.#open.delete(db)
@@ -287,7 +287,10 @@ export class StatementGate {
     return true
   }
 
-  #describeResult(call: Call, attempt: Attempt): Omit<Extract<FromSqliteThread, { kind: 'done' }>, 'kind'> {
+  #describeResult(
+    call: Call,
+    attempt: StatementAttempt,
+  ): Omit<Extract<FromSqliteThread, { kind: 'done' }>, 'kind'> {
     const open = this.#trackTransaction(call, attempt)
     const holds = this.#open.size > 0
     if ('error' in attempt)
@@ -327,7 +330,7 @@ interface Call {
   perform(): unknown
 }
 
-type Attempt =
+type StatementAttempt =
   | { readonly value: unknown; readonly busy: false }
   | { readonly error: unknown; readonly busy: boolean }
 

@@ -12,7 +12,7 @@ import {
 } from '../remedy/propose.ts'
 import { type TransactionUsage, transactionUsageOf } from '../remedy/transaction-usage.ts'
 
-const BUSY = 'SQLITE_BUSY'
+const BUSY_CODE = 'SQLITE_BUSY'
 
 /** Proposes the SQLite form of each standard remedy, or the reason why it does not apply. Pure. */
 export function proposeSqlite(finding: FindingToRemedy, tasks: readonly string[]): Proposal[] {
@@ -23,10 +23,10 @@ export function proposeSqlite(finding: FindingToRemedy, tasks: readonly string[]
       remedy: 'version check',
       reason: 'SQLite has no built-in row version: add a version column and compare it in your code',
     },
-    serializable(facts),
+    proposeSerializable(facts),
     uniqueConstraint(finding),
     orderedLocking(finding),
-    ...(finding.deadlock === undefined ? [] : [retryRemedy(facts, BUSY)]),
+    ...(finding.deadlock === undefined ? [] : [retryRemedy(facts, BUSY_CODE)]),
   ]
 }
 
@@ -59,7 +59,7 @@ function immediate({ deadlock }: FindingToRemedy, facts: readonly TransactionUsa
 }
 
 /** SQLite transactions are always serializable, so this remedy only wraps tasks that have no transaction. */
-function serializable(facts: readonly TransactionUsage[]): Proposal {
+function proposeSerializable(facts: readonly TransactionUsage[]): Proposal {
   const remedy = 'serializable'
   const wrapped = withoutTransactions(facts)
   if (wrapped.length === 0) return { remedy, reason: 'SQLite transactions are already serializable' }
@@ -68,11 +68,11 @@ function serializable(facts: readonly TransactionUsage[]): Proposal {
     remedy,
     trials: [
       {
-        how: `${wrappedText(wrapped).slice(2)}${againText(again, BUSY)}`,
+        how: `${wrappedText(wrapped).slice(2)}${againText(again, BUSY_CODE)}`,
         wrapped,
         begin: 'begin',
         again,
-        againOn: [BUSY],
+        againOn: [BUSY_CODE],
       },
     ],
   }

@@ -3,7 +3,7 @@ import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import type { CreatedIds } from '../id-places.ts'
 import type { SnapshotRow, Tables } from '../outcome.ts'
 
-interface Column {
+interface SqliteColumn {
   readonly name: string
   readonly type: string
   readonly pk: number
@@ -20,7 +20,7 @@ export function findSqliteTables(db: SqliteDatabaseLike): Tables {
       .all() as { name: string }[]
   ).map(({ name }) => name)
   const columns = new Map(
-    names.map((name) => [name, db.prepare('select * from pragma_table_info(?)').all(name) as Column[]]),
+    names.map((name) => [name, db.prepare('select * from pragma_table_info(?)').all(name) as SqliteColumn[]]),
   )
   const own = new Map([...columns].map(([name, all]) => [name, rowidAliasOf(all)]))
   const generating = names.filter((name) => (own.get(name)?.length ?? 0) > 0)
@@ -44,7 +44,7 @@ export function findSqliteTables(db: SqliteDatabaseLike): Tables {
 /**
  * Returns the column that is an alias of the rowid, if any. `noise.ts` handles columns with random defaults.
  */
-function rowidAliasOf(columns: readonly Column[]): string[] {
+function rowidAliasOf(columns: readonly SqliteColumn[]): string[] {
   const keys = columns.filter(({ pk }) => pk > 0)
   return keys.filter(({ type }) => keys.length === 1 && /^integer$/i.test(type)).map(({ name }) => name)
 }

@@ -37,7 +37,7 @@ export function withShiftedRowids(db: SqliteDatabaseLike, text: string, perform:
     return perform()
   } finally {
     // The savepoint no longer exists if ON CONFLICT ROLLBACK has ended the transaction.
-    if (inTransaction(db)) release(db, inserted)
+    if (inTransaction(db)) deletePlaceholders(db, inserted)
   }
 }
 
@@ -86,7 +86,7 @@ function tryInsert(db: SqliteDatabaseLike, { table, rowid }: Placeholder): boole
   }
 }
 
-function release(db: SqliteDatabaseLike, inserted: readonly Placeholder[]): void {
+function deletePlaceholders(db: SqliteDatabaseLike, inserted: readonly Placeholder[]): void {
   try {
     for (const { table, rowid } of inserted)
       runWithoutSideEffects(db, table, `delete from main.${quoteName(table)} where _rowid_ = ${rowid}`)

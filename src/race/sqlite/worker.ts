@@ -48,7 +48,7 @@ async function serve(): Promise<void> {
         throw error
       }
     })
-  const gate = new StatementGate({ post, wait, ...(check && { check }) }, rewriter)
+  const gate = new StatementGate({ post, wait: waitForSignal, ...(check && { check }) }, rewriter)
   patchDrivers(gate, module)
   virtualise()
   const race = await loadRace(module, start.race)
@@ -158,7 +158,7 @@ function readTimes(): void {
   Object.assign(task, { virtualMs, clockMs })
 }
 
-function wait(): number {
+function waitForSignal(): number {
   stops += 1
   for (;;) {
     const signal = Atomics.exchange(start.signal, 0, 0)

@@ -34,11 +34,11 @@ export function pgAddressOf(Client: PgClientClass, options: object): PgAddress {
 }
 
 const redirected = new WeakSet<object>()
-let refused: HoldfastError<'RACE_CLONE_FAILED'> | undefined
+let cloneError: HoldfastError<'RACE_CLONE_FAILED'> | undefined
 
 /** Returns the error of the first refused connection, if any. */
 export function refusedConnection(): HoldfastError<'RACE_CLONE_FAILED'> | undefined {
-  return refused
+  return cloneError
 }
 
 /**
@@ -62,7 +62,7 @@ export function redirectPg({ prototype }: PgClientClass, { from, to }: PgRedirec
   redirected.add(client)
   const { connect, query } = client
   const refuse = (error: HoldfastError<'RACE_CLONE_FAILED'>, callback: Any): unknown => {
-    refused ??= error
+    cloneError ??= error
     if (typeof callback !== 'function') return Promise.reject(error)
     process.nextTick(callback, error)
     return undefined

@@ -69,7 +69,7 @@ export async function answerRecord(given: RecordEndpoint, request: RecordRequest
   )
   const { replica } = endpoint
   const isHead = request.method === 'HEAD'
-  const answer = await (isHead || request.method === 'GET' ? read : write)(endpoint, request).catch(
+  const answer = await (isHead || request.method === 'GET' ? read : answerWrite)(endpoint, request).catch(
     errorResponse,
   )
   // If the store is unavailable, the staleness is unknown.
@@ -112,7 +112,7 @@ function isCached(ifNoneMatch: string | undefined, found: FoundRecord): boolean 
   }
 }
 
-async function write(endpoint: Endpoint, request: RecordRequest): Promise<RecordAnswer> {
+async function answerWrite(endpoint: Endpoint, request: RecordRequest): Promise<RecordAnswer> {
   const { replica, store, collection, waitMs, allowBlind } = endpoint
   const { key, method, header } = request
   if (method !== 'PUT' && method !== 'DELETE')

@@ -15,7 +15,7 @@ import { mayBegin, settledAs } from './perform.ts'
 
 type Branches = Readonly<Record<string, (s: never) => Promise<unknown>>>
 
-type Outcome =
+type BranchOutcome =
   | { readonly ok: true; readonly value: unknown }
   | { readonly ok: false; readonly error: unknown }
 
@@ -56,7 +56,7 @@ async function runBranches(
   call: PositionedCall,
   branches: Branches,
   kind: 'all' | 'race',
-): Promise<{ outcomes: Map<string, Outcome>; decider: string | undefined }> {
+): Promise<{ outcomes: Map<string, BranchOutcome>; decider: string | undefined }> {
   const { run } = branch
   // Detect renamed branches: their calls would not find their rows and would run again.
   const inputHash = hashValue(JSON.stringify(Object.keys(branches).sort()))
@@ -80,10 +80,10 @@ async function runBranches(
     if (row.stage === STAGE.begun) run.put({ ...settledAs(branch, row, 'done'), result })
   }
   if (decider !== undefined) closeOthers()
-  const running = parts.map(async ({ key, code, branch: nested }): Promise<[string, Outcome]> => {
+  const running = parts.map(async ({ key, code, branch: nested }): Promise<[string, BranchOutcome]> => {
     const outcome = await (async () => code(contextOf(nested) as never))().then(
-      (value): Outcome => ({ ok: true, value }),
-      (error: unknown): Outcome => ({ ok: false, error }),
+      (value): BranchOutcome => ({ ok: true, value }),
+      (error: unknown): BranchOutcome => ({ ok: false, error }),
     )
     if (call.row !== undefined && !run.checkReplayed(nested.path)) return never()
     if (decider === undefined && !branch.signal.aborted && (kind === 'race' || !outcome.ok)) {

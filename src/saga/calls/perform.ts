@@ -101,7 +101,7 @@ export async function perform(
   if (!branch.isSameInput(call, spec.hash) || run.changed !== undefined) return never()
   run.reversals.set(call.position, { ...spec, phase: call.kind === 'tcc' ? 'cancel' : 'undo' })
   const { row = await recordBegin(branch, call, spec) } = call
-  const settled = row.stage === STAGE.begun ? await settle(branch, row, spec) : row
+  const settled = row.stage === STAGE.begun ? await attemptUntilSettled(branch, row, spec) : row
   branch.advanceTime(settled)
   if (settled.outcome === 'done') return decodeSagaValue(settled.result)
   // Compensate before throwing, because the saga's code might catch the error and use the same resource
@@ -133,7 +133,7 @@ export async function mayBegin({ run, signal }: BranchPosition): Promise<void> {
   signal.throwIfAborted()
 }
 
-async function settle(branch: BranchPosition, row: CallRow, spec: StepSpec): Promise<CallRow> {
+async function attemptUntilSettled(branch: BranchPosition, row: CallRow, spec: StepSpec): Promise<CallRow> {
   const { run } = branch
   const { position } = row
   await run.mayBegin()

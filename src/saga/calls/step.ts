@@ -5,7 +5,7 @@ import { encodeSagaValue } from '../value.ts'
 import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, perform, wrapUndo } from './perform.ts'
 
-type Work = (context: AttemptContext & { input: unknown }) => unknown
+type StepFunction = (context: AttemptContext & { input: unknown }) => unknown
 
 /** Implements both forms of `s.step`: `(name, work, options)` and `(name, input, work, options)`. */
 export function callPlainStep(
@@ -16,7 +16,7 @@ export function callPlainStep(
   const declared = typeof rest[0] !== 'function'
   const [input, work, options = {}] = (declared ? rest : [undefined, ...rest]) as [
     unknown,
-    Work,
+    StepFunction,
     StepOptions<unknown, unknown>?,
   ]
   return branch.begin('step', name, async (call) => {

@@ -11,7 +11,7 @@ import type { AttemptContext } from '../single-attempt.ts'
 import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, encodeStepResult, perform, RecordedByAttempt, settledAs } from './perform.ts'
 
-type Work = (tx: OwnTransaction, context: AttemptContext) => Promise<unknown>
+type TransactionFunction = (tx: OwnTransaction, context: AttemptContext) => Promise<unknown>
 
 /**
  * Runs a transaction that takes effect exactly once. If `store` also holds the saga's journal, the
@@ -22,7 +22,7 @@ export function callTransaction(
   branch: BranchPosition,
   name: string,
   store: Store,
-  work: Work,
+  work: TransactionFunction,
   options: TransactionStepOptions<unknown> = {},
 ): Promise<unknown> {
   return branch.begin('transaction', name, async (call) => {
@@ -31,7 +31,7 @@ export function callTransaction(
     const undo =
       options.undo === undefined
         ? undefined
-        : (result: unknown): Work =>
+        : (result: unknown): TransactionFunction =>
             (tx, context) =>
               options.undo?.(tx, { ...context, input: undefined, result }) ?? Promise.resolve()
     if (store !== run.env.store) {
@@ -72,7 +72,7 @@ async function throughBarrier(
   barrier: Participant,
   phase: 'do' | 'undo',
   context: AttemptContext,
-  work: Work,
+  work: TransactionFunction,
 ): Promise<unknown> {
   const { caller: saga, step, epoch, signal } = context
   const { result } = await barrier.transaction(
@@ -87,7 +87,7 @@ async function throughBarrier(
 }
 
 /** Thrown to roll the transaction back if another attempt has already written the call's row. */
-class Conflict extends Error {}
+class TransactionConflict extends Error {}
 
 /**
  * Runs `work` and writes the call's row in one transaction. All attempts write the same row, so a second
@@ -97,7 +97,7 @@ class Conflict extends Error {}
 async function withRow(
   run: SagaRun,
   context: AttemptContext,
-  work: Work,
+  work: TransactionFunction,
   rowOf: (value: unknown) => CallRow,
 ): Promise<RecordedByAttempt> {
   const { store } = run.env
@@ -115,7 +115,7 @@ async function withRow(
       async (tx) => {
         written = rowOf(await work(tx, context))
         const outcome = await writeCall(tx, { ...run.author, premises }, written)
-        if (outcome === 'conflict') throw new Conflict()
+        if (outcome === 'conflict') throw new TransactionConflict()
         if (outcome === 'stale') {
           run.lose(staleEpochError(run.author))
           throw staleEpochError(run.author)
@@ -126,7 +126,7 @@ async function withRow(
     run.writer.wrote(written as CallRow, premises)
     return new RecordedByAttempt(written as CallRow)
   } catch (error) {
-    if (!(error instanceof Conflict)) throw error
+    if (!(error instanceof TransactionConflict)) throw error
     const earlier = await readCall(run, position)
     if (earlier === undefined) throw error
     return new RecordedByAttempt(earlier)

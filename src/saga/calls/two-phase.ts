@@ -6,7 +6,7 @@ import type { AttemptContext, AttemptPhase } from '../single-attempt.ts'
 import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, perform } from './perform.ts'
 
-type Work = (txs: readonly OwnTransaction[], context: AttemptContext) => Promise<unknown>
+type TwoPhaseFunction = (txs: readonly OwnTransaction[], context: AttemptContext) => Promise<unknown>
 
 /**
  * Runs one transaction over several stores. Each attempt is a separate global transaction, but all attempts
@@ -21,13 +21,17 @@ export function callTwoPhase(
   name: string,
   twoPhase: TwoPhase,
   stores: readonly Store[],
-  work: Work,
+  work: TwoPhaseFunction,
   options: TwoPhaseStepOptions<readonly Store[], unknown> = {},
 ): Promise<unknown> {
   return branch.begin('two-phase', name, async (call) => {
     const { undo, isolation } = options
     const barrier = branch.run.env.barriers.of(twoPhase.decisionStore)
-    const run = async (phase: AttemptPhase, context: AttemptContext, once: Work): Promise<unknown> => {
+    const run = async (
+      phase: AttemptPhase,
+      context: AttemptContext,
+      once: TwoPhaseFunction,
+    ): Promise<unknown> => {
       const mayNotBeFirst = phase === 'undo' || context.attempt > 1 || call.row !== undefined
       if (mayNotBeFirst) await takeOver(barrier, twoPhase, stores, phase, context)
       return decideOnce(barrier, twoPhase, stores, { phase, context, isolation }, once)
@@ -88,7 +92,7 @@ async function decideOnce(
     context: AttemptContext
     isolation: TwoPhaseStepOptions<readonly Store[], unknown>['isolation']
   },
-  work: Work,
+  work: TwoPhaseFunction,
 ): Promise<unknown> {
   const log = twoPhase.decisionStore
   const withLog = stores.includes(log) ? stores : [...stores, log]

@@ -10,9 +10,9 @@ import type { BranchPosition } from './branch-position.ts'
 import { mayBegin, settledAs } from './perform.ts'
 
 /** A wait can last up to 100 years. */
-const waitMs = durationMs({ min: 0, max: 3_155_760_000_000 })
-const Sleep = v.object({ ms: waitMs })
-const Receive = v.object({ timeoutMs: v.optional(waitMs), schema: v.optional(standardSchema) })
+const waitDuration = durationMs({ min: 0, max: 3_155_760_000_000 })
+const Sleep = v.object({ ms: waitDuration })
+const Receive = v.object({ timeoutMs: v.optional(waitDuration), schema: v.optional(standardSchema) })
 
 export function callSleep(branch: BranchPosition, name: string, ms: number): Promise<void> {
   return branch.begin('sleep', name, async (call) => {

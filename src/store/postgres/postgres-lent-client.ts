@@ -3,7 +3,7 @@ import { HoldfastError } from '../../core/errors.ts'
 import type { Foreign } from '../libraries/watch.ts'
 import type { Loan } from '../loan.ts'
 
-type Send = (config: unknown, values?: unknown) => Promise<unknown>
+type SendQuery = (config: unknown, values?: unknown) => Promise<unknown>
 
 /**
  * `tx.client` on PostgreSQL. It acts both as a `pg` client and as a pool that contains only this client. The
@@ -14,9 +14,9 @@ export class LentClient extends EventEmitter {
   readonly readyForQuery = true
   readonly #loan: Loan
   readonly #client: Foreign
-  readonly #send: Send
+  readonly #send: SendQuery
 
-  constructor(loan: Loan, client: Foreign, send: Send) {
+  constructor(loan: Loan, client: Foreign, send: SendQuery) {
     super()
     this.#loan = loan
     this.#client = client

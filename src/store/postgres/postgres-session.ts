@@ -33,7 +33,7 @@ export class PostgresSession extends PostgresStatements implements Session {
   readonly #pool: PgPoolLike
   readonly #beginText: string
   readonly #readOnly: boolean
-  readonly #health: Health
+  readonly #health: ConnectionHealth
   readonly #leave: () => void
   #begun = false
   #stale = false
@@ -228,17 +228,17 @@ function textOfBegin({ isolation, readOnly }: BeginOptions): string {
   return `begin${level}${readOnly ? ' read only' : ''}`
 }
 
-interface Health {
+interface ConnectionHealth {
   error: Error | undefined
 }
 
-const healths = new WeakMap<object, Health>()
+const healths = new WeakMap<object, ConnectionHealth>()
 
 /** Returns the health of a connection. The first call adds an error listener to the connection. */
-export function healthOf(client: PgClientLike): Health {
+export function healthOf(client: PgClientLike): ConnectionHealth {
   let health = healths.get(client)
   if (health === undefined) {
-    const made: Health = { error: undefined }
+    const made: ConnectionHealth = { error: undefined }
     client.on('error', (error) => {
       made.error ??= error // the server's reason arrives first, then the end of the socket
     })

@@ -13,7 +13,7 @@ import type { Expiry } from '../deadline.ts'
 import type { PgClientLike, PgPoolLike } from './postgres-client.ts'
 
 /** The members of `pg.Pool` that are needed to open the extra connection. */
-interface PgPool extends PgPoolLike {
+interface InspectablePool extends PgPoolLike {
   readonly options: { readonly max: number }
   readonly totalCount: number
   readonly idleCount: number
@@ -24,7 +24,7 @@ interface PgPool extends PgPoolLike {
   end(): Promise<void>
 }
 
-type PoolClass = new (options: object) => PgPool
+type PoolClass = new (options: object) => InspectablePool
 
 interface Waiter {
   resolve(client: PgClientLike): void
@@ -45,7 +45,7 @@ const ofPool = new WeakMap<PgPoolLike, UrgentConnections>()
 export function urgentConnections(pool: PgPoolLike): UrgentConnections {
   const Pool = classOf(pool)
   if (Pool === undefined) return { connect: () => pool.connect(), close() {} }
-  const connections = ofPool.get(pool) ?? new PoolOrExtraConnection(pool as PgPool, Pool)
+  const connections = ofPool.get(pool) ?? new PoolOrExtraConnection(pool as InspectablePool, Pool)
   ofPool.set(pool, connections)
   return connections
 }
@@ -61,15 +61,15 @@ function classOf(pool: PgPoolLike): PoolClass | undefined {
 }
 
 class PoolOrExtraConnection implements UrgentConnections {
-  readonly #pool: PgPool
+  readonly #pool: InspectablePool
   readonly #Pool: PoolClass
   readonly #waiters = new Set<Waiter>()
-  readonly #requested = new Set<PgPool>()
+  readonly #requested = new Set<InspectablePool>()
   /** A pool of one connection. */
-  #extra: PgPool | undefined
+  #extra: InspectablePool | undefined
   #retry: NodeJS.Timeout | undefined
 
-  constructor(pool: PgPool, Pool: PoolClass) {
+  constructor(pool: InspectablePool, Pool: PoolClass) {
     this.#pool = pool
     this.#Pool = Pool
     // A pool has no 'end' event, but ending it emits 'remove' for each connection. An empty pool emits
@@ -115,7 +115,7 @@ class PoolOrExtraConnection implements UrgentConnections {
     this.#request(this.#extra)
   }
 
-  #request(source: PgPool): void {
+  #request(source: InspectablePool): void {
     if (this.#requested.has(source)) return
     this.#requested.add(source)
     source.connect().then(
@@ -144,7 +144,7 @@ class PoolOrExtraConnection implements UrgentConnections {
     }, RETRY_MS).unref()
   }
 
-  #openExtra(): PgPool {
+  #openExtra(): InspectablePool {
     const pool = this.#pool
     const extra = new this.#Pool({
       ...pool.options,

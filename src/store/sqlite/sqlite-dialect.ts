@@ -28,12 +28,12 @@ export const sqliteDialect: Dialect = {
     }
     // One JSON parameter holds all rows. This keeps the text constant and avoids SQLite's parameter limit.
     const members = sql.join(columns.map((_, i) => sql.raw(`value ->> ${i}`)))
-    return sql`${verb} into ${table} (${names}) select ${members} from json_each(${toJson(rows.map((row) => toJson(row.map(member))))})`
+    return sql`${verb} into ${table} (${names}) select ${members} from json_each(${toJsonArray(rows.map((row) => toJsonArray(row.map(member))))})`
   },
 
   rowsAs(alias, columns, rows) {
     const members = columns.map((c, i) => sql`${sql.raw(`value ->> ${i}`)} as ${sql.ident(c.name)}`)
-    const json = toJson(rows.map((row) => toJson(row.map(member))))
+    const json = toJsonArray(rows.map((row) => toJsonArray(row.map(member))))
     return sql`(select ${sql.join(members)} from json_each(${json})) as ${sql.ident(alias)}`
   },
 
@@ -55,7 +55,7 @@ export const sqliteDialect: Dialect = {
   },
 
   isOneOf: (column, _type, values) =>
-    sql`${column} in (select value from json_each(${toJson(values.map(member))}))`,
+    sql`${column} in (select value from json_each(${toJsonArray(values.map(member))}))`,
   forUpdate: () => sql.raw(''),
   forKeyShare: sql.raw(''),
   lockIds: undefined,
@@ -66,7 +66,7 @@ export const sqliteDialect: Dialect = {
   notify: undefined,
 }
 
-function toJson(members: readonly string[]): string {
+function toJsonArray(members: readonly string[]): string {
   return `[${members.join(',')}]`
 }
 

@@ -19,7 +19,7 @@ const constraint =
       { cause },
     )
 
-const BUSY: ErrorFactory = (cause) =>
+const busyError: ErrorFactory = (cause) =>
   new HoldfastError('STORE_BUSY', { heldBy: 'another process' }, { cause })
 
 const unavailable =
@@ -32,8 +32,8 @@ const unavailable =
  * @see https://www.sqlite.org/rescode.html
  */
 const TABLE: Readonly<Record<number, ErrorFactory>> = {
-  5: BUSY, // SQLITE_BUSY
-  6: BUSY, // SQLITE_LOCKED
+  5: busyError, // SQLITE_BUSY
+  6: busyError, // SQLITE_LOCKED
   517: (cause) => new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause }), // SQLITE_BUSY_SNAPSHOT
   8: (cause) =>
     new HoldfastError(

@@ -60,6 +60,6 @@ export function indented(text: string): string {
 }
 
 /** Removes the prefix "Error:" or "HoldfastError:" from a message. Keeps more specific class names. */
-export function errorText(reason: string): string {
+export function formatError(reason: string): string {
   return capitalized(reason.replace(/^(?:Holdfast)?Error: /, ''))
 }

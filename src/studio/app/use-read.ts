@@ -10,7 +10,7 @@ export interface Read<T> {
   readonly failure?: ApiFailure
 }
 
-type ValueOf<Name extends keyof StudioReads> = Awaited<ReturnType<StudioReads[Name]>>
+type ReadValue<Name extends keyof StudioReads> = Awaited<ReturnType<StudioReads[Name]>>
 
 const POLL_MS = 3_000
 /** Searches are polled less often, because they read many rows. */
@@ -27,10 +27,10 @@ export function useRead<Name extends keyof StudioReads>(
   name: Name,
   input?: Parameters<StudioReads[Name]>[0],
   pollMs = POLL_MS,
-): Read<ValueOf<Name>> {
+): Read<ReadValue<Name>> {
   const query = { read: name, ...(input !== undefined && { input: JSON.stringify(input) }) }
   const key = JSON.stringify(query)
-  const [state, setState] = useState<Read<ValueOf<Name>> & { key?: string }>({})
+  const [state, setState] = useState<Read<ReadValue<Name>> & { key?: string }>({})
 
   useEffect(() => {
     const mounted = new AbortController()
@@ -40,7 +40,7 @@ export function useRead<Name extends keyof StudioReads>(
       clearTimeout(timer)
       if (document.hidden || mounted.signal.aborted) return
       const number = ++latest
-      const result = await call<ValueOf<Name>>(query)
+      const result = await call<ReadValue<Name>>(query)
       if (number !== latest || mounted.signal.aborted) return
       timer = setTimeout(poll, result.failure ? POLL_MS : pollMs)
       if (result.failure) {

@@ -114,7 +114,7 @@ function addTransaction(
     if (status !== OK) return
     throw fail('an ok operation has no value')
   }
-  if (!Array.isArray(value)) throw fail(`value must be a list of micro-operations, got ${show(value)}`)
+  if (!Array.isArray(value)) throw fail(`value must be a list of micro-operations, got ${previewJson(value)}`)
   const place = op.line ?? at
   builder.begin({
     session: process === NO_PROCESS ? `unnamed ${place}` : process,
@@ -133,24 +133,24 @@ function addMicroOp(
   { model, status, fail }: { model: MicroOpModel; status: number; fail: (problem: string) => Error },
 ): void {
   if (!Array.isArray(micro) || micro.length < 2)
-    throw fail(`expected a micro-operation like ["r", "x", 1], got ${show(micro)}`)
+    throw fail(`expected a micro-operation like ["r", "x", 1], got ${previewJson(micro)}`)
   const f = wordOf(micro[0])
   const key = plain(micro[1])
   const value: unknown = micro[2]
   const version: unknown = micro[3]
-  if (key === null || key === undefined) throw fail(`a micro-operation has no key: ${show(micro)}`)
+  if (key === null || key === undefined) throw fail(`a micro-operation has no key: ${previewJson(micro)}`)
   if (
     version !== undefined &&
     version !== null &&
     typeof version !== 'number' &&
     typeof version !== 'bigint'
   ) {
-    throw fail(`a version must be a number, got ${show(version)}`)
+    throw fail(`a version must be a number, got ${previewJson(version)}`)
   }
   const v = version === undefined || version === null ? undefined : Number(version)
   // Above 2^53, two different versions could round to the same number.
   if (v !== undefined && !(Math.abs(v) <= Number.MAX_SAFE_INTEGER)) {
-    throw fail(`a version must be a number below 2^53, got ${show(version)}`)
+    throw fail(`a version must be a number below 2^53, got ${previewJson(version)}`)
   }
   if (f === 'r' || f === 'read') {
     if (status !== OK) return
@@ -158,7 +158,7 @@ function addMicroOp(
     else {
       const list = value === null || value === undefined ? [] : listOf(value)
       if (list === undefined)
-        throw fail(`a read must return a ${model === 'set' ? 'set' : 'list'}, got ${show(value)}`)
+        throw fail(`a read must return a ${model === 'set' ? 'set' : 'list'}, got ${previewJson(value)}`)
       builder.readList(
         key,
         list.map((item) => plain(item) ?? 'nil'),
@@ -169,11 +169,11 @@ function addMicroOp(
   const wanted = WRITE_NAMES[model]
   if (f !== wanted && !(f === 'write' && wanted === 'w')) {
     throw fail(
-      `micro-operation ${show(micro[0])} does not belong to ${model}, which allows only "r" and "${wanted}"`,
+      `micro-operation ${previewJson(micro[0])} does not belong to ${model}, which allows only "r" and "${wanted}"`,
     )
   }
   const written = plain(value)
-  if (written === null || written === undefined) throw fail(`a write has no value: ${show(micro)}`)
+  if (written === null || written === undefined) throw fail(`a write has no value: ${previewJson(micro)}`)
   builder.write(key, written, v)
 }
 
@@ -195,7 +195,7 @@ function listOf(value: unknown): readonly unknown[] | undefined {
   return undefined
 }
 
-function show(value: unknown): string {
+function previewJson(value: unknown): string {
   const text = JSON.stringify(value, (_, v) => (typeof v === 'bigint' ? `${v}` : v)) ?? String(value)
   return text.length > 60 ? `${text.slice(0, 60)}…` : text
 }

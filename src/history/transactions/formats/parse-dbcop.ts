@@ -34,13 +34,13 @@ interface Event {
   readonly value: Datum | null
 }
 
-interface Transaction {
+interface DbcopTransaction {
   readonly events: readonly Event[]
   readonly committed: boolean
   readonly at: number
 }
 
-function build(sessions: readonly (readonly Transaction[])[], unit: string): TransactionHistory {
+function build(sessions: readonly (readonly DbcopTransaction[])[], unit: string): TransactionHistory {
   const zeros = new Set<Datum>()
   let operations = 0
   for (const session of sessions) {
@@ -104,10 +104,10 @@ function parseBincode(bytes: Uint8Array): TransactionHistory {
     need(length, what)
     at += length
   }
-  const sessions: Transaction[][] = []
+  const sessions: DbcopTransaction[][] = []
   let number = 0
   for (let s = count('the number of sessions'); s > 0; s--) {
-    const session: Transaction[] = []
+    const session: DbcopTransaction[] = []
     for (let t = count('the number of transactions'); t > 0; t--) {
       const events: Event[] = []
       for (let e = count('the number of events'); e > 0; e--) {
@@ -137,7 +137,7 @@ function parseJson(text: string): TransactionHistory {
   let number = 0
   return build(
     sessions.map((session, s) =>
-      arrayAt(session, `session ${s}`).map((transaction, t): Transaction => {
+      arrayAt(session, `session ${s}`).map((transaction, t): DbcopTransaction => {
         const where = `session ${s}, transaction ${t}`
         const events = arrayAt(
           Array.isArray(transaction) ? transaction : field(transaction, ['events']),
@@ -150,7 +150,7 @@ function parseJson(text: string): TransactionHistory {
         return {
           at: ++number,
           committed: committed as boolean,
-          events: events.flatMap((event, e) => eventOf(event, `${where}, event ${e}`) ?? []),
+          events: events.flatMap((event, e) => parseDbcopEvent(event, `${where}, event ${e}`) ?? []),
         }
       }),
     ),
@@ -158,7 +158,7 @@ function parseJson(text: string): TransactionHistory {
   )
 }
 
-function eventOf(event: unknown, where: string): Event | undefined {
+function parseDbcopEvent(event: unknown, where: string): Event | undefined {
   if (Array.isArray(event)) {
     const [f, key, value] = event
     if ((f !== 'r' && f !== 'w') || event.length !== 3)
@@ -199,7 +199,7 @@ function fail(problem: string): never {
 }
 
 function parseNotation(text: string): TransactionHistory {
-  const sessions: Transaction[][] = [[]]
+  const sessions: DbcopTransaction[][] = [[]]
   let number = 0
   for (const raw of text.split('\n')) {
     number++

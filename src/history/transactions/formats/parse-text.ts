@@ -49,7 +49,7 @@ function parseBlocks(text: string): TransactionHistory {
     if ((op !== 'r' && op !== 'w') || key === undefined || value === undefined || parts.length !== 3) {
       throw malformedHistory(
         number,
-        `expected "r KEY VALUE", "w KEY VALUE", "---" or "===", got ${JSON.stringify(cut(line))}`,
+        `expected "r KEY VALUE", "w KEY VALUE", "---" or "===", got ${JSON.stringify(previewLine(line))}`,
       )
     }
     if (!open) {
@@ -85,7 +85,7 @@ function parsePlume(text: string): TransactionHistory {
     if (match === null) {
       throw malformedHistory(
         number,
-        `expected "r(KEY,VALUE,SESSION,TRANSACTION)", got ${JSON.stringify(cut(line))}`,
+        `expected "r(KEY,VALUE,SESSION,TRANSACTION)", got ${JSON.stringify(previewLine(line))}`,
       )
     }
     const [op, key, value, session, id] = match.slice(1) as [string, string, string, string, string]
@@ -137,6 +137,6 @@ function datum(text: string): string | number | bigint {
   return Number.isSafeInteger(value) ? value : BigInt(text)
 }
 
-function cut(line: string): string {
+function previewLine(line: string): string {
   return line.length > 60 ? `${line.slice(0, 60)}…` : line
 }

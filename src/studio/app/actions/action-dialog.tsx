@@ -27,7 +27,7 @@ export function ActionDialog(props: Props) {
     <Dialog title={ACTION_WORDS[action].verb} onClose={props.onClose}>
       <p class="muted">{ACTION_WORDS[action].effect}</p>
       {!values && <ValuesForm {...props} onValues={setValues} />}
-      {values && !plan && <Confirmation {...props} values={values} onConfirm={start} />}
+      {values && !plan && <ConfirmationStep {...props} values={values} onConfirm={start} />}
       {plan && <ActionProgress plan={plan} onClose={props.onClose} />}
     </Dialog>
   )
@@ -76,7 +76,7 @@ function ValuesForm({ intent, onClose, onValues }: Props & { onValues: (values: 
   )
 }
 
-function Confirmation({
+function ConfirmationStep({
   intent: { action, filter },
   values,
   onClose,

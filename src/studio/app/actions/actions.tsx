@@ -13,21 +13,21 @@ export interface Intent {
   readonly onStart?: () => void
 }
 
-const Context = createContext({ allowed: [] as readonly ActionName[], begin: (_: Intent): void => {} })
+const ActionsContext = createContext({ allowed: [] as readonly ActionName[], begin: (_: Intent): void => {} })
 
 /** Renders the action dialog at the top level, so that it stays open when the action removes its item. */
 export function Actions({ allowed, children }: Parent & { allowed: readonly ActionName[] }) {
   const [intent, begin] = useState<Intent | undefined>(undefined)
   return (
-    <Context.Provider value={{ allowed, begin }}>
+    <ActionsContext.Provider value={{ allowed, begin }}>
       {children}
       {intent && <ActionDialog intent={intent} onClose={() => begin(undefined)} />}
-    </Context.Provider>
+    </ActionsContext.Provider>
   )
 }
 
 export function ActionButton({ isPrimary, children, ...intent }: Intent & Parent & { isPrimary?: boolean }) {
-  const { allowed, begin } = useContext(Context)
+  const { allowed, begin } = useContext(ActionsContext)
   const { verb, effect } = ACTION_WORDS[intent.action]
   const isAllowed = allowed.includes(intent.action)
   return (

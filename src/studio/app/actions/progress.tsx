@@ -12,7 +12,7 @@ const TONES: Record<ItemResult['outcome'], Tone> = {
   failed: 'bad',
   unknown: 'warn',
 }
-const NOT_BEGUN: ActionBatch = {
+const EMPTY_BATCH: ActionBatch = {
   results: [],
   totals: { done: 0, skipped: 0, failed: 0, unknown: 0 },
   isDone: false,
@@ -22,7 +22,7 @@ const NOT_BEGUN: ActionBatch = {
  * Runs the batches of a plan. If the operator stops or closes the dialog, the current batch still finishes.
  */
 export function ActionProgress({ plan, onClose }: { plan: ActionPlan; onClose: () => void }) {
-  const [{ results, totals, isDone }, setBatch] = useState(NOT_BEGUN)
+  const [{ results, totals, isDone }, setBatch] = useState(EMPTY_BATCH)
   const [isRunning, setRunning] = useState(true)
   const [failure, setFailure] = useState<ApiFailure | undefined>(undefined)
   const shouldStop = useRef(false)

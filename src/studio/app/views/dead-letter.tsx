@@ -1,6 +1,6 @@
 import type { LetterDetails } from '../../../operations/model.ts'
 import { Remedies } from '../actions/actions.tsx'
-import { errorText } from '../format.ts'
+import { formatError } from '../format.ts'
 import { Breadcrumb, Facts, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
 import { href } from '../route.ts'
@@ -32,7 +32,7 @@ function Details({ letter }: { letter: LetterDetails }) {
       <Headline
         tone={retryRequested ? 'busy' : 'bad'}
         state={retryRequested ? 'Retry requested: waiting for its consumer' : 'Dead letter'}
-        reason={errorText(letter.reason)}
+        reason={formatError(letter.reason)}
       >
         <Facts
           facts={{

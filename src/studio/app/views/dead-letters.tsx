@@ -1,6 +1,6 @@
 import type { Groups, Letter, LetterFilter, LetterGroup } from '../../../operations/model.ts'
 import { Bulk } from '../actions/bulk.tsx'
-import { duration, errorText } from '../format.ts'
+import { duration, formatError } from '../format.ts'
 import { Badge, Heading, Panel, Time } from '../parts/basics.tsx'
 import { ShareBar } from '../parts/charts.tsx'
 import { AGES, Chips, FilterChoice, SearchBox } from '../parts/filters.tsx'
@@ -60,7 +60,7 @@ export function LetterGroups({ groups, hasMore }: Groups<LetterGroup>) {
             title: 'Reason',
             kind: 'text',
             hint: '# replaces numbers and ids',
-            cell: ({ cause }) => errorText(cause),
+            cell: ({ cause }) => formatError(cause),
           },
           { title: 'Topic', cell: ({ topic }) => topic },
           {
@@ -91,7 +91,7 @@ export function LetterTable({ letters, selection }: { letters: readonly Letter[]
           kind: 'text',
           cell: ({ reason, retryRequested }) => (
             <>
-              {retryRequested && <Badge tone="busy">Retry requested</Badge>} {errorText(reason)}
+              {retryRequested && <Badge tone="busy">Retry requested</Badge>} {formatError(reason)}
             </>
           ),
         },

@@ -126,13 +126,13 @@ function Leases({ leases }: { leases: readonly LeaseView[] }) {
   return (
     <>
       {[...new Set(leases.map(({ scope }) => scope))].map((scope) => (
-        <Scope key={scope} scope={scope} leases={leases.filter((lease) => lease.scope === scope)} />
+        <LeaseScope key={scope} scope={scope} leases={leases.filter((lease) => lease.scope === scope)} />
       ))}
     </>
   )
 }
 
-function Scope({ scope, leases }: { scope: string; leases: readonly LeaseView[] }) {
+function LeaseScope({ scope, leases }: { scope: string; leases: readonly LeaseView[] }) {
   return (
     <details class="fold">
       <summary>

@@ -1,6 +1,6 @@
 import type { SagaStory } from '../../../operations/model.ts'
 import { ActionButton, Remedies } from '../actions/actions.tsx'
-import { errorText } from '../format.ts'
+import { formatError } from '../format.ts'
 import { Breadcrumb, Facts, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
 import { href } from '../route.ts'
@@ -101,7 +101,7 @@ function MissingReply({ id }: { id: string }) {
             .map((letter) => (
               <div key={letter.id} class={`notice ${letter.retryRequested ? 'busy' : 'bad'}`}>
                 <p>
-                  <b>A message of this saga on “{letter.topic}” has failed:</b> {errorText(letter.reason)}
+                  <b>A message of this saga on “{letter.topic}” has failed:</b> {formatError(letter.reason)}
                   <small>
                     {letter.retryRequested
                       ? 'Its consumer retries it at the next poll.'

@@ -39,9 +39,9 @@ export const WAITS: Record<SagaWait, string> = {
   step: 'a running step',
 }
 
-type Status = Pick<SagaSummary, 'state' | 'waitsFor'>
+type SagaStatusFields = Pick<SagaSummary, 'state' | 'waitsFor'>
 
-export function statusOf({ state, waitsFor }: Status): { title: string; tone: Tone } {
+export function statusOf({ state, waitsFor }: SagaStatusFields): { title: string; tone: Tone } {
   return state === 'running' && waitsFor === 'retry' ? { title: 'Retrying', tone: 'warn' } : STATES[state]
 }
 
@@ -140,7 +140,7 @@ export function SagaTable({ sagas, selection }: { sagas: readonly SagaSummary[];
   )
 }
 
-function StatusBadge(status: Status) {
+function StatusBadge(status: SagaStatusFields) {
   const { title, tone } = statusOf(status)
   return <Badge tone={tone}>{title}</Badge>
 }
