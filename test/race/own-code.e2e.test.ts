@@ -73,6 +73,14 @@ interface Guarantee {
   /** The change to the SQL that removes the safeguard. */
   readonly without: Alteration
   readonly breaks: RaceAnomaly
+  readonly stopsClock?: boolean
+}
+
+/** Returns a pool whose statements always read the time that `SETUP` stores in `changed_ms`. */
+function withStoppedClock(pool: FreshPool['pool']): FreshPool['pool'] {
+  const stopped = new AlteredPool(pool)
+  stopped.use({ find: /clock_timestamp\(\)/g, put: 'to_timestamp(9000000000)' })
+  return stopped.pool
 }
 
 /** Returns an invariant that holds if the query returns exactly one row. */
@@ -196,6 +204,9 @@ const guarantees: Record<string, Guarantee> = {
     breaks: 'write skew',
   },
   'only one of two owners acquires a lock': {
+    // The second request changes `token`, `behind` and `leftMs` by the time since the first request. That
+    // time is often equal in two runs, so the explorer cannot reliably learn that these values are noise.
+    stopsClock: true,
     tasks: (store) => {
       // Each schedule calls `createLocks` again, because an instance numbers its holders and stores the
       // number in the row.
@@ -227,27 +238,28 @@ const guarantees: Record<string, Guarantee> = {
   },
 }
 
-describe.each(Object.entries(guarantees))('%s', (name, { tasks, invariant, without, breaks }) => {
-  const runSearch = (store: Store) =>
+describe.each(Object.entries(guarantees))('%s', (name, { tasks, invariant, without, breaks, stopsClock }) => {
+  const runSearch = (pool: FreshPool['pool']) =>
     explore(
       race(name, {
         store: db.pool,
         setup: (on) => on.query(SETUP),
-        tasks: tasks(store),
+        tasks: tasks(postgres(stopsClock ? withStoppedClock(pool) : pool)),
         ...(invariant && { invariant }),
       }),
-      { schedules: 300, remedies: false },
+      // On a busy machine, the default time limit could end the search before it is exhaustive.
+      { schedules: 300, seconds: 200, remedies: false },
     )
 
   it('holds in every schedule', async () => {
-    const report = await runSearch(postgres(db.pool))
+    const report = await runSearch(db.pool)
     expect(report.finding && renderReport(report)).toBeUndefined()
-    expect(report.coverage.exhaustive).toBe(true)
+    expect(report.coverage.exhaustive, renderReport(report)).toBe(true)
   })
 
   it('breaks without its safeguard, and the explorer finds the race', async () => {
     altered.use(without)
-    const { finding } = await runSearch(postgres(altered.pool))
+    const { finding } = await runSearch(altered.pool)
     expect(altered.count, `statements that match ${without.find}`).toBeGreaterThan(0)
     expect(finding?.anomaly).toBe(breaks)
   })
