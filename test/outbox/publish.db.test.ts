@@ -172,7 +172,10 @@ describe.each(storeKinds)('publish on %s', (kind) => {
     await using other = await openStore(kind)
     const outbox = createOutbox(other.store)
     const publishing = store.transaction((tx) => outbox.publish(tx, { topic: 'a', payload: 1 }))
-    await expect(publishing).rejects.toMatchObject({ code: 'CONFIG_INVALID', message: /another store/ })
+    await expect(publishing).rejects.toMatchObject({
+      code: 'CONFIG_INVALID',
+      message: expect.stringContaining('belong to different stores'),
+    })
   })
 
   it.each([2n ** 31n, 2n ** 53n])(
