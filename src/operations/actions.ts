@@ -22,11 +22,11 @@ import { type Item, type Targets, targetsOf } from './targets.ts'
 interface ActionSelection {
   readonly request: ActionRequest
   readonly asOfMs: number
-  /** Null if too many items match. Each batch then queries its own items. */
+  /** The selected items, or null if there are too many to store. Each batch then queries its own items. */
   readonly items: readonly Item[] | null
 }
 
-/** The cursor of a plan: the number of claimed items, and the last of them. */
+/** The progress of a bulk action: how many items its batches have claimed, and the last claimed item. */
 interface Progress {
   readonly taken: number
   readonly last?: Item | undefined
@@ -78,7 +78,10 @@ export async function actOnBatch(
 interface CommandOptions {
   readonly actor: string
   readonly dryRun: boolean
-  /** Limits the selection, which is held in memory. Does not apply to dead letters. Default 1,000,000. */
+  /**
+   * The maximum number of selected items, which are all held in memory. This limit does not apply to dead
+   * letters. Default 1,000,000.
+   */
   readonly itemsMax?: number
 }
 
@@ -174,7 +177,7 @@ async function change(
     }
   }
   for (const [id] of items.slice(results.length))
-    results.push({ id, outcome: 'failed', reason: 'not attempted after earlier failures' })
+    results.push({ id, outcome: 'failed', reason: 'not attempted because earlier items failed' })
   return { results, errors }
 }
 
@@ -190,7 +193,7 @@ async function readPlan(store: Store, { id, action }: Pick<ActionPlan, 'id' | 'a
   })
 }
 
-/** Returns false if a concurrent request has claimed the batch. */
+/** Claims the next batch by saving the new progress. Returns false if a concurrent request was first. */
 function claimBatch(
   store: Store,
   id: string,

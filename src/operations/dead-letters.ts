@@ -48,7 +48,7 @@ export async function listLetters(
   return { ...page, items: page.items.map(toLetter) }
 }
 
-/** Returns the oldest dead letters with their payloads, for the command line. Does not redact. */
+/** Returns the oldest dead letters for the command line. Their payloads are included and are not redacted. */
 export async function listWholeLetters(
   reader: BoundedReader,
   filter: LetterFilter,
@@ -85,7 +85,7 @@ export async function scanLetters(
     cause !== undefined && isNarrow && sql`cause = ${cause}`,
     condition,
   )
-  // If the filter does not fix the first column of an index, scan one range for each value of that column.
+  // If the filter has no value for the index's first column, scan one range for each value of that column.
   const column = lead === undefined ? 'source' : 'topic'
   const isIndexed = isNarrow || fields.topic !== undefined || fields[column] !== undefined
   const found = isIndexed ? undefined : await findKeys(reader, { table: 'dead_letter', columns: [column] })
@@ -116,7 +116,8 @@ function stackFramesOnly(stack: string | null): string | null {
 }
 
 /**
- * Parses a PAYLOAD_INVALID message back into its issues. An issue without a path refers to the whole value.
+ * Extracts the validation errors from the message of a PAYLOAD_INVALID error. A validation error without a
+ * path refers to the whole payload.
  */
 function issuesOf(reason: string): LetterDetails['issues'] {
   const issues = [...reason.matchAll(/[:;] (\$[.[].*?): ([^;]+)/g)].map(([, path = '', message = '']) => ({

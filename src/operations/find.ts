@@ -11,7 +11,8 @@ const PAGE = { limit: 20 }
 const SEARCHED_MAX = 1_000
 
 /**
- * Implements the studio's search box. A part that cannot be read adds a note instead of failing the search.
+ * Implements the studio's search box. If some tables cannot be read, the search continues and its result
+ * includes a note about them.
  */
 export async function find(context: Context, search: string): Promise<FoundItems> {
   const notes = new Set<string>()

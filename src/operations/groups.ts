@@ -15,7 +15,10 @@ import { allOf, type BoundedReader, COUNT_MAX, capped } from './reader.ts'
 export interface Grouping<Column extends string> {
   readonly table: string
   readonly columns: readonly Column[]
-  /** The index column after `columns`. Omit it if there is no index: only the first rows are then counted. */
+  /**
+   * The column that follows `columns` in the index. Omit it if the table has no such index. In that case,
+   * only the first rows of the table are counted.
+   */
   readonly order?: string
   /** True if the index exists only on PostgreSQL. */
   readonly isPostgresIndex?: boolean
@@ -23,7 +26,7 @@ export interface Grouping<Column extends string> {
   readonly partial?: Sql
   /** The timestamp column from which `oldestAgeMs` is computed. */
   readonly time: string
-  /** A condition for a second count within each group, which is returned as `Group.marked`. */
+  /** An SQL condition. `Group.marked` reports how many rows of each group satisfy it. */
   readonly isMarked?: (reader: BoundedReader) => Sql
   /** Filters the groups by the value of their first column. */
   readonly includes?: (value: string) => boolean
@@ -88,8 +91,8 @@ async function countGroupsUncached<Column extends string>(
 }
 
 /**
- * Returns the distinct value combinations of `columns`. Each value of a column has its own limit for the next
- * column, so a topic with many failure causes cannot crowd out other topics.
+ * Returns the distinct value combinations of `columns`. The result limit applies separately under each value
+ * of the preceding column. For example, a topic with many failure causes cannot hide other topics.
  */
 export async function findKeys<Column extends string>(
   reader: BoundedReader,
@@ -182,8 +185,8 @@ async function countFirst<Column extends string>(
 }
 
 /**
- * Counts up to `max` rows for each key. The last column uses BETWEEN, because `=` would let the planner drop
- * it from ORDER BY and choose a less selective index.
+ * Counts up to `max` rows for each key. The last column is compared with BETWEEN. With `=`, the planner could
+ * drop that column from ORDER BY and choose a less selective index.
  */
 async function countEach<Column extends string>(
   reader: BoundedReader,

@@ -26,7 +26,8 @@ export async function readLocksAndLeases(context: Context): Promise<LocksAndLeas
 }
 
 /**
- * Returns the held locks, longest held first. More than `LOCKS_MAX` results mean that the list is incomplete.
+ * Returns the held locks, longest held first. If the list has more than `LOCKS_MAX` entries, it might be
+ * incomplete.
  */
 export async function listLocks(context: Context): Promise<HeldLockView[] | null> {
   const ageOf = ({ holders }: LockInfo) => Math.max(...holders.map(({ ageMs }) => ageMs ?? 0))
@@ -39,7 +40,7 @@ export async function showLock(context: Context, name: string): Promise<HeldLock
   return info ? toLockView(info) : null
 }
 
-/** Returns the locks that have matching holders, each with only those holders. */
+/** Returns the locks whose holders match the filter. Holders that do not match are omitted. */
 export async function selectHolders(context: Context, { name, holder, search = '' }: LockFilter) {
   const held =
     (await inLocks(context, async (engine) =>

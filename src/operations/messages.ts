@@ -1,6 +1,6 @@
 /**
- * Lists waiting messages. Their tables have no index for these lists, because it would slow down every
- * publish. A list therefore reads only the first messages (the "head") of each partition.
+ * Lists waiting messages. The message tables have no index for these lists, because another index would slow
+ * down publishing. A list therefore reads only the first messages (the "head") of each partition.
  */
 import { partitionOf } from '../broker/partition.ts'
 import { KEY_LANE } from '../outbox/relay-statements.ts'
@@ -80,7 +80,7 @@ export async function listMessages(
   )
   const notes = [
     isCut &&
-      `Read only the first ${state} messages of each partition, at most ${countMax.toLocaleString('en')} in all.`,
+      `This list covers only the first ${state} messages of each partition, at most ${countMax.toLocaleString('en')} in all.`,
     page.note,
   ]
   return {
@@ -91,7 +91,10 @@ export async function listMessages(
   }
 }
 
-/** Reads one message. Also compares its id, because a store restored from a backup reuses positions. */
+/**
+ * Reads the message at a position in a partition. Also checks the message id, because a database that was
+ * restored from a backup can reuse a position for another message.
+ */
 export async function showMessage(
   reader: BoundedReader,
   [state, source, topic, partition, place, messageId]: MessageAddress,
@@ -129,7 +132,7 @@ function selectOf({ table }: Store, state: MessageState): Sql {
   }
 }
 
-/** Returns a condition and an order for each index range that can contain matches. */
+/** Returns a WHERE condition with an ORDER BY clause for each index range that can match the filter. */
 async function findHeads(reader: BoundedReader, filter: Filter): Promise<Sql[]> {
   const { state, source, topic, key } = filter
   if (state === 'queued') return findCursors(reader, filter)

@@ -74,7 +74,7 @@ export interface Page<Item> {
   readonly next: string | null
   /** The number of matches on all pages together. */
   readonly total: Count
-  /** A sentence to show if only some rows were searched. */
+  /** A notice for the operator if only some rows were searched, otherwise null. */
   readonly note: string | null
   readonly nowMs: number
 }
@@ -88,7 +88,7 @@ export interface Groups<Group> {
 
 /** Application data, such as a payload, after redaction. All application data is returned in this type. */
 export interface Content {
-  /** Usually JSON. Null if the value is withheld. */
+  /** The value as text, usually JSON. Null if the value is too large or was redacted. */
   readonly text: string | null
   readonly withheld: 'too-large' | 'redacted' | null
 }
@@ -110,23 +110,23 @@ export type Redact = (value: unknown, origin: ContentOrigin) => unknown
 
 export interface Now extends DeliveryOverview {
   readonly deadLetters: Groups<LetterGroup> | null
-  /** Only sagas that have not ended. */
+  /** The counts of the sagas that have not ended. */
   readonly sagas: Groups<SagaGroup> | null
   /** The five locks that have been held longest. */
   readonly locks: readonly HeldLockView[] | null
   readonly twoPhase: {
-    /** The number of decisions that some participant has not applied yet. */
+    /** The number of commit or abort decisions that at least one participant has not applied yet. */
     readonly open: number
-    /** Prepared transactions in this database. */
+    /** The number of prepared transactions in this database. */
     readonly prepared: number
     readonly oldestAgeMs: number
   } | null
-  /** Conflicts of the last 24 hours. */
+  /** The number of conflicts between replicas in the last 24 hours. */
   readonly conflicts: Count | null
   readonly warnings: readonly Warning[]
 }
 
-/** Reports work that no process handles. The kind `unreadable` reports a part that could not be read. */
+/** Reports work that no process handles or, if `kind` is `unreadable`, tables that could not be read. */
 export interface Warning {
   readonly kind:
     | 'outbox'
@@ -170,7 +170,7 @@ export interface OutboxView {
   readonly ready: Count
   /** Messages that the broker refused, and later messages with the same key. */
   readonly blocked: Count
-  /** The number of blocked messages that the broker itself refused. */
+  /** The number of messages that the broker refused, without the messages that only wait behind them. */
   readonly failing: number
   readonly delayed: Count
   /** The lag: the age of the oldest ready or blocked message. */
@@ -257,7 +257,7 @@ export interface LetterFilter {
 
 /** Dead letters with the same cause and topic. Groups are sorted by size, largest first. */
 export interface LetterGroup {
-  /** The reason, with `#` in place of numbers and ids. */
+  /** The error message, with each number and id replaced by `#`. */
   readonly cause: string
   readonly topic: string
   readonly count: Count
@@ -329,7 +329,7 @@ export interface SagaSelection {
 export interface SagaGroup {
   readonly name: string
   readonly state: SagaStateName
-  /** Null if the sagas have ended. */
+  /** The event that these sagas wait for, or null if they have ended. */
   readonly waitsFor: SagaWait | null
   readonly count: Count
   readonly oldestAgeMs: number
@@ -350,13 +350,13 @@ export interface SagaSummary {
 }
 
 export interface SagaStory extends SagaSummary {
-  /** The actions that apply now, most useful first. */
+  /** The actions that an operator can take in the saga's current state, most useful first. */
   readonly actions: readonly SagaAction[]
   /** The names of the signals for which the saga waits. */
   readonly awaitedSignals: readonly string[]
   readonly input: Content | null
   readonly output: Content | null
-  /** The last 500 calls, in order. */
+  /** The saga's last 500 calls (steps, sleeps and so on), oldest first. */
   readonly timeline: readonly TimelineEntry[]
   readonly hasEarlierCalls: boolean
   /** The last 100 signals sent to the saga. */
@@ -370,9 +370,14 @@ export interface SagaStory extends SagaSummary {
 }
 
 export interface TimelineEntry {
-  /** The step name with its branches, as in `book/flight/reserve`. Empty for `compensate` and `confirm`. */
+  /**
+   * The step's name, prefixed by the names of its enclosing branches, as in `book/flight/reserve`. Empty if
+   * `kind` is `compensate` or `confirm`.
+   */
   readonly step: string
-  /** `step`, `transaction`, `sleep`, `receive`, `child`, `pivot`, `compensate` and others. */
+  /**
+   * The kind of call, such as `step`, `transaction`, `sleep`, `receive`, `child`, `pivot` or `compensate`.
+   */
   readonly kind: string
   /**
    * `failing`: the call or its undo is being retried, or is stuck.
@@ -455,7 +460,10 @@ export interface UnfinishedTwoPhase {
 
 export interface ReplicaView {
   readonly replica: string
-  /** How far a read can be out of date. Null until this replica has pulled from every peer. */
+  /**
+   * The maximum time by which this replica's data can lag behind its peers. Null until this replica has
+   * pulled changes from every peer.
+   */
   readonly staleMs: number | null
   readonly peers: readonly {
     readonly replica: string
@@ -482,7 +490,7 @@ export interface ConflictSummary {
 }
 
 export interface ConflictDetails extends ConflictSummary {
-  /** `value` is null if the side deleted the record. */
+  /** The conflicting writes. `value` is null if the write deleted the record. */
   readonly sides: readonly { readonly replica: string; readonly at: string; readonly value: Content | null }[]
   /** The values that were kept when the conflict was resolved. */
   readonly values: readonly Content[]
@@ -513,7 +521,9 @@ export type ActionRequest =
       readonly name: string
       readonly payload?: unknown
     }
-  /** Releases only the holders in the plan. A holder that acquired the lock later keeps it. */
+  /**
+   * Releases a lock only from the holders that it had when the action was planned, not from later holders.
+   */
   | { readonly action: 'locks.release'; readonly filter: ActionTarget<LockFilter> }
   | {
       readonly action: 'two-phase.recover'
@@ -523,7 +533,7 @@ export type ActionRequest =
 export type ActionName = ActionRequest['action']
 
 interface Actor {
-  /** The name for the audit log, at most 200 characters. */
+  /** The operator's name for the audit log, at most 200 characters. */
   readonly actor: string
 }
 
@@ -533,7 +543,7 @@ export interface ActionPlan {
   readonly count: Count
   /** The ids of the first ten items. */
   readonly sample: readonly string[]
-  /** A sentence to show if the plan does not cover all matches. */
+  /** A notice for the operator if the plan does not cover all matching items, otherwise null. */
   readonly note: string | null
 }
 

@@ -24,7 +24,10 @@ export async function findSagas(
   })
 }
 
-/** Replies to a saga's messages are stored as signals with this prefix. Operators must not forge them. */
+/**
+ * Returns whether the signal name is reserved for replies to a saga's messages. Operators must not send such
+ * signals.
+ */
 export function isReply(signalName: string): boolean {
   return signalName.startsWith('reply:')
 }

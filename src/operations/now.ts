@@ -27,7 +27,10 @@ const FINDERS: Readonly<Record<string, readonly ((reader: BoundedReader) => Prom
   saga: [withoutRunner],
 }
 
-/** Reads the overview part by part, to use only one connection. An unreadable part becomes a warning. */
+/**
+ * Reads the overview. The queries run one after another, so that they need only one connection. If some
+ * tables cannot be read, the overview includes a warning about them.
+ */
 export async function readNow(context: Context): Promise<Now> {
   const warnings: Warning[] = []
   const unreadable = (subject: string) => (error: unknown) => {
@@ -36,7 +39,7 @@ export async function readNow(context: Context): Promise<Now> {
       kind: 'unreadable',
       level: 'warning',
       subject,
-      found: `could not read the part "${subject}": ${error.message}`,
+      found: `could not read the tables of "${subject}": ${error.message}`,
       advice: 'run "holdfast doctor"',
     })
     return null

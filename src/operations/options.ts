@@ -7,7 +7,7 @@ import type { Redact } from './model.ts'
 export interface OperationsOptions {
   /** Removes secrets from application data before it is shown or searched. */
   readonly redact?: Redact | undefined
-  /** The result of `createLocks`, if you use another lock engine. Default: the locks in the store. */
+  /** The result of `createLocks`. Set this if your locks are not kept in the store's own tables. */
   readonly locks?: Locks | undefined
   /** The participants of two-phase commits, named as in `createTwoPhase`. Recovery needs them. */
   readonly participants?: Readonly<Record<string, Store>> | undefined

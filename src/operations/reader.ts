@@ -19,7 +19,10 @@ export interface BoundedReader {
 export interface Context extends OperationsOptions {
   readonly store: Store
   readonly statementTimeoutMs: number
-  /** Runs `work` in a read-only transaction with a time limit. Returns null if `part` was never migrated. */
+  /**
+   * Runs `work` in a read-only transaction with a time limit. Returns null if the tables of `part` (such as
+   * `outbox`) are not installed.
+   */
   read<T>(part: string, work: (reader: BoundedReader) => Promise<T>): Promise<T | null>
 }
 
@@ -59,8 +62,8 @@ export function createContext(
 
 /**
  * Sets the statement timeout and forces plain index scans on PostgreSQL. During an incident, table statistics
- * are often out of date, and other plans may read the whole table despite a LIMIT. SQLite has no statement
- * timeout, so only the row limits protect it.
+ * are often out of date, and other query plans might read the whole table despite a LIMIT. SQLite has no
+ * statement timeout, so its queries are bounded only by their row limits.
  */
 function settings({ dialect }: Store, timeoutMs: number): Sql {
   if (dialect.name !== 'postgres') return sql``

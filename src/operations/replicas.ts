@@ -42,7 +42,7 @@ export async function pageConflicts(
     time: 'at_ms',
     ranges: [matchingConflicts(filter)],
   }
-  // Read only the start of the decision's JSON, which contains its kind. The rest may be large.
+  // The JSON in the column `decision` can be large. Read only its start, which contains the field `kind`.
   const page = await readPage<
     PositionedRow & Record<'collection' | 'record_key' | 'policy' | 'head', string>
   >(reader, scan, sql`collection, record_key, policy, substr(decision, 1, 20) as head`, request)

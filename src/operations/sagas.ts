@@ -60,8 +60,9 @@ export async function groupSagas(reader: BoundedReader, grouping = ALL): Promise
 }
 
 /**
- * Splits a group of sagas in memory into `step` and `retry`. A saga stays in memory during a short back-off,
- * so only its journal shows that a call is failing.
+ * Splits the count of sagas that runners have in memory into two groups: running a step (`step`) and waiting
+ * for a retry (`retry`). A saga stays in memory during a short retry delay, so only its journal shows the
+ * difference.
  */
 async function splitInMemory(
   { store, nowMs, countMax }: BoundedReader,
@@ -190,8 +191,8 @@ export async function scanSagas(
 }
 
 /**
- * Returns SQL for the reason as the operator sees it. Errors are stored as JSON, and a search of the raw JSON
- * would also match field names and hidden fields.
+ * Returns SQL that selects a saga's error text as the operator sees it. Errors are stored as JSON, and a
+ * search of the raw JSON would also match field names and hidden fields.
  */
 function shownReason({ store }: BoundedReader): Sql {
   const messageOf = (error: Sql) =>
@@ -203,7 +204,10 @@ function shownReason({ store }: BoundedReader): Sql {
     else reason end`
 }
 
-/** Returns one index range for each matching `standing` and name, or undefined if there are too many. */
+/**
+ * Returns one index range for each combination of saga name and `standing` (the state and the awaited event)
+ * that matches the filter. Returns undefined if there are too many combinations.
+ */
 async function findRanges(
   reader: BoundedReader,
   { name, state, waitsFor }: SagaSelection,

@@ -18,7 +18,8 @@ export interface Scan {
   /** One SQL condition per index range. The ranges must not overlap. */
   readonly ranges: readonly Sql[]
   /**
-   * The index column before `time`, and its value. ORDER BY includes it, to make the planner use that index.
+   * The column that precedes `time` in the index, and the value to select. ORDER BY includes this column, so
+   * that the planner uses that index.
    */
   readonly lead?: { readonly column: string; readonly value: string } | undefined
   readonly untilMs?: number | undefined
@@ -28,7 +29,7 @@ export interface Scan {
 
 interface TextSearch {
   readonly text: string
-  /** Columns or expressions that do not need `redact`. */
+  /** The columns or expressions that are searched without redaction. */
   readonly plain: readonly (string | Sql)[]
   /** The kind of application data to search, which is also the name of its column. */
   readonly kind: ContentOrigin['kind']
@@ -46,7 +47,7 @@ export interface PositionedRow {
   readonly at_ms: unknown
 }
 
-/** Limits the terms of a UNION. SQLite allows at most 500, and each term adds planning time. */
+/** The maximum number of SELECTs in one UNION. SQLite allows 500, and each SELECT adds planning time. */
 export const RANGES_MAX = 200
 const SEARCH_BYTES_MAX = 16 * 1024 * 1024
 
@@ -91,8 +92,9 @@ async function countScan(reader: BoundedReader, scan: Scan) {
 }
 
 /**
- * Searches the first `countMax` rows, and returns a scan of the matches. If `redact` is set, the search runs
- * in this process on the redacted text. Neither its result nor its duration can then reveal a secret.
+ * Searches the first `countMax` rows, and returns a `Scan` that selects the matching rows. If `redact` is
+ * set, the search runs in this process on the redacted text, so that an operator cannot guess a secret from
+ * the results or the response time.
  */
 export async function applySearch(
   reader: BoundedReader,

@@ -32,12 +32,12 @@ interface DeadLetterCount {
 interface RetriedGroup {
   /** The consumer group, as `inbox/<group>`. */
   readonly scope: string
-  /** Messages whose handler was started more than once. */
+  /** The number of messages whose handler was started more than once. */
   readonly messages: number
   readonly attemptsMax: number
 }
 
-/** Messages that a consumer has set aside because a message with their key has failed. */
+/** Messages that wait in the inbox because they, or earlier messages with the same key, have failed. */
 interface ParkedMessages {
   /** The consumer group, as `inbox/<group>`. */
   readonly scope: string

@@ -28,9 +28,12 @@ import { applySearch, type PageRequest, type PositionedRow, readRows, type Scan 
 import { readTransactions, recoverTransaction } from './two-phase.ts'
 
 /**
- * An item in a plan. `seen` records its state at the time of the count, so that `change` can skip an item
- * that has changed since. It contains the failure time of a dead letter, the incarnation of a saga, or the
- * holders of a lock. For a two-phase transaction it contains the name of the log.
+ * An item that a bulk action has selected. `seen` records the item's state when the action was planned, so
+ * that `change` can skip an item that has changed since. `seen` contains:
+ * - for a dead letter, the time of the failure
+ * - for a saga, its incarnation, which distinguishes it from a later saga with the same id
+ * - for a lock, its holders
+ * - for a two-phase transaction, the name of its decision log
  */
 export type Item = readonly [id: string, seen: string]
 
@@ -38,11 +41,11 @@ export interface Targets {
   /** The number of items per call of `change`, and per batch. */
   readonly sizes: { readonly change: number; readonly batch: number }
   /**
-   * True if `select` can fetch further pages later without including items that began to match after the
-   * count. `seen` must then be the time at which the item began to match.
+   * True if `select` can fetch more pages later and still return only items that matched when the action was
+   * planned. Each item's `seen` value must then be the time at which the item began to match.
    */
   readonly canContinue?: boolean
-  /** Returns the items to which the action applied at `asOfMs`, oldest first. */
+  /** Returns the items that were eligible for the action at the time `asOfMs`, oldest first. */
   select(page: PageRequest, asOfMs: number): Promise<{ items: Item[]; note: string | null }>
   change(items: readonly Item[]): Promise<ItemResult[]>
 }
@@ -69,7 +72,8 @@ function letters(context: Context, verb: 'retry' | 'purge', filter: LetterFilter
     sizes: { change: 500, batch: 500 },
     canContinue: true,
     async select(page, asOfMs) {
-      // A selection by id has no time limit, so it also finds dead letters with a timestamp in the future.
+      // If ids are given, do not add an age filter. It would hide dead letters with a timestamp in the
+      // future.
       const bounded = filter.ids === undefined ? { ...filter, olderThanMs: filter.olderThanMs ?? 0 } : filter
       const { rows, note } = await selectRows(
         context,
@@ -116,8 +120,8 @@ function sagas(context: Context, request: SagaRequest): Targets {
   const filter = fieldsOf<SagaSelection>(request.filter)
   const states = SAGA_STATES[request.action]
   const isPurge = request.action === 'sagas.purge'
-  // The action must skip a saga that has since become stuck on another step. The end of `reason` contains the
-  // position of the step, so it is included in `seen`.
+  // The action must skip a saga that became stuck on a different step after the action was planned. To detect
+  // this, remember the end of `reason`, which contains the step's position.
   const stuckOn = states.every((state) => state === 'stuck')
     ? sql`substr(reason, ${store.dialect.greatest}(1, length(reason) - 300))`
     : sql`null`
@@ -191,7 +195,7 @@ function locks(context: Context, filter: LockFilter): Targets {
         return items.map(([id]) => ({
           id,
           outcome: 'unknown',
-          reason: 'could not release all of its holders',
+          reason: 'could not remove all holders of the lock',
         }))
       }
       return resultsOf(items, released)
@@ -242,6 +246,6 @@ function resultsOf(items: readonly Item[], changed: readonly string[]): ItemResu
   return items.map(([id]) =>
     done.has(id)
       ? { id, outcome: 'done', reason: null }
-      : { id, outcome: 'skipped', reason: 'it has changed or was deleted since the count' },
+      : { id, outcome: 'skipped', reason: 'the item has changed or was deleted since the action was planned' },
   )
 }

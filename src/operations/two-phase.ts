@@ -10,7 +10,7 @@ import type { BoundedReader, Context } from './reader.ts'
 export interface TwoPhaseStatus {
   /** The `name` given to createTwoPhase. */
   readonly log: string
-  /** The number of decisions that are not yet recorded as applied by every participant. */
+  /** The number of commit or abort decisions that at least one participant might not have applied yet. */
   readonly open: number
   readonly oldestAgeMs: number
 }
@@ -44,8 +44,8 @@ export async function readPrepared({ prepared }: Store): Promise<PreparedStatus>
 const SHOWN_MAX = 1_000
 
 /**
- * Lists unfinished transactions. Queries the participants before it opens its own transaction, so that a slow
- * participant cannot keep that transaction open.
+ * Lists unfinished two-phase transactions. The participants are queried before the local read transaction
+ * begins, so that a slow participant cannot keep the read transaction open.
  */
 export async function readTransactions(context: Context): Promise<TwoPhaseView | null> {
   const { shares, unreachable } = await findPreparedBranches(context)
@@ -53,7 +53,10 @@ export async function readTransactions(context: Context): Promise<TwoPhaseView |
   return transactions && { transactions, unreachable, canRecover: context.participants !== undefined }
 }
 
-/** Returns the prepared transactions of all logs. If `participants` is not set, it queries only the store. */
+/**
+ * Returns the prepared transactions of all coordinators. If `participants` is not set, searches only the
+ * store's own database.
+ */
 export async function findPreparedBranches({
   store,
   participants,
@@ -85,8 +88,9 @@ export interface BranchWithDecision extends Pick<PreparedBranch, 'id' | 'partici
 }
 
 /**
- * Returns the decisions and prepared transactions of one log that match the filter. `known` maps ids to
- * decisions. It includes the decisions of the prepared transactions, even if they are marked as finished.
+ * Returns the decisions and prepared transactions of one decision log that match the filter. In the result,
+ * `known` maps transaction ids to decisions. `known` also includes a decision that is marked as finished if
+ * its transaction is still prepared.
  */
 export async function readLog(
   store: Store,
@@ -149,7 +153,7 @@ async function describeOpen(
         why:
           decision === null
             ? `The coordinator has not decided. Recovery rolls the transaction back once it is ${IN_DOUBT_MS / 1_000} seconds old.`
-            : `The decision is to ${decision}, and not every participant is known to have carried it out.`,
+            : `The decision is to ${decision}, but some participants might not have applied it yet.`,
       })
     }
   }
@@ -167,10 +171,10 @@ export async function recoverTransaction(
     return {
       id,
       outcome: 'skipped',
-      reason: `its coordinator may still decide; retry in ${IN_DOUBT_MS / 1_000} seconds`,
+      reason: `the coordinator might still commit or abort this transaction; retry in ${IN_DOUBT_MS / 1_000} seconds`,
     }
   const left = [...new Set([...pending.map(({ participant }) => participant), ...unreachable])]
   return left.length === 0
     ? { id, outcome: 'done', reason: null }
-    : { id, outcome: 'unknown', reason: `could not finish the transaction at ${left.join(', ')}` }
+    : { id, outcome: 'unknown', reason: `could not finish the transaction on these participants: ${left.join(', ')}` }
 }

@@ -10,7 +10,7 @@ import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } 
 
 /** Waiting work that no process handles, or a consumer group whose topic has never had a message. */
 export interface Unattended {
-  /** A stable name for scripts. */
+  /** The kind of problem. These values do not change between releases, so scripts can rely on them. */
   readonly kind: 'outbox' | 'group' | 'parked' | 'topic' | 'empty-topic' | 'retry' | 'two-phase'
   /** A `note` describes a situation that may be intended. */
   readonly level: 'note' | 'warning'
@@ -23,8 +23,8 @@ export interface Unattended {
 }
 
 /**
- * Finds all unattended work except sagas. A message is unattended if no process holds the lease of its
- * partition. This also finds partitions for which no worker is configured.
+ * Finds waiting work that no process handles, except sagas. A message is reported if no process holds the
+ * lease of its partition. This includes partitions for which no worker is configured.
  */
 export async function readUnattended(store: Store): Promise<Unattended[]> {
   const found: Unattended[] = []
@@ -157,7 +157,7 @@ export function judgeTopics(topics: readonly Topic[]): Unattended[] {
       found: `the group "${group}" reads the topic "${topic.topic}", in which nothing has ever been published`,
       advice:
         published === undefined
-          ? 'this is normal before the first message; otherwise compare the name with that of the publisher'
+          ? 'this is normal before the first message; otherwise check that the publisher uses the same topic name'
           : `there are messages in the topic "${published.topic}": correct the name that is misspelled`,
       oldestAgeMs: undefined,
     }))
@@ -173,8 +173,8 @@ const REQUESTED: Grouping<'source' | 'topic'> = {
 }
 
 /**
- * Finds dead letters whose retry was requested, but whose consumer is not running. This affects only inboxes,
- * because a retry moves the dead letters of an outbox immediately.
+ * Finds dead letters whose retry was requested, but whose consumer is not running. This affects only inboxes:
+ * retrying a dead letter of an outbox immediately moves it back into the outbox.
  */
 export async function findUnattendedRetries(reader: BoundedReader): Promise<Unattended[]> {
   const { groups } = await countGroups(reader, REQUESTED)
@@ -190,8 +190,9 @@ export async function findUnattendedRetries(reader: BoundedReader): Promise<Unat
 }
 
 /**
- * A coordinator finishes its transactions within seconds. Recovery holds no lease, so old transactions are
- * the only sign that recovery is not running.
+ * The age at which an unfinished two-phase transaction causes a warning. A coordinator normally finishes
+ * within seconds. The recovery worker holds no lease, so old transactions are the only sign that it is not
+ * running.
  */
 const OLD_TWO_PHASE_MS = 60_000
 
@@ -222,7 +223,8 @@ function toWaiting<Column extends string>({ key, count, oldestAgeMs }: Group<Col
 }
 
 /**
- * Returns the groups whose lease has no holder. If `leaseOf` returns no name, any lease in the scope counts.
+ * Returns the groups whose lease has no holder. If `leaseOf` returns only a scope, the group is returned if
+ * no lease in that scope has a holder.
  */
 export async function withoutHolder<G extends { readonly key: unknown }>(
   { store, nowMs }: BoundedReader,

@@ -7,7 +7,8 @@ export function isStore(store: unknown): Check {
 const STORE = 'a store created by postgres(pool) or sqlite({ open })'
 
 /**
- * Checks that the argument is a transaction. Testing for `query` is not enough, because a store has it too.
+ * Checks that the argument is a transaction. Testing for a `query` method is not enough, because a store also
+ * has that method.
  */
 export function isTransaction(tx: unknown): Check {
   const given = tx as { query?: unknown; store?: unknown } | null | undefined

@@ -8,7 +8,7 @@ import { runTransaction } from './run-transaction.ts'
 import type { Store, TransactionOptions } from './store.ts'
 
 /**
- * Runs one statement that commits by itself.
+ * Runs one statement in autocommit mode: the statement is its own transaction.
  * @throws COMMIT_UNKNOWN if the statement was sent but no reply arrived
  */
 export async function autocommit<T>(

@@ -4,7 +4,10 @@ import { within } from '../core/timer.ts'
 
 const reason = 'the server did not reply in time'
 
-/** Like `within`, but rejects with STORE_UNAVAILABLE. The request continues, so its outcome is unknown. */
+/**
+ * Waits up to `ms` for the promise, then rejects with STORE_UNAVAILABLE. The timeout does not cancel the
+ * request, so its outcome is unknown.
+ */
 export function awaitReply<T>(ms: number, promise: Promise<T>): Promise<T> {
   return within(
     systemClock,

@@ -15,16 +15,16 @@ import type { Store } from './store.ts'
 import { SyncScope } from './sync-scope.ts'
 import type { AnyTransaction, SyncTransaction, Transaction } from './transaction.ts'
 
-/** The property of a store that holds its engine. */
+/** The key of the property in which a store keeps its engine (the database adapter). */
 export const ENGINE = Symbol('engine')
 
 interface CallOptions {
-  /** The name of the function, for errors. */
+  /** The name of the public function, as shown in error messages. */
   readonly subject: string
   readonly store: Store | StoreNeed
-  /** The call runs application code, which may use the same transaction. */
+  /** True if the function runs a callback of the application, which may use the same transaction. */
   readonly hasCallback?: boolean
-  /** The call only queues its write until COMMIT, if Holdfast owns the transaction. */
+  /** True if the function queues its write until COMMIT when it runs in a transaction that Holdfast began. */
   readonly queues?: boolean
 }
 
@@ -58,7 +58,7 @@ export function callIn<T>(
   return owner.track(loan.hasSavepoint && !options.queues ? joined : () => body(owner), true)
 }
 
-/** `callIn` for a function that also works in a synchronous transaction. */
+/** Like `callIn`, but `steps` is a generator, so it can also run in a synchronous SQLite transaction. */
 export function stepsIn<T>(
   given: AnyTransaction,
   options: CallOptions,
@@ -68,7 +68,8 @@ export function stepsIn<T>(
 }
 
 /**
- * Runs `wake` after the COMMIT. In a library's transaction it may also run if the writes were rolled back.
+ * Calls `wake` after the transaction commits. If a database library began the transaction, `wake` might also
+ * be called after a rollback.
  */
 export function wakeAfter(tx: Transaction | SyncTransaction, wake: () => void): void {
   if (tx instanceof JoinedScope || tx instanceof SyncScope) {
@@ -79,7 +80,10 @@ export function wakeAfter(tx: Transaction | SyncTransaction, wake: () => void): 
   } else if (!tx.joined) tx.afterCommit(wake)
 }
 
-/** @throws CONFIG_INVALID; UNSUPPORTED */
+/**
+ * Returns the database library's transaction that `given` represents.
+ * @throws CONFIG_INVALID if `given` is not an open transaction; UNSUPPORTED if its driver is unknown
+ */
 export function requireTransaction(subject: string, given: unknown): DetectedTransaction {
   const found = findTransaction(given)
   if (found !== undefined) return found
@@ -90,12 +94,15 @@ function unknownTransaction(subject: string, given: unknown): HoldfastError<'CON
   return new HoldfastError('CONFIG_INVALID', {
     subject,
     problems: [
-      `the first argument must be the transaction that Holdfast, pg, Kysely, Drizzle, TypeORM, Knex, MikroORM, Sequelize, Prisma or an SQLite driver has open, got ${show(given)}`,
+      `the first argument must be an open transaction of Holdfast, pg, Kysely, Drizzle, TypeORM, Knex, MikroORM, Sequelize, Prisma or an SQLite driver, got ${show(given)}`,
     ],
   })
 }
 
-/** The store of each running call that has a callback. Calls made inside the callback use the same store. */
+/**
+ * Maps a library's transaction to its store while Holdfast runs an application callback in that transaction.
+ * Holdfast functions that the callback calls then use the same store.
+ */
 const enclosing = new WeakMap<object, Store>()
 
 export function joinIn<T>(

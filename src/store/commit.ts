@@ -23,7 +23,7 @@ import { ROLLBACK_TIMEOUT_MS, type StoreContext } from './open-transaction.ts'
 interface CommitOptions {
   /** A statement to send in the same round trip as COMMIT. */
   readonly last: Statement | undefined
-  /** The transaction is one autocommit statement. */
+  /** True if the transaction consists of one autocommit statement. */
   readonly alone: boolean
   readonly deadline: Deadline
   /** The id of the witness row, if the transaction writes one. */
@@ -32,7 +32,10 @@ interface CommitOptions {
 
 type KnownOutcome = 'applied' | 'not-applied'
 
-/** Always releases the session. @throws COMMIT_UNKNOWN, or the error that prevented the commit */
+/**
+ * Commits the transaction. Releases the session even if the commit fails.
+ * @throws COMMIT_UNKNOWN, or the error that prevented the commit
+ */
 export async function commitTransaction(
   context: StoreContext,
   session: Session,

@@ -28,11 +28,12 @@ export interface StoreOptions {
   readonly schema?: string | undefined
   readonly clock?: Clock | undefined
   /**
-   * How long witness rows are kept, in milliseconds. `resolve` must be called within half of this time. Old
-   * rows are deleted after later transactions with `witness: true`. Default 604,800,000 (7 days).
+   * How long witness rows (which record that a transaction committed) are kept, in milliseconds. Call
+   * `store.resolve` within half of this time. Later transactions with `witness: true` trigger the deletion of
+   * old rows. Default 604,800,000 (7 days).
    */
   readonly witnessWindowMs?: number | undefined
-  /** Receives a warning if old witnesses cannot be deleted. Default: the console. */
+  /** Receives a warning if old rows cannot be deleted from the witness table. Default: the console. */
   readonly log?: Logger | undefined
 }
 
@@ -165,6 +166,6 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
 
   function textOf(statement: Sql | string): string {
     if (typeof statement === 'string') return statement
-    return statement instanceof Sql ? compileSql(statement, engine.dialect).text : '' // rejected later
+    return statement instanceof Sql ? compileSql(statement, engine.dialect).text : '' // `compileSql` throws later
   }
 }

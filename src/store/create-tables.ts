@@ -7,7 +7,10 @@ interface TableSyntax {
   readonly bigint: string
   /** The suffix for a table that is read by primary key, in key order. */
   readonly clustered: string
-  /** The suffix for a table with frequent updates. On PostgreSQL it leaves room for heap-only tuples. */
+  /**
+   * The suffix for a table with frequent updates. On PostgreSQL it leaves free space in each page, which
+   * makes updates cheaper (heap-only tuples).
+   */
   readonly updated: string
 }
 

@@ -4,7 +4,10 @@ import { armLazily, cancelLazyArming } from '../core/lazy-timers.ts'
 export interface Expiry {
   readonly fired: boolean
   readonly reason: unknown
-  /** Adds a listener and returns a function that removes it. It is not called if `fired` is already true. */
+  /**
+   * Adds a listener and returns a function that removes it. The listener is never called if `fired` is
+   * already true.
+   */
   whenFired(listener: () => void): () => void
 }
 
@@ -33,7 +36,7 @@ export class Deadline implements Expiry {
   #fired = false
   #reason: unknown
   #controller: AbortController | undefined
-  /** Rejects the promise of the latest `race` call. */
+  /** Rejects the promise that `this.race()` returned most recently. */
   #stop: ((reason: unknown) => void) | undefined
   #listeners: Set<() => void> | undefined
   readonly #ms: number

@@ -44,7 +44,10 @@ export interface InsertColumn {
   readonly type: 'text' | 'integer' | 'bigint'
 }
 
-/** The features and SQL syntax of one database. Prefer adding a member here to testing `name`. */
+/**
+ * The features and SQL syntax of one database. If databases differ, add a member to this interface instead of
+ * checking `dialect.name`.
+ */
 export interface Dialect {
   readonly name: DialectName
   quoteName(name: string): string
@@ -118,8 +121,8 @@ export interface Dialect {
   /** The suffix that locks the selected rows until the transaction ends. Empty if `singleWriter` is true. */
   forUpdate(options?: { skipLocked?: boolean }): Sql
   /**
-   * The suffix that blocks deletes and key changes of the selected rows, but allows other updates. It keeps
-   * a lease's epoch from changing. Empty if `singleWriter` is true.
+   * The SELECT suffix that blocks deletes and key changes of the selected rows, but allows other updates.
+   * Holdfast uses it to keep other processes from taking over a lease. Empty if `singleWriter` is true.
    */
   readonly forKeyShare: Sql
 
@@ -130,9 +133,9 @@ export interface Dialect {
   readonly lockIds: ((ids: readonly bigint[]) => Sql) | undefined
 
   /**
-   * An expression that makes the current transaction commit durably, even if the connection has a weaker
-   * setting. It keeps a stronger setting. Ignore its value. SQL NULL if durability cannot be set per
-   * transaction.
+   * An SQL expression whose side effect makes the current transaction commit durably, even if the connection
+   * is configured otherwise. It never lowers the durability. If the database cannot set durability per
+   * transaction, the expression is just NULL.
    */
   readonly forceDurableCommit: Sql
   /**

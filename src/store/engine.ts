@@ -32,9 +32,9 @@ export interface Engine {
 export interface BeginOptions {
   readonly isolation: Isolation | undefined
   readonly readOnly: boolean
-  /** One statement is the whole transaction, so BEGIN and COMMIT may be left out. */
+  /** True if the transaction consists of one statement. The adapter can then omit BEGIN and COMMIT. */
   readonly alone: boolean
-  /** The transaction takes priority over waiting transactions that are not urgent. */
+  /** If true, the transaction takes priority over waiting transactions that are not urgent. */
   readonly urgent: boolean
   /** The transaction's deadline. It also ends the wait for a connection or for the write lock. */
   readonly deadline: Deadline
@@ -49,12 +49,12 @@ export interface Statement {
 
 export interface StatementResult {
   readonly rows: Row[]
-  /** Rows inserted, updated or deleted. */
+  /** The number of rows that the statement inserted, updated or deleted. */
   readonly changes: number
 }
 
 export interface Statements {
-  /** Translates the driver's errors to HoldfastError. */
+  /** Runs one statement. Translates the driver's errors to HoldfastError. */
   run(statement: Statement): Promise<StatementResult>
   lockRows(request: RowLockRequest): Promise<Row[]>
 }
@@ -66,11 +66,14 @@ export interface SyncStatements {
 /** Registers one Holdfast call, such as `publish`, as part of a library's transaction. */
 export interface Membership extends Partial<SyncStatements> {
   readonly statements: Statements
-  /** Reports that the call continues asynchronously. The transaction must not commit without it. */
+  /** Reports that the call continues asynchronously. The transaction must not commit until the call ends. */
   hold(promise: StatementPromise<unknown>): void
   /** Reports that the call has succeeded, or has thrown synchronously. */
   leave(): void
-  /** Makes COMMIT fail even if the application catches the call's error. Asynchronous drivers only. */
+  /**
+   * Makes COMMIT fail even if the application catches the call's error. This method exists only for
+   * asynchronous drivers.
+   */
   doom?(cause: unknown): void
   afterCommit(hook: () => void): void
 }
@@ -93,7 +96,7 @@ export interface Session extends Statements {
   rollback(): Promise<void>
   /** Returns the object for `tx.client`. */
   lend?(loan: Loan): object
-  /** The translated error of the last statement of `tx.client`, if it has failed. */
+  /** If the last statement sent through `tx.client` failed, this is its error as a HoldfastError. */
   readonly lentFailure?: unknown
   /**
    * Prepares the transaction for two-phase commit under the name `gid`, which needs no escaping. Returns

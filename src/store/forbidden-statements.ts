@@ -1,21 +1,28 @@
+/**
+ * Rejects BEGIN, COMMIT and ROLLBACK in the application's SQL. This file sends nothing to the database.
+ * Holdfast sends its own BEGIN in `postgres/postgres-session.ts` and `sqlite/sqlite-session.ts`.
+ */
 import { HoldfastError } from '../core/errors.ts'
 import type { DialectName } from './dialect.ts'
 import { stripQuoted } from './strip-quoted.ts'
 
-/** Excludes savepoint commands and COMMIT PREPARED, because they do not end the current transaction. */
+/**
+ * Matches a statement that begins or ends a transaction. Does not match savepoint commands or COMMIT
+ * PREPARED, because they do not end the current transaction.
+ */
 const CONTROL =
   /^\s*(begin|start\s+transaction|prepare\s+transaction|(?:commit|end|abort|rollback)(?!(?:\s+(?:work|transaction))?\s+to\b|\s+prepared\b))\b/i
 
 /** Matches a text that starts with a comment or an empty statement, both of which the databases skip. */
 const SKIPPED = /^\s*(?:--|\/\*|;)/
 
-/** Matches a definition whose body may contain semicolons and END. */
+/** Matches CREATE TRIGGER, FUNCTION or PROCEDURE, whose body can contain semicolons and END. */
 const WITH_BODY = /^\s*create\b.*\b(?:trigger|function|procedure)\b/is
 
 /**
- * Rejects an application's statement that would begin or end a transaction. After a manual ROLLBACK,
- * Holdfast's COMMIT could still succeed, and the transaction would be reported as applied. Also finds such a
- * statement after a comment or another statement.
+ * Throws if the application's SQL would begin or end a transaction, even if that command follows a comment or
+ * another statement. If the application could send ROLLBACK, Holdfast's COMMIT might still succeed, and
+ * Holdfast would wrongly report the transaction as applied.
  *
  * On SQLite, also rejects a text with several statements, because drivers silently run only the first.
  * @throws UNSUPPORTED

@@ -10,7 +10,7 @@ import type { JoinedTransaction } from './transaction.ts'
 export class JoinedScope extends Scope implements JoinedTransaction {
   readonly joined = true
   readonly membership: Membership
-  /** Whether writes should be queued and sent as a batch. That helps only in an asynchronous callback. */
+  /** True if writes are queued and sent as a batch. Batching is only useful in an asynchronous callback. */
   readonly batches: boolean
   #never: AbortSignal | undefined
 
@@ -29,20 +29,20 @@ export class JoinedScope extends Scope implements JoinedTransaction {
     this.membership.doom?.(cause)
   }
 
-  /** Returns undefined, and runs nothing, if the driver is asynchronous. */
+  /** Runs the statement synchronously. If the driver is asynchronous, runs nothing and returns undefined. */
   tryRunSync(statement: Sql): StatementResult | undefined {
     this.assertOpen()
     return this.membership.runSync?.(toStatement(this.store, statement, undefined))
   }
 
-  /** Not part of the public type. It exists so that JavaScript callers get a helpful error. */
+  /** Always throws. The public type omits this method, but JavaScript callers need a helpful error. */
   transaction(): never {
     throw new HoldfastError('UNSUPPORTED', {
       reason: 'a joined transaction does not support tx.transaction; use a savepoint of your library',
     })
   }
 
-  /** Not part of the public type. It exists so that JavaScript callers get a helpful error. */
+  /** Always throws. The public type omits this method, but JavaScript callers need a helpful error. */
   afterCommit(): never {
     throw new HoldfastError('UNSUPPORTED', {
       reason:
@@ -51,7 +51,8 @@ export class JoinedScope extends Scope implements JoinedTransaction {
   }
 
   /**
-   * Never aborts. Each transaction has its own signal, because listeners would accumulate on a shared one.
+   * A signal that never aborts. Each transaction has its own signal, because listeners would accumulate on a
+   * shared signal.
    */
   get signal(): AbortSignal {
     this.#never ??= new AbortController().signal

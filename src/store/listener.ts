@@ -38,7 +38,7 @@ const CHECK_EVERY_MS = 15_000
 /** The timeout for connecting, for LISTEN and for each health check. */
 const REPLY_TIMEOUT_MS = 5_000
 
-/** NOTIFY rejects longer channel names, and LISTEN truncates them. */
+/** The maximum length of a channel name. NOTIFY rejects longer names, and LISTEN truncates them. */
 const CHANNEL_BYTES_MAX = 63
 
 /** Returns the notification channel for `name` in one of Holdfast's tables. Long names are hashed. */
@@ -73,7 +73,7 @@ export class NotificationListener {
     await this.#running
   }
 
-  /** Never rejects. */
+  /** Listens until the listener is stopped, and reconnects after each failure. Never rejects. */
   async #run(): Promise<void> {
     const { clock, onBroken } = this.#options
     const { signal } = this.#halt

@@ -3,11 +3,12 @@ import { refuseTransactionControl } from './forbidden-statements.ts'
 import { type Control, controlOf } from './libraries/control.ts'
 import type { OwnScope } from './own-scope.ts'
 
-/** Maps each `tx.client` to its loan. */
+/** Maps each `tx.client` to the `Loan` that connects it to its Holdfast transaction. */
 export const loans = new WeakMap<object, Loan>()
 
 /**
- * After an error with this reason, `store.transaction` retries and sends BEGIN before it runs the callback.
+ * The error reason if `tx.client` is used before SQLite's write lock is acquired. `store.transaction`
+ * recognizes this reason and retries. The retry sends BEGIN before it runs the callback.
  */
 export const NOT_BEGUN =
   'tx.client needs the write lock of SQLite; await a statement first, such as tx.query("select 1")'
@@ -23,13 +24,16 @@ interface Savepoint {
   readonly discard: () => void
 }
 
-/** Lends a Holdfast transaction to a library through `tx.client`. Library transactions become savepoints. */
+/**
+ * Lets a database library run statements in a Holdfast transaction through `tx.client`. If the library begins
+ * its own transaction, that transaction becomes a savepoint.
+ */
 export class Loan {
   readonly owner: OwnScope
-  /** The library has sent BEGIN, and neither COMMIT nor ROLLBACK since. */
+  /** True if the library has sent BEGIN and has not yet sent COMMIT or ROLLBACK. */
   hasBegun = false
   #hasOwnSavepoints = false
-  /** Outermost first. */
+  /** The open savepoints, outermost first. */
   readonly #savepoints: Savepoint[] = []
   /** The savepoints that the last RELEASE removed. They are restored if that RELEASE fails. */
   #released: Savepoint[] = []
@@ -43,8 +47,9 @@ export class Loan {
   }
 
   /**
-   * Returns the text that replaces BEGIN, COMMIT or ROLLBACK, or undefined for other statements. @throws
-   * UNSUPPORTED
+   * Translates the library's BEGIN, COMMIT or ROLLBACK to savepoint commands. Returns undefined for other
+   * statements.
+   * @throws UNSUPPORTED if a savepoint cannot replace the statement
    */
   replace(text: string): string | undefined {
     const control = controlOf(text, this.owner.store.dialect.name)
@@ -59,7 +64,7 @@ export class Loan {
     if (!PLAIN.test(text) || this.hasBegun === (kind === 'begin')) {
       const error = new HoldfastError('UNSUPPORTED', {
         reason:
-          'a transaction on tx.client is a savepoint: it needs its own BEGIN, cannot have options, and cannot overlap with another one',
+          'a transaction on tx.client is a savepoint, so it must start with BEGIN, cannot have options, and cannot overlap with another transaction on that client',
       })
       this.owner.doom(error)
       throw error

@@ -26,7 +26,7 @@ export function refuseLockOnlyStatement(text: string, dialect: DialectName): voi
 export function noTransactionToLockIn(): HoldfastError<'UNSUPPORTED'> {
   return new HoldfastError('UNSUPPORTED', {
     reason:
-      'a lock lasts as long as its transaction, but no transaction is open, so it would end before the next ' +
+      'a lock lasts as long as its transaction, but no transaction is open, so the lock would end before the next ' +
       'statement; lock inside store.transaction((tx) => tx.lockRows(…))',
   })
 }

@@ -42,7 +42,7 @@ export function lockRequest(table: string, where: Where, options: LockRowsOption
     (typeof table === 'string' && table !== '') || 'the table must be a non-empty string',
     where instanceof Sql ||
       Object.keys(where ?? {}).length > 0 ||
-      'where is empty; to lock every row, pass sql`true`',
+      'the argument "where" is empty; to lock every row, pass sql`true`',
     where instanceof Sql || undefinedColumns(where ?? {}),
   )
   const { strength, wait, orderBy, limit } = resolveOptions('lockRows', Options, options)
@@ -59,5 +59,5 @@ export function lockRequest(table: string, where: Where, options: LockRowsOption
 
 function undefinedColumns(where: Readonly<Record<string, unknown>>): true | string {
   const columns = Object.keys(where).filter((column) => where[column] === undefined)
-  return columns.length === 0 || `where has no value for ${columns.join(', ')}; write null for "is null"`
+  return columns.length === 0 || `the argument "where" has no value for ${columns.join(', ')}; write null for "is null"`
 }

@@ -1,3 +1,9 @@
+/**
+ * To add a column, append a migration with a new revision to the `tables.ts` of the part that owns the table,
+ * for example `src/outbox/tables.ts`. See docs/contributing/migrations.md for all steps.
+ *
+ * This file runs those migrations and checks which revision a database has.
+ */
 import * as v from 'valibot'
 import { type Check, checkArguments, hasMethods, isCount, isList, isName, show } from '../core/arguments.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
@@ -18,7 +24,7 @@ import type { Transaction } from './transaction.ts'
 export interface TableSet {
   readonly capability: string
   readonly migrations: readonly Migration[]
-  /** Sets that are installed with this one. */
+  /** Other table sets that `migrate` installs together with this set. */
   readonly needs?: readonly TableSet[]
 }
 
@@ -32,9 +38,9 @@ export interface Migration {
 }
 
 export interface MigrationNames {
-  /** Quoted and qualified: `"audit"."holdfast_outbox"`. */
+  /** Returns the quoted table name with its schema, such as `"audit"."holdfast_outbox"`. */
   table(name: string): string
-  /** Quoted, never qualified: PostgreSQL puts an index into the schema of its table. */
+  /** Returns the quoted index name without a schema. PostgreSQL always uses the schema of the table. */
   index(name: string): string
 }
 
@@ -78,7 +84,8 @@ export async function migrate(
       }
       return steps
     },
-    // At a higher level, the snapshot would be older than the lock and miss the previous holder's migration.
+    // At a higher isolation level, the snapshot would be taken before the schema lock is acquired. This
+    // transaction would then not see a migration that another process committed during the wait.
     { isolation: 'read-committed', ...(signal && { signal }) },
   )
 }
@@ -118,7 +125,7 @@ export function planMigration(
     index: (name) => store.dialect.quoteName(store.tableName(name)),
   }
   const { name } = store.dialect
-  if (name === 'mysql') throw new HoldfastError('UNSUPPORTED', { reason: 'MariaDB has no migrations' })
+  if (name === 'mysql') throw new HoldfastError('UNSUPPORTED', { reason: 'Holdfast has no migrations for MySQL' })
   return set.migrations
     .filter((m) => m.revision > found)
     .map((m) => ({ capability: set.capability, revision: m.revision, statements: m.statements[name](names) }))
@@ -152,7 +159,10 @@ export async function diffMigrations(store: Store, sets: readonly TableSet[]): P
   return statements
 }
 
-/** Returns SQL without parameters that brings `set` from revision `found` to the newest and records it. */
+/**
+ * Returns the statements that migrate `set` from revision `found` to the newest revision and update the
+ * revision table. The statements have no parameters.
+ */
 function upgradeStatements(store: Store, set: TableSet, found: number): string[] {
   const { revision, readableFrom } = newest(set)
   if (found >= revision) return []

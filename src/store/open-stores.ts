@@ -4,7 +4,10 @@ import { poolOfStore } from './pool-of.ts'
 import { compileSql } from './sql.ts'
 import type { Store } from './store.ts'
 
-/** The property of a store that a function depends on. Stores that share it are interchangeable. */
+/**
+ * The aspect of a store that a function depends on. If all open stores are equal in that aspect, the function
+ * can use any of them.
+ */
 export type StoreNeed = 'dialect' | 'tables' | 'database'
 
 const open = new Set<WeakRef<Store>>()
@@ -32,7 +35,7 @@ export function onlyStore(subject: string, dialect: DialectName, need: StoreNeed
     problems: [
       first === undefined
         ? `this process has no open ${dialect} store; create one first`
-        : 'this process has several stores; name one with store.join(transaction, (tx) => …), and pass that tx',
+        : 'this process has several stores; choose one with store.join(transaction, (tx) => …), and pass that tx',
     ],
   })
 }

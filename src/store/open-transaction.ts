@@ -20,7 +20,7 @@ export const ROLLBACK_TIMEOUT_MS = 2_000
 export interface StoreContext {
   readonly store: Store
   readonly engine: Engine
-  /** Called after each commit that wrote a witness. */
+  /** Called after each commit of a transaction that used `witness: true`. */
   readonly witnessed: () => void
 }
 
@@ -34,7 +34,7 @@ interface UncommittedTransaction<T> {
 interface OpenOptions {
   readonly mode: Pick<TransactionOptions, 'isolation' | 'readOnly' | 'urgent'>
   readonly attempt: number
-  /** One statement is the whole transaction. */
+  /** True if the transaction consists of one statement. */
   readonly alone?: boolean
   readonly deadline: Deadline
 }
@@ -87,8 +87,9 @@ async function rollBackAndRelease(session: Session, scope: OwnScope, first: unkn
 }
 
 /**
- * Cancels a running statement first, because ROLLBACK would wait for it while the locks remain held. Repeats
- * the cancel request, because it has no effect if it reaches the server before the statement does.
+ * Rolls back the transaction. If a statement is running, cancels it first, because ROLLBACK would have to
+ * wait for that statement. The cancel request is repeated, because the server ignores a request that arrives
+ * before the statement.
  */
 async function rollBack(session: Session, scope: OwnScope): Promise<void> {
   if (!scope.busy) return awaitReply(ROLLBACK_TIMEOUT_MS, session.rollback())

@@ -110,7 +110,10 @@ export class OwnScope extends Scope implements OwnTransaction {
     this.hooks.push(hook)
   }
 
-  /** If the rollback fails, dooms the whole transaction: later statements might run outside a transaction. */
+  /**
+   * Rolls back to the savepoint. If that fails, the whole transaction is marked as failed, because later
+   * statements might otherwise run outside a transaction.
+   */
   async #rollBackTo(savepoint: string, inner: OwnScope): Promise<void> {
     try {
       if (inner.busy) await this.#session.cancel()

@@ -43,7 +43,10 @@ export function preparedTransactions(context: StoreContext, prepared: PreparedEn
   }
 }
 
-/** Runs `work` once and prepares the transaction. It may be prepared even after an error: look up `gid`. */
+/**
+ * Runs `work` once and prepares the transaction. Even if this function throws, the transaction might be
+ * prepared. To find out, search the prepared transactions for `gid`.
+ */
 async function runPrepared<T>(
   context: StoreContext,
   gid: string,
@@ -136,7 +139,8 @@ function preparedWork<T>({
     kept,
     async commit({ decided = false } = {}) {
       const ended = await end('commit')
-      // An absent transaction may have been rolled back, so its hooks run only if the decision was to commit.
+      // If the prepared transaction no longer exists, another process might have rolled it back. In that
+      // case, run the hooks only if the coordinator decided to commit.
       if (ended === 'done' || decided) await runHooks(scope, result)
       return ended
     },

@@ -68,7 +68,7 @@ export interface PreparedTransactions {
 }
 
 export interface EndOptions {
-  /** Default 30,000. */
+  /** The time limit for the call, in milliseconds. Default 30,000. */
   readonly timeoutMs?: number
   readonly signal?: AbortSignal
 }
@@ -80,7 +80,10 @@ export interface PreparedEngine {
   obstacles(signal: AbortSignal): Promise<string[]>
 }
 
-/** The name is inserted into SQL text, so only characters that need no escaping are allowed. */
+/**
+ * Returns whether `gid` is a valid name for a prepared transaction. The name is inserted into SQL text, so
+ * only characters that need no escaping are allowed.
+ */
 export function isGid(gid: unknown): boolean {
   return typeof gid === 'string' && /^[\w:.-]{1,199}$/.test(gid)
 }

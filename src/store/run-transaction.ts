@@ -43,7 +43,7 @@ export function runTransaction<T>(
   alone = false,
 ): Promise<T> {
   if (!channels.transaction.hasSubscribers) return runAttempts(context, work, given, alone)
-  // The options are not checked yet.
+  // `given` has not been validated yet, so it might be null.
   const call = {
     dialect: context.engine.dialect.name,
     isolation: given?.isolation,

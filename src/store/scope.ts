@@ -29,7 +29,7 @@ export abstract class Scope implements TransactionBase {
   #state: State = 'open'
   readonly #inFlight = new Set<StatementPromise<unknown>>()
   readonly #failed: StatementPromise<unknown>[] = []
-  /** Public functions in flight, such as `publish` with an asynchronous schema. */
+  /** The unfinished calls of public functions, such as a `publish` that is still validating its payload. */
   #calls: Set<StatementPromise<unknown>> | undefined
   /** The items queued by `beforeCommit`. Created on first use, because most transactions queue nothing. */
   #flushes: Map<Flush<unknown>, unknown[]> | undefined
@@ -90,7 +90,7 @@ export abstract class Scope implements TransactionBase {
     return held
   }
 
-  /** True if nothing is in flight, has failed or is queued. */
+  /** True if the transaction has no running statement or call, no failure, and no queued write. */
   get isFinished(): boolean {
     return this.#isSettled && this.#flushes === undefined && this.#state !== 'doomed'
   }
@@ -108,8 +108,8 @@ export abstract class Scope implements TransactionBase {
   }
 
   /**
-   * Waits for statements that were not awaited, then runs all queued functions, which may queue more. Returns
-   * the last statement, which the caller runs or sends together with COMMIT.
+   * Waits for statements that were not awaited, then runs the `beforeCommit` functions until none is left.
+   * Returns the last statement without running it, so that the caller can send it together with COMMIT.
    */
   async flush(): Promise<Statement | undefined> {
     if (!this.#isSettled) await this.settleInFlight()
@@ -159,9 +159,9 @@ export abstract class Scope implements TransactionBase {
   }
 
   /**
-   * Marks the start of a library's savepoint. The returned function discards all items queued since the mark.
-   * That function dooms the transaction if a call ran only partly inside the savepoint, because the rollback
-   * could then undo the wrong writes.
+   * Marks the start of a library's savepoint, and returns a function to call if the savepoint rolls back.
+   * That function discards the `beforeCommit` items queued since the mark. If a Holdfast call ran only partly
+   * inside the savepoint, the whole transaction fails, because the rollback could undo the wrong writes.
    */
   mark(): () => void {
     const lengths = new Map([...(this.#flushes ?? [])].map(([flush, items]) => [flush, items.length]))
@@ -172,7 +172,7 @@ export abstract class Scope implements TransactionBase {
         if (items.length === 0) this.#flushes?.delete(flush)
       }
       if (calls.length === (this.#calls?.size ?? 0) && calls.every((call) => this.#calls?.has(call))) return
-      const reason = 'a call overlapped a transaction on tx.client that rolled back; await the call'
+      const reason = 'a Holdfast call ran partly inside a transaction on tx.client, and that transaction rolled back; await the call'
       this.doom(new HoldfastError('TRANSACTION_STATE', { reason }))
     }
   }
@@ -192,11 +192,14 @@ export abstract class Scope implements TransactionBase {
     this.assertComplete()
   }
 
-  /** Throws if a pending call fails. The callback has already returned, so it cannot handle the error. */
+  /**
+   * Waits for Holdfast calls that were not awaited, and throws if one fails. The transaction's callback has
+   * already returned, so it cannot handle the error.
+   */
   async #settleCalls(): Promise<void> {
     if (!this.#calls?.size) return
     for (const call of [...this.#calls]) await call
-    // A function that was not awaited may follow its first call with a second one.
+    // Wait one turn of the event loop: application code that was not awaited might start another call.
     await new Promise(setImmediate)
   }
 
@@ -222,7 +225,8 @@ export abstract class Scope implements TransactionBase {
   }
 
   /**
-   * Sends and tracks a statement. Errors before sending count as failures too, unless the scope has ended.
+   * Sends a statement and tracks it until it finishes. If `send` throws, the statement also counts as failed.
+   * After the transaction has ended, this method only returns a rejected promise.
    */
   #start<A, B>(send: () => Promise<A>, pick: (answer: A) => B): Promise<B> {
     let sent: Promise<A>
@@ -243,7 +247,7 @@ export abstract class Scope implements TransactionBase {
           this.#inFlight.delete(held)
           this.#failed.push(held)
           held.failure = { error }
-          void held.settled() // no unhandled rejection: the transaction reports it
+          void held.settled() // avoids an unhandled rejection; the transaction reports the error
           reject(error)
         },
       )

@@ -43,8 +43,8 @@ export type SqlPart =
 export type SqlValue = string | number | bigint | boolean | null | Uint8Array | Date | readonly SqlValue[]
 
 /**
- * Builds a statement: `${value}` becomes a parameter, `${sql.ident('t')}` a quoted name, `${fragment}` is
- * spliced in.
+ * Builds a statement. `${value}` becomes a parameter, `${sql.ident('t')}` becomes a quoted name, and a nested
+ * `sql` fragment is inserted as SQL.
  */
 export function sql(strings: TemplateStringsArray, ...holes: readonly (SqlValue | Sql)[]): Sql {
   return new Sql({ strings, holes })

@@ -47,7 +47,7 @@ export class StatementPromise<T> extends Promise<T> {
 
 const results = new WeakMap<object, unknown>()
 
-/** Returns the promise of a call that has finished synchronously. An enclosing call need not wait for it. */
+/** Wraps the result of a synchronous call in a promise. `unwrap` can read the result without awaiting. */
 export function finished<T>(result: T): Promise<T> {
   const promise = Promise.resolve(result)
   results.set(promise, result)

@@ -26,12 +26,15 @@ export interface TransactionOptions {
   /** The maximum number of retries after a serialization failure, a deadlock or a busy file. Default 10. */
   readonly retries?: number | undefined
   readonly signal?: AbortSignal | undefined
-  /** Writes a witness row in the transaction, so that `resolve` can find the outcome after COMMIT_UNKNOWN. */
+  /**
+   * If true, the transaction also inserts a marker row, called a witness. After COMMIT_UNKNOWN,
+   * `store.resolve` uses that row to find out whether the transaction committed.
+   */
   readonly witness?: boolean | undefined
   /**
-   * For short transactions that others wait for, such as releasing a lock or renewing a lease. If the
-   * PostgreSQL pool is full, they share one extra connection outside the pool. On SQLite, they go before
-   * other writers.
+   * Set this for short transactions that other work waits for, such as releasing a lock or renewing a lease.
+   * If the PostgreSQL pool is full, urgent transactions share one extra connection outside the pool. On
+   * SQLite, they run before other waiting writers.
    */
   readonly urgent?: boolean | undefined
 }
@@ -94,18 +97,19 @@ export interface Store extends AsyncDisposable {
   lockRows(...lock: Parameters<TransactionBase['lockRows']>): Promise<never>
 
   /**
-   * Runs `work` in the open transaction of your own library, which commits it. Most functions take that
-   * transaction directly. Use `join` for `tx.query` and `tx.lockRows`, or to name the store if the process
-   * has several.
+   * Runs `work` in a transaction that your database library has opened and will commit. Most Holdfast
+   * functions accept that transaction directly. You need `join` only to use `tx.query` and `tx.lockRows`, or
+   * to choose the store if the process has several stores.
    * @throws CONFIG_INVALID if the handle belongs to an unknown library or has no open transaction
    */
   join<T>(handle: unknown, work: (tx: JoinedTransaction) => Promise<T>): Promise<T>
 
-  /** `join` for synchronous SQLite transactions. */
+  /** Like `join`, but for synchronous SQLite transactions. */
   joinSync<T>(handle: unknown, work: (tx: SyncTransaction) => T): T
 
   /**
-   * Returns the outcome of a transaction that threw COMMIT_UNKNOWN. After `not-applied`, it can never commit.
+   * Returns the outcome of a transaction that threw COMMIT_UNKNOWN. The result is final: if it is
+   * `not-applied`, the transaction cannot commit later.
    * @throws CONFIG_INVALID if the transaction did not use `witness: true`
    */
   resolve(error: HoldfastError<'COMMIT_UNKNOWN'>): Promise<'applied' | 'not-applied'>

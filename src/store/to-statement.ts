@@ -23,7 +23,10 @@ export function toStatement(
   return checked({ ...compileSql(statement, store.dialect), prepare: true }, store.dialect.name)
 }
 
-/** Rejects undefined, because pg and libsql send it as null. That would match no row or erase a column. */
+/**
+ * Validates the statement. Rejects undefined parameters, because pg and libsql send them as null. An
+ * accidental null would match no row in a WHERE clause, or erase a value in an UPDATE.
+ */
 function checked(statement: Statement, dialect: DialectName): Statement {
   refuseTransactionControl(statement.text, dialect)
   const missing = statement.values.indexOf(undefined as never)

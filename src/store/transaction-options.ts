@@ -21,7 +21,7 @@ interface TransactionLimits {
 export const DEFAULTS: TransactionOptions = {}
 export const READ_ONLY: TransactionOptions = { readOnly: true }
 const DEFAULT_LIMITS: TransactionLimits = { timeoutMs: 30_000, retries: 10 }
-/** For Holdfast's own short statements that others wait for, such as releasing a lock. */
+/** The options for Holdfast's own short statements that other work waits for, such as releasing a lock. */
 export const URGENT = { urgent: true, timeoutMs: 10_000, retries: DEFAULT_LIMITS.retries } as const
 
 const ISOLATION_LEVELS = ['read-committed', 'repeatable-read', 'serializable'] as const
@@ -43,7 +43,10 @@ const Options = v.pipe(
   ),
 )
 
-/** @throws CONFIG_INVALID with all problems */
+/**
+ * Validates the options and applies the defaults.
+ * @throws CONFIG_INVALID, which lists every invalid option
+ */
 export function resolveTransactionOptions(given: TransactionOptions): TransactionLimits {
   if (given === DEFAULTS || given === READ_ONLY) return DEFAULT_LIMITS
   if (given === URGENT) return URGENT

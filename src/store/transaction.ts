@@ -1,3 +1,7 @@
+/**
+ * The types of the `tx` object. `run-transaction.ts` runs transactions. BEGIN is delayed until the first
+ * statement, and is sent in `postgres/postgres-session.ts` or `sqlite/sqlite-session.ts`.
+ */
 import type { LockStrength, LockWait } from './dialect.ts'
 import type { Sql, SqlValue } from './sql.ts'
 import type { Store } from './store.ts'
@@ -8,9 +12,9 @@ export type Row = Record<string, unknown>
 export type Where = Readonly<Record<string, SqlValue>> | Sql
 
 export interface LockRowsOptions {
-  /** Default `update`. */
+  /** The strength of the row lock. Default `update`. */
   readonly strength?: LockStrength | undefined
-  /** Default `block`: waits until the `timeoutMs` of the transaction. */
+  /** The behavior if a row is already locked. The default, `block`, waits until the transaction times out. */
   readonly wait?: LockWait | undefined
   /**
    * The rows are locked in the order of these columns. Transactions that use the same order cannot deadlock.
@@ -44,9 +48,9 @@ export interface TransactionBase {
   lockRows<R extends object = Row>(table: string, where: Where, options?: LockRowsOptions): Promise<R[]>
 
   /**
-   * Queues `item` for `flush`. Just before COMMIT, each `flush` function runs once with all of its items. In
-   * a joined transaction, it runs when the callback ends. A nested transaction that rolls back discards its
-   * items.
+   * Queues `item` for `flush`. Just before COMMIT, each `flush` function runs once with all of its items.
+   * Inside `store.join`, `flush` runs when the callback of `join` ends. If a nested transaction rolls back,
+   * the items that it queued are discarded.
    */
   beforeCommit<Item>(flush: Flush<Item>, item: Item): void
 }
@@ -77,7 +81,10 @@ export interface OwnTransaction extends TransactionBase {
    */
   transaction<T>(work: (tx: OwnTransaction) => Promise<T>): Promise<T>
 
-  /** Runs `hook` after COMMIT, in order of registration. Skips it after a rollback or an unknown outcome. */
+  /**
+   * Runs `hook` after COMMIT. Hooks run in the order in which they were added. They do not run after a
+   * rollback, or if the outcome of COMMIT is unknown.
+   */
   afterCommit(hook: () => void | Promise<void>): void
 }
 
@@ -88,10 +95,7 @@ export interface JoinedTransaction extends TransactionBase {
 
 export type Transaction = OwnTransaction | JoinedTransaction
 
-/**
- * The object that a library passes to the callback of its transaction. Holdfast checks at run time that it is
- * open.
- */
+/** The transaction object of a database library. Holdfast checks at run time that the transaction is open. */
 export type LibraryTransaction =
   | { readonly escapeIdentifier: unknown } // pg
   | { readonly isTransaction: unknown } // Kysely
@@ -107,7 +111,8 @@ export type LibraryTransaction =
 export type AnyTransaction = Transaction | LibraryTransaction
 
 /**
- * The user's own open transaction in a synchronous driver (node:sqlite, better-sqlite3, Drizzle over them).
+ * A transaction that the application opened with a synchronous driver (node:sqlite or better-sqlite3), either
+ * directly or through Drizzle.
  */
 export interface SyncTransaction {
   readonly joined: 'sync'

@@ -8,8 +8,9 @@ const EVERY_MIN_MS = 1_000
 const EVERY_MAX_MS = 600_000
 
 /**
- * Returns a function that the store calls after each commit with a witness, because a store has no background
- * worker. At intervals, the function starts pruning old witnesses and does not wait for the result.
+ * Returns a function that deletes old witness rows in the background, if enough time has passed since the
+ * last deletion. A store has no background worker, so it calls this function after each commit that used
+ * `witness: true`.
  */
 export function witnessPruner(store: Store, windowMs: number, log: Log): () => void {
   const everyMs = Math.min(EVERY_MAX_MS, Math.max(EVERY_MIN_MS, windowMs / 20))

@@ -33,8 +33,9 @@ export const writeWitness: Flush<string> = async (tx, transactionIds) =>
   )
 
 /**
- * If the original transaction has inserted its witness and is still open, this insert waits for it to end. If
- * this insert comes first, the original transaction fails with a duplicate key.
+ * Implements `store.resolve` by trying to insert a `not-applied` witness row. If the original transaction has
+ * inserted its own row and is still open, the insert waits for that transaction to end. If the `not-applied`
+ * row is inserted first, the original transaction fails with a duplicate key.
  */
 export async function resolveWitness(
   store: Store,
@@ -49,7 +50,8 @@ export async function resolveWitness(
       problems: ['the transaction wrote no witness row; run it with { witness: true }'],
     })
   }
-  // Allow only half of the window, because the process that prunes may have a different clock.
+  // Witness rows are deleted after `windowMs`. Rely on them for only half of that time, because the clock of
+  // the deleting process might be ahead.
   if (store.clock.now() - atMs > windowMs / 2) throw new HoldfastError('WITNESS_EXPIRED', { transactionId })
   return store.transaction(async (tx) => {
     const inserted = await tx.execute(

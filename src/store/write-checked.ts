@@ -9,8 +9,8 @@ import type { Transaction } from './transaction.ts'
  * if the caller catches the error.
  *
  * In an asynchronous transaction, a failed check makes the whole transaction roll back. A savepoint would
- * cost two round trips, and its rollback would undo the writes of concurrent calls. A synchronous transaction
- * does use a savepoint: it has neither problem, and Holdfast cannot intercept its COMMIT.
+ * cost two round trips, and its rollback would undo the writes of concurrent calls. In a synchronous
+ * transaction, these problems do not exist and Holdfast cannot prevent the COMMIT, so a savepoint is used.
  */
 export function* writeChecked<Written, T>(
   tx: Transaction,
@@ -36,7 +36,7 @@ export function* writeChecked<Written, T>(
       yield* execute(tx, sql`rollback to holdfast_checked`)
       yield* execute(tx, sql`release holdfast_checked`)
     } catch {
-      // SQLite has rolled back the whole transaction, and the first error has the reason.
+      // SQLite has already rolled back the whole transaction. The original error, thrown below, explains why.
     }
     throw error
   }

@@ -17,7 +17,8 @@ export function checkHost({ host }: Exchange, origins: readonly URL[]): void {
 }
 
 /**
- * Rejects requests from other sites. Checks reads too, because the application's CORS may allow all origins.
+ * Rejects requests from other sites. Read requests are checked too, because the application's CORS settings
+ * might allow all origins.
  */
 export function checkOrigin({ header, host, method }: Exchange, origins: readonly URL[]): void {
   const site = header('sec-fetch-site')
@@ -35,7 +36,8 @@ export function checkOrigin({ header, host, method }: Exchange, origins: readonl
 }
 
 /**
- * Requires a POST with JSON. Forms cannot send JSON, and scripts on other sites need a CORS preflight for it.
+ * Requires a POST request with a JSON body. HTML forms cannot send JSON, and scripts on other sites can send
+ * it only after a CORS preflight.
  */
 export function checkJsonPost({ method, header }: Exchange): void {
   if (method !== 'POST') throw new HttpRefusal(405, 'an action needs POST')

@@ -24,10 +24,16 @@ export const READS = [
   'audit',
 ] as const satisfies readonly (keyof Operations)[]
 
-/** How long the server reuses a result with a capped count. Such a read has visited thousands of rows. */
+/**
+ * How long the server caches a result that has a count such as "10,000+". These results are expensive,
+ * because the query reads thousands of rows.
+ */
 export const LARGE_FRESH_MS = 20_000
 
-/** Returns whether a result contains a count such as "10,000+". Stored text cannot match, because JSON escapes its quotes. */
+/**
+ * Returns whether a result contains a count such as "10,000+". Application data cannot cause a false match,
+ * because quotes inside JSON strings are escaped.
+ */
 export function hasCappedCount(json: string): boolean {
   return json.includes('"isCapped":true')
 }
@@ -58,5 +64,5 @@ export interface StudioAccess {
   readonly allowed: readonly ActionName[]
 }
 
-/** Used by `holdfast studio`: carries the one-time token at login, and the session afterwards. */
+/** The header in which the page sends `holdfast studio` its login token, and later its session secret. */
 export const SESSION_HEADER = 'x-holdfast-session'

@@ -11,7 +11,10 @@ export const READ_LIMITS = {
   sizeMax: 8_000_000,
 }
 
-/** A result stays fresh for this multiple of the time that its read took, so that a slow database is read less often. */
+/**
+ * A result is cached for the duration of its query multiplied by this factor, so that a slow database is
+ * queried less often.
+ */
 const REST_FACTOR = 10
 const FRESH_MAX_MS = 30_000
 
@@ -21,7 +24,7 @@ interface Entry {
   size: number
 }
 
-/** Lets all open pages share each read. It has no timer, so nothing is read while no page asks. */
+/** Caches query results, so that all open browser tabs share them. Queries run only on request. */
 export class SharedReads {
   readonly #clock: Clock
   readonly #entries = new Map<string, Entry>()
@@ -31,7 +34,7 @@ export class SharedReads {
     this.#clock = clock
   }
 
-  /** `read` reports a failure as a reply, which is shared like any other. */
+  /** Returns the cached reply for `key`, or calls `read`. Error replies are cached too. */
   async get(key: string, read: () => Promise<StudioReply>): Promise<StudioReply> {
     const known = this.#entries.get(key)
     if (known !== undefined && known.expiresAtMs > this.#clock.monotonic()) return known.reply
@@ -54,14 +57,16 @@ export class SharedReads {
     return entry.reply
   }
 
-  /** Runs a read within the limit of concurrent reads. Throws synchronously if too many wait. */
+  /** Runs `read` when the concurrency limit allows it. Throws synchronously if too many reads are waiting. */
   inTurn<T>(read: () => Promise<T>): Promise<T> {
     if (this.#turnstile.waiting >= READ_LIMITS.waitingMax)
       throw new HttpRefusal(503, 'too many reads are waiting for the database')
     return this.#turnstile.enter().then((leave) => read().finally(leave))
   }
 
-  /** Also drops reads in flight, which may have begun before an action. */
+  /**
+   * Empties the cache. Also forgets running reads, because their results might predate an operator's action.
+   */
   clear(): void {
     this.#entries.clear()
   }

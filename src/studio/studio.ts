@@ -53,7 +53,7 @@ export function studio<Request = IncomingMessage>(
     const decision: unknown = await authorize(request, action)
     if (!decision) return undefined
     if (typeof decision === 'string') return decision
-    log.warn('studio denied a request; authorize must return the name of the operator to allow it', {
+    log.warn('studio denied a request; authorize must return the name of the operator to allow a request', {
       action,
     })
     return undefined

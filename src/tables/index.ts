@@ -1,3 +1,9 @@
+/**
+ * To add a column, append a migration with a new revision to the `tables.ts` of the part that owns the table,
+ * for example `src/outbox/tables.ts`. See docs/contributing/migrations.md for all steps.
+ *
+ * This file only lists the tables that each part of Holdfast needs.
+ */
 import { queueTables } from '../broker/store-queue/tables.ts'
 import { checkArguments, isList, show } from '../core/arguments.ts'
 import { effectTables } from '../effects/tables.ts'
@@ -35,7 +41,7 @@ export const allTables: readonly TableSet[] = [
 const outbox = [leaseTables, outboxTables, deadLetterTables]
 const inbox = [leaseTables, effectTables, deadLetterTables, inboxTables]
 
-/** The tables that each part reads or writes, including those of the parts that it builds on. */
+/** The tables that each part of Holdfast reads or writes, including the tables of its dependencies. */
 const TABLES_OF = {
   outbox,
   inbox,

@@ -1,6 +1,6 @@
 /**
- * The SQL for a version column. The Python package computes the same values, because both may update one
- * table.
+ * The SQL for a version column. The Python package must compute the same versions, because Python and
+ * TypeScript services can update the same table.
  */
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { compileSql, type Sql, sql } from '../store/sql.ts'
@@ -8,15 +8,15 @@ import { query, type Steps } from '../store/steps.ts'
 import type { Transaction } from '../store/transaction.ts'
 
 export interface VersionColumn {
-  /** `orders` or `shop.orders`. */
+  /** The table's name, with or without a schema: `orders` or `shop.orders`. */
   readonly table: string
   readonly column: string
   readonly kind: 'counter' | 'timestamp'
 }
 
 /**
- * Expressions for one update. The database compares versions, because the text of an instant depends on the
- * time zone.
+ * The SQL expressions for one update. Versions are compared in the database, because the text of a timestamp
+ * depends on the time zone.
  */
 interface VersionSql {
   readonly next: Sql
@@ -35,7 +35,9 @@ interface VersionSql {
 }
 
 /**
- * Builds the expressions. For a PostgreSQL timestamp, first queries the column type. @throws CONFIG_INVALID
+ * Builds the SQL expressions that compare and increase the version. For a timestamp on PostgreSQL, first
+ * queries the column's type.
+ * @throws CONFIG_INVALID if that column is missing or is not a timestamp
  */
 export function* versionSql(
   tx: Transaction,
@@ -55,7 +57,7 @@ export function* versionSql(
     next,
     isExpected: sql`${name} = ${value}`,
     isGreater: sql`${name} > ${value}`,
-    // With whole seconds, a retry would store the same value.
+    // If the column stores only whole seconds, a retry does not help: it would store the same value.
     isOvertaken:
       digits === 0
         ? undefined
@@ -67,7 +69,7 @@ export function* versionSql(
 
 const NUMERIC = sql`numeric`
 
-/** Selects the version as text, or null if its type does not fit the kind. */
+/** Returns SQL that selects the version as text, or NULL if the column's type does not match `kind`. */
 export function versionText(tx: Transaction, { column, kind }: VersionColumn): Sql {
   const name = sql.ident(column)
   if (tx.store.dialect.name === 'sqlite') {
@@ -76,7 +78,7 @@ export function versionText(tx: Transaction, { column, kind }: VersionColumn): S
       : sql`case when typeof(${name}) = 'text' and julianday(${name}) is not null then ${name} end`
   }
   const types = kind === 'counter' ? sql`'{int2,int4,int8,numeric}'` : sql`'{timestamp,timestamptz}'`
-  // COALESCE turns a domain into its base type.
+  // If the column's type was defined with CREATE DOMAIN, COALESCE makes `pg_typeof` return the base type.
   return sql`case when pg_typeof(coalesce(${name}, null)) = any(${types}::regtype[]) then ${name}::text end`
 }
 
@@ -85,8 +87,8 @@ export function tableOf({ table }: VersionColumn): Sql {
 }
 
 /**
- * Runs a statement that uses the column. @throws CONFIG_INVALID if the database rejects it because of that
- * column
+ * Runs a statement that uses the version column.
+ * @throws CONFIG_INVALID if the column does not exist or has the wrong type
  */
 export function* queryColumn<R extends object>(
   tx: Transaction,
@@ -115,7 +117,10 @@ export function invalidColumn(
   return new HoldfastError('CONFIG_INVALID', { subject: 'version', problems }, options)
 }
 
-/** The type is not cached, because a migration or another search path can change it. */
+/**
+ * Reads the type and precision of a timestamp column. The result is not cached, because a migration or a
+ * different search path can change it.
+ */
 function* postgresTimestamp(
   tx: Transaction,
   at: VersionColumn,
@@ -147,7 +152,8 @@ function inSqlite(name: Sql, expected: bigint | string): VersionSql {
   const later = sql`max(strftime(${form}, 'now'), strftime(${form}, ${name}, '+0.001 seconds'))`
   return {
     ...common,
-    // SQLite has no column types. A value that is not an instant stays unchanged, so the update is refused.
+    // SQLite does not enforce column types. If the value is not a timestamp, leave it unchanged. The caller
+    // then rejects the update, because the version did not increase.
     next: sql`case when ${name} glob ${'????-??-??[ T]*'} then coalesce(${later}, ${name}) else ${name} end`,
     isGreater: sql`julianday(${name}) > julianday(${expected})`,
   }

@@ -5,13 +5,13 @@ import type { Version } from './version.ts'
 /** The condition that a request puts on the row's version. */
 export type IfMatch =
   | { readonly kind: 'absent' }
-  /** `*`: any version, but the row must exist. */
+  /** The header is `*`: the row must exist, but can have any version. */
   | { readonly kind: 'any' }
   | { readonly kind: 'tags'; readonly tags: readonly { readonly value: string; readonly weak: boolean }[] }
 
 /**
- * Proxies append the content coding to a tag: `-gzip` (Apache, Caddy), `--gzip` (Jetty). A chain appends
- * several.
+ * A proxy that compresses a response appends a suffix to its ETag: `-gzip` (Apache, Caddy) or `--gzip`
+ * (Jetty). If the response passes through several proxies, the ETag can have several suffixes.
  */
 const CODING_SUFFIX = /(?:(?:--?|;)(?:gzip|br|brotli|deflate|zstd|compress)){1,3}$/i
 
@@ -24,7 +24,7 @@ export function toEtag(version: Version): string {
 /**
  * Parses an `If-Match` or `If-None-Match` header. Removes suffixes such as `-gzip`, which compressing proxies
  * add to tags.
- * @throws PAYLOAD_INVALID if it is neither `*` nor a list of entity tags
+ * @throws PAYLOAD_INVALID if the header is neither `*` nor a list of entity tags
  * @see RFC 9110, 8.8.3, 13.1.1 and 13.1.2
  */
 export function parseIfMatch(header: string | undefined): IfMatch {
@@ -57,8 +57,9 @@ export function parseIfMatch(header: string | undefined): IfMatch {
  * Returns whether the row's version fulfils the condition. Pass undefined if the row does not exist. Returns
  * true if the header is absent, so check for that case yourself and respond with status 428.
  *
- * Weak tags match too, although RFC 9110 prescribes strong comparison for `If-Match`. Compressing proxies
- * weaken every tag, and a version identifies one state of the row in any encoding.
+ * Weak ETags (`W/"42"`) match too, although RFC 9110 requires strong comparison for `If-Match`. This is
+ * necessary because compressing proxies make every ETag weak. It is safe because compression does not change
+ * the row's version.
  */
 export function fulfilsIfMatch(condition: IfMatch, version: Version | undefined): boolean {
   checkArguments(
@@ -85,7 +86,7 @@ function isVersion(version: unknown): Check {
   )
 }
 
-/** Escapes a hyphen that could be mistaken for the beginning of a proxy's suffix. */
+/** Encodes a version for an ETag. Escapes a hyphen that would look like a proxy's suffix, such as `-gzip`. */
 function tagOf(version: Version): string {
   return typeof version === 'bigint'
     ? version.toString()
@@ -93,8 +94,8 @@ function tagOf(version: Version): string {
 }
 
 /**
- * PostgreSQL prints a `timestamptz` in the session's time zone, which can differ between two servers of one
- * service.
+ * Converts a timestamp version to UTC. PostgreSQL prints a `timestamptz` in the session's time zone, so two
+ * servers could otherwise produce different ETags for the same version.
  */
 function inUtc(version: string): string {
   const match = /^(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d)(\.\d+)?([+-]\d\d)(:\d\d)?$/.exec(version)

@@ -22,7 +22,7 @@ import {
 } from './version.ts'
 
 export interface MergeFieldsOptions {
-  /** Returns the value for a column that both sides changed. Default: throw MERGE_CONFLICT. */
+  /** Chooses the value if both updates changed a column differently. Default: throw MERGE_CONFLICT. */
   readonly onConflict?: (
     column: string,
     values: { readonly base: unknown; readonly mine: unknown; readonly theirs: unknown },
@@ -34,8 +34,8 @@ const FieldsOptions = v.object({
 } satisfies EntriesOf<MergeFieldsOptions>)
 
 /**
- * Merges two updates of one row, column by column, against the row that both started from. Keeps changes of
- * different columns, and equal changes of one column.
+ * Merges two updates of one row (`mine` and `theirs`) by comparing each column with the original row
+ * (`base`). The merge succeeds if the updates changed different columns, or set a column to the same value.
  *
  * Returns the columns to write over `theirs`, which may be none. Columns that are missing from `mine` count
  * as unchanged.
@@ -70,7 +70,10 @@ export function mergeFields(
   return Object.fromEntries(changes)
 }
 
-/** Reads the getters of an entity, but not the members that every object inherits, such as `__proto__`. */
+/**
+ * Returns a column's value. Supports the getters of ORM entities, but ignores members that every object
+ * inherits, such as `__proto__`.
+ */
 function fieldOf(row: object, column: string): unknown {
   return column in Object.prototype && !Object.hasOwn(row, column) ? undefined : (row as Row)[column]
 }

@@ -18,7 +18,7 @@ import { equalTo } from '../store/where.ts'
 import { writeChecked } from '../store/write-checked.ts'
 import { invalidColumn, queryColumn, tableOf, type VersionColumn, versionSql, versionText } from './column.ts'
 
-/** A `bigint` for a counter, the database's own text for a timestamp. */
+/** A row's version: a `bigint` for a counter column, or the database's text for a timestamp column. */
 export type Version = bigint | string
 
 export type Key = Readonly<Record<string, SqlValue>>
@@ -30,8 +30,8 @@ export interface VersionOptions {
   /**
    * `counter` (the default): an integer column that grows by one with each update.
    *
-   * `timestamp`: for tables that already have an `updated_at`. `updateVersioned` always stores a later
-   * instant. If another writer stores the same instant again, its update is not detected.
+   * `timestamp`: a column such as an existing `updated_at`. `updateVersioned` always stores a later time. If
+   * other code updates the row without changing the timestamp, that update is not detected.
    */
   readonly kind?: 'counter' | 'timestamp'
 }
@@ -216,7 +216,7 @@ export function checkRow(subject: string, table: string, key: Key): void {
   )
 }
 
-/** The update may have changed columns of the key. */
+/** Returns the row's key after the update, which might have changed key columns. */
 function keyAfter(key: Key, changes: Changes): Key {
   return {
     ...key,

@@ -298,7 +298,7 @@ it('publishSync inserts in the user’s own synchronous transaction, and committ
   )
   await expect(asynchronous).rejects.toMatchObject({ code: 'UNSUPPORTED' })
   const without = (tx?: never) => outbox.publish(tx as never, { topic: 'a', payload: 6 })
-  await expect(without()).rejects.toThrow('the first argument must be the transaction')
+  await expect(without()).rejects.toThrow('the first argument must be an open transaction')
   db.exec('commit')
   db.close()
   outbox.committed()

@@ -6,7 +6,7 @@ export interface Control {
   readonly kind: 'begin' | 'commit' | 'rollback' | 'savepoint' | 'release' | 'rollback-to'
   /** The name of the savepoint. */
   readonly name?: string | undefined
-  /** The text has further statements or AND CHAIN, so it may begin or end another transaction. */
+  /** True if the SQL has more statements or an AND CHAIN clause, which could begin or end a transaction. */
   readonly hasMore?: boolean
 }
 
@@ -28,7 +28,7 @@ const USUAL = new Map<string, Control>(
   ),
 )
 
-/** Returns the first control statement of a text, or undefined if it has none. */
+/** Returns the first statement in `text` that begins or ends a transaction or savepoint, if there is any. */
 export function controlOf(text: unknown, dialect: DialectName): Control | undefined {
   if (typeof text !== 'string' || !CANDIDATE.test(text)) return undefined
   const usual = USUAL.get(text)

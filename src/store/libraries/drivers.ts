@@ -27,14 +27,15 @@ export function ofDriver(library: string, client: Foreign): DetectedTransaction 
     client,
     link() {
       const { gate, direct } = watch(client, 'query', 'postgres')
-      // Older versions of pg have no status. While a statement runs, the status is out of date.
+      // Older versions of pg do not report the transaction status. Newer versions report an outdated status
+      // while a statement is running.
       const status = client.readyForQuery ? client.getTransactionStatus?.() : undefined
       if (status) gate.state = status === 'I' ? 'idle' : 'open'
       return { library, gate, client, isUncertain: gate.state === 'unknown', send: direct }
     },
     revoke() {
-      // The server rolls back, and the pool replaces the connection. A client without a pool cannot be
-      // replaced.
+      // Close the connection: the server then rolls back, and the pool opens a new connection. Leave a client
+      // without a pool open, because nothing would replace it.
       if (typeof client.release === 'function') client.end(() => {})
     },
   }

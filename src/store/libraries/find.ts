@@ -34,7 +34,8 @@ export function findTransaction(handle: Foreign): DetectedTransaction | undefine
 
 function dialectOf(library: string, name: string): DialectName {
   if (/^(?:postgres|pg$)/i.test(name)) return 'postgres'
-  // The store cannot use `sqlite3`, and two copies of SQLite in one process do not see each other's locks.
+  // The npm package `sqlite3` is not supported. The store would need a different driver, and two copies of
+  // SQLite in one process do not see each other's file locks.
   if (name === 'better-sqlite3') return 'sqlite'
   throw unsupportedDriver(library)
 }
@@ -59,7 +60,7 @@ function ofTypeOrm(runner: Foreign): DetectedTransaction {
 function ofSequelize({ id, connection, finished, parent }: Foreign): DetectedTransaction {
   const library = 'Sequelize'
   if (connection === undefined) throw noTransaction(library)
-  // Sequelize counts a transaction as finished while its COMMIT waits at the gate.
+  // Sequelize marks a transaction as finished even while Holdfast is delaying its COMMIT (see gate.ts).
   if (finished && !(connection.uuid === id && watch(connection, 'query', 'postgres').gate.isHolding))
     throw noTransaction(library)
   return parent ? ofSequelize(parent) : ofDriver(library, connection)
@@ -72,7 +73,7 @@ function ofKnex(trx: Foreign): DetectedTransaction {
   const gateOf = ({ client, parentTransaction: parent }: Foreign): CommitGate =>
     watchKnex(client, dialect, parent && gateOf(parent))
   const gate = gateOf(trx)
-  // Knex counts a transaction as completed while its COMMIT waits at the gate.
+  // Knex marks a transaction as completed even while Holdfast is delaying its COMMIT (see gate.ts).
   if (trx.isCompleted() && !gate.isHolding) throw noTransaction(library)
   const send: LibraryLink['send'] = async (statement) => {
     const connection = await trx.client.acquireConnection()
@@ -82,7 +83,10 @@ function ofKnex(trx: Foreign): DetectedTransaction {
   return { dialect, link: () => ({ library, gate, send }) }
 }
 
-/** Each nested transaction of Knex has its own client, which sends its SAVEPOINT. All share one gate. */
+/**
+ * Routes the statements of a Knex client through a `CommitGate`. Knex creates a new client for each nested
+ * transaction, so those clients are routed through the same gate.
+ */
 function watchKnex(client: Foreign, dialect: DialectName, shared: CommitGate | undefined): CommitGate {
   const { gate } = watch(client, '_query', dialect, { at: 1, shared })
   client.transaction = (...given: unknown[]) => {

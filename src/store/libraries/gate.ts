@@ -20,33 +20,36 @@ import { within } from '../../core/timer.ts'
 import type { StatementPromise } from '../statement-promise.ts'
 import type { Control } from './control.ts'
 
-/** Breaks the deadlock that occurs if a call's own callback sends COMMIT, which then waits for that call. */
+/**
+ * The longest time that COMMIT waits for unfinished Holdfast calls. Without a limit, a callback that sends
+ * COMMIT from inside such a call would wait for itself forever.
+ */
 const WAIT_MAX_MS = 30_000
 
 export interface GateCall {
   readonly hasCallback: boolean
-  /** Savepoints that began after the call. */
+  /** The names of the savepoints that were created after this call started. */
   savepoints?: Set<string | undefined>
   promise?: StatementPromise<unknown>
-  /** The application tried to commit before the call had finished, so it has not waited for the result. */
+  /** True if the application sent COMMIT before the call had finished, so it did not await the call. */
   isLate?: boolean
-  /** The call has left a write that must not commit. */
+  /** True if the call has made a write that must not be committed. */
   isDoomed?: boolean
 }
 
 export class CommitGate {
-  /** Whether a transaction is open, according to the control statements seen so far. */
+  /** Whether a transaction is open, according to the BEGIN, COMMIT and ROLLBACK statements seen so far. */
   state: 'unknown' | 'open' | 'idle' = 'unknown'
   /** The number of transactions that have ended. */
   ends = 0
-  /** Calls in flight, and failed calls. */
+  /** The Holdfast calls in this transaction that are still running or have failed. */
   readonly calls = new Set<GateCall>()
   #hooks: (() => void)[] = []
   #held: Promise<unknown> | undefined
   #tail: Promise<unknown> | undefined
   #hasRolledBack = false
 
-  /** True while a statement of the library waits for calls. */
+  /** True while a statement of the library, such as COMMIT, waits for Holdfast calls to finish. */
   get isHolding(): boolean {
     return this.#held !== undefined
   }
@@ -117,7 +120,7 @@ export class CommitGate {
     for (let calls = this.#awaitedBy(control); calls.length > 0; calls = this.#awaitedBy(control)) {
       for (const call of calls) call.isLate ||= control.kind !== 'savepoint'
       await Promise.all(calls.map((call) => call.promise?.settled()))
-      // A function that was not awaited may follow its first call with a second one.
+      // Wait one turn of the event loop: application code that was not awaited might start another call.
       await new Promise(setImmediate)
       if (this.state === 'idle') throw transactionEndedError()
     }
@@ -128,7 +131,7 @@ export class CommitGate {
     send: () => Promise<unknown>,
     rollBack: () => Promise<unknown>,
   ): Promise<unknown> {
-    // SQLite rejects a second ROLLBACK, and that error would hide the reason for the first.
+    // SQLite rejects a second ROLLBACK. Ignore that error, because it would hide the original failure.
     const isRepeated = this.#hasRolledBack && control.kind === 'rollback'
     const hooks = control.kind === 'commit' ? this.#hooks : []
     if (control.kind === 'commit') {
@@ -146,7 +149,7 @@ export class CommitGate {
   async #refuse(error: unknown, rollBack: () => Promise<unknown>): Promise<never> {
     this.#note({ kind: 'rollback' })
     this.#hasRolledBack = true
-    await rollBack().catch(() => {}) // it fails if the transaction has ended already
+    await rollBack().catch(() => {}) // ROLLBACK fails if the transaction has already ended
     throw error
   }
 

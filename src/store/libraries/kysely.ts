@@ -7,7 +7,7 @@ import { type Foreign, watch } from './watch.ts'
 const library = 'Kysely'
 
 interface KyselyLink extends LibraryLink {
-  /** The value of `gate.ends` during the transaction. */
+  /** The value of `gate.ends` while the transaction is open. A different value means that it has ended. */
   readonly ends: number
 }
 
@@ -42,7 +42,8 @@ export function ofKysely(trx: Foreign): DetectedTransaction {
 function requestLink(trx: Foreign, dialect: DialectName): KyselyLink | Promise<KyselyLink> {
   const late = deferred<KyselyLink>()
   links.set(trx, late.promise)
-  // In newer Kysely versions, COMMIT waits for this function, so waiting calls reach the gate before COMMIT.
+  // Newer Kysely versions delay COMMIT until this callback returns. Holdfast calls that wait for the
+  // connection are therefore registered before COMMIT is sent.
   async function arrive(connection: Foreign): Promise<void> {
     const link = linkTo(connection, dialect)
     links.set(trx, link)
@@ -100,7 +101,7 @@ function trackTransactionEnds(example: Foreign): void {
           return await work(trx)
         } finally {
           const link = links.get(trx)
-          if (link instanceof Promise) await link.catch(() => {}) // the waiting calls report the error
+          if (link instanceof Promise) await link.catch(() => {}) // other users of `link` report the error
         }
       })
     } finally {

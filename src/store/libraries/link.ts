@@ -20,19 +20,23 @@ export interface LibraryLink {
   readonly gate: CommitGate
   /** The connection of the driver, if the library exposes it. */
   readonly client?: Foreign
-  /** While the gate's state is unknown, the server must confirm that a transaction is open. */
+  /** If true and `gate.state` is `unknown`, Holdfast asks the server whether a transaction is open. */
   readonly isUncertain?: boolean
   send(statement: DriverStatement): Promise<DriverResult>
 }
 
 /**
- * A library's open transaction. A synchronous SQLite connection has no link, because its COMMIT cannot wait.
+ * A library's open transaction. `link` is undefined for a synchronous SQLite connection, because Holdfast
+ * cannot delay a synchronous COMMIT.
  */
 export interface DetectedTransaction {
   readonly dialect: DialectName
   readonly client?: Foreign
   readonly link?: () => LibraryLink | Promise<LibraryLink>
-  /** Makes the application's further statements fail, if the library would send them after its ROLLBACK. */
+  /**
+   * Makes all later statements of the application in this transaction fail. Some libraries would otherwise
+   * still send them after ROLLBACK.
+   */
   readonly revoke?: () => void
 }
 

@@ -5,7 +5,7 @@ import type { StatementPromise } from '../statement-promise.ts'
 import type { GateCall } from './gate.ts'
 import { type LibraryLink, noTransaction } from './link.ts'
 
-/** Registers one call at the gate of a library's transaction. */
+/** Registers a Holdfast call with a library's transaction, so that COMMIT waits for the call to finish. */
 export function enterGate(
   engine: Engine,
   linking: LibraryLink | Promise<LibraryLink>,
@@ -28,7 +28,8 @@ export function enterGate(
     if (link === undefined) return (entered as Promise<void>).then(() => send(statement))
     const open = link
     const { gate } = open
-    // Queue the probe and the statement together, so that concurrent calls stay in order.
+    // `probe` checks that a transaction is open. Queue that check and the statement together, so that
+    // concurrent calls stay in order.
     const probed =
       open.isUncertain && gate.state === 'unknown' ? gate.send(call, () => probe(open)) : undefined
     if (probed === undefined) return gate.send(call, () => open.send(statement))
@@ -70,8 +71,8 @@ export function enterGate(
 }
 
 /**
- * Checks that a transaction is open: PostgreSQL rejects SAVEPOINT outside a transaction. One check per
- * connection is enough, because the gate sees every later BEGIN.
+ * Checks that a transaction is open by sending SAVEPOINT, which PostgreSQL rejects outside a transaction. One
+ * check per connection is enough, because Holdfast intercepts every later BEGIN.
  */
 async function probe({ gate, send, library }: LibraryLink): Promise<void> {
   if (gate.state !== 'unknown') return

@@ -69,7 +69,7 @@ function nextControl(open: Open, action: 'start' | 'commit' | 'rollback'): Contr
   return { kind: action === 'commit' ? 'release' : 'rollback-to', name: String(open.depth--) }
 }
 
-/** Returns the database's error in the shape that the dialects translate. */
+/** Converts a Prisma error to the shape of a driver's error, so that the adapter can translate it. */
 function toDriverError(error: Foreign): unknown {
   const original = error.meta?.driverAdapterError?.cause
   const code = original?.originalCode ?? error.meta?.code

@@ -8,16 +8,16 @@ export type Foreign = any
 
 interface WatchedMethod {
   readonly gate: CommitGate
-  /** Calls the method without the gate. */
+  /** Calls the original method, bypassing the `CommitGate`. */
   readonly direct: (...given: unknown[]) => Foreign
 }
 
 const watched = new WeakMap<object, WatchedMethod & { readonly wrapper: unknown }>()
 
 /**
- * Wraps `target[method]` so that its statements pass through a gate. The method must return a promise or take
- * a callback as its last argument. The argument at index `at` is the SQL text, or an object with `text` or
- * `sql`.
+ * Wraps `target[method]` so that a `CommitGate` can see and delay its statements. The method must return a
+ * promise or take a callback as its last argument. The argument at index `at` is the SQL text, or an object
+ * with `text` or `sql`.
  */
 export function watch(
   target: Foreign,
@@ -28,10 +28,10 @@ export function watch(
   const known = watched.get(target)
   if (known !== undefined && known.wrapper === target[method]) return known
   const gate = shared ?? known?.gate ?? new CommitGate()
-  // The application has replaced the method, so the gate may have missed statements.
+  // The application has replaced our wrapper, so we might have missed a BEGIN or COMMIT.
   if (known !== undefined) gate.state = 'unknown'
   const own = Object.hasOwn(target, method) ? target[method] : undefined
-  // Reads the prototype each time, because instrumentation may change it later.
+  // Look up the method on every call, because a tracing library might patch the prototype later.
   const direct = (...given: unknown[]) => (own ?? Object.getPrototypeOf(target)[method]).apply(target, given)
 
   function wrapper(...given: Foreign[]): unknown {

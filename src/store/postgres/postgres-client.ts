@@ -20,11 +20,11 @@ export interface PgClientLike {
   query(config: any, values?: any): any
   release(error?: Error | boolean): void
   on(event: 'error', listener: (error: Error) => void): unknown
-  /** 'I' idle, 'T' in a transaction, 'E' in a failed one; absent before pg 8.18. */
+  /** Returns 'I' (idle), 'T' (in a transaction) or 'E' (in a failed transaction). Added in pg 8.18. */
   getTransactionStatus?(): string | null
   /** This field and the following fields identify the connection and the server in a cancel request. */
   readonly processID?: number
-  // biome-ignore lint/suspicious/noExplicitAny: not in pg's types
+  // biome-ignore lint/suspicious/noExplicitAny: pg's types do not declare this field
   readonly secretKey?: any
   readonly host?: string
   readonly port?: number

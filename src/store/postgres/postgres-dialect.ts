@@ -19,7 +19,7 @@ export const postgresDialect: Dialect = {
   singleWriter: false,
   lateral: true,
   writableCte: true,
-  // `extract` would compute with the slower type numeric.
+  // `date_part` is faster than `extract`, which computes with the type `numeric`.
   nowMs: sql.raw("(date_part('epoch', clock_timestamp()) * 1000)::bigint"),
   greatest: sql.raw('greatest'),
 
@@ -63,8 +63,9 @@ export const postgresDialect: Dialect = {
   },
 
   deleteRows(table, where, key, rows) {
-    // The array hides the row count from the planner. With a high count, it would scan the whole table, which
-    // in a queue contains mostly dead rows. LIMIT stops the planner from turning the lookup into a join.
+    // `array(...)` hides the row count from the planner. If the planner expected many rows, it would scan the
+    // whole table, and a queue table contains mostly dead rows. LIMIT stops the planner from turning the
+    // lookup into a join.
     const given = postgresDialect.rowsAs('given', key, rows)
     const same = sql.join(
       key.map((c) => sql`${sql.ident(c.name)} = given.${sql.ident(c.name)}`),
@@ -92,7 +93,10 @@ export const postgresDialect: Dialect = {
   },
 }
 
-/** Formats integer arrays directly. The driver is slower, because it escapes every element. */
+/**
+ * Builds an array parameter. Integer arrays are formatted here, because the driver escapes every element and
+ * is therefore slower.
+ */
 function arrayOf(type: InsertColumn['type'], values: readonly SqlValue[]): Sql {
   const cast = sql.raw(`::${type}[]`)
   if (type === 'text') return sql`${values}${cast}`

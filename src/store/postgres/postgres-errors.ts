@@ -129,7 +129,7 @@ export function translatePostgresError(error: unknown, phase: RequestPhase, pref
     return error
   }
   if (code === '42P01' || code === '3F000') {
-    // Quotes differ with the language of the server's messages.
+    // Accept any quotation marks around the table name, because they depend on the server's language.
     const missing = new RegExp(`[^\\w$]${escapeRegExp(prefix)}(\\w+)[^\\w\\s.]`).exec(error.message)?.[1]
     if (missing !== undefined)
       return new HoldfastError(

@@ -43,7 +43,7 @@ export class LentClient extends EventEmitter {
       return this.#send(replaced).then(
         (result) => (Array.isArray(result) ? result[0] : result),
         (error) => {
-          this.#loan.hasBegun = true // the library's ROLLBACK follows
+          this.#loan.hasBegun = true // the library sends ROLLBACK next
           failed(error)
         },
       )
@@ -69,7 +69,7 @@ export class LentClient extends EventEmitter {
     return this
   }
 
-  /** Does nothing, like `end`: Holdfast owns the connection. */
+  /** `release` and `end` do nothing, because Holdfast owns the connection. */
   release(): void {}
 
   async end(): Promise<void> {}

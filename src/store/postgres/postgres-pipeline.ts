@@ -64,7 +64,10 @@ export function sendTogether(
 function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
   return class PipelinedQuery extends Query {
     readonly [PIPELINED_CONTROL]: PipelinedControl
-    /** Hidden from pg until BEGIN completes, or pg would attribute BEGIN's ParseComplete to this name. */
+    /**
+     * The name of the prepared statement. It is hidden from pg until BEGIN completes. Otherwise pg would take
+     * the ParseComplete reply to BEGIN as proof that this statement is prepared.
+     */
     #name: string | undefined
     /** The command to which the next CommandComplete belongs. */
     #next: 'before' | 'statement' | 'after' = 'statement'

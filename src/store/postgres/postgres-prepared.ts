@@ -8,7 +8,10 @@ import type { UrgentConnections } from './postgres-urgent.ts'
 /** How long proxy detection waits for a second connection. A pool of size 1 never provides one. */
 const SECOND_CONNECTION_MS = 1_000
 
-/** Uses urgent connections, because the whole pool may be waiting for the locks of a prepared transaction. */
+/**
+ * Implements prepared transactions on PostgreSQL. Uses the connections of postgres-urgent.ts, because every
+ * pooled connection might be waiting for a lock that a prepared transaction holds.
+ */
 export function postgresPrepared(
   pool: PgPoolLike,
   urgent: UrgentConnections,
@@ -98,7 +101,7 @@ async function endWhenFree(
   }
 }
 
-/** Ignores transactions of other databases and roles, even if their names have the prefix. */
+/** Lists the prepared transactions of this database and role whose names start with `prefix`. */
 async function listPrepared(client: PgClientLike, prefix: string): Promise<PreparedTransaction[]> {
   const { rows } = (await client.query(
     `select gid, greatest(0, extract(epoch from clock_timestamp() - prepared) * 1000)::float8 as age_ms

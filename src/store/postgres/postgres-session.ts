@@ -22,11 +22,11 @@ import {
  * BEGIN is delayed until the first statement, so a transaction without statements sends nothing:
  * - `#begin` is the usual case. It sends BEGIN and the statement in one round trip.
  * - `#beginAlone` sends BEGIN separately if the first statement comes from `tx.client`.
- * - `commitWith` sends the last queued statement together with COMMIT, and adds BEGIN if it is also the
- *   first.
+ * - `commitWith` sends the last queued statement together with COMMIT. It adds BEGIN if that was not sent
+ * yet.
  *
- * `store.read` and `store.autocommit` send no BEGIN. In a joined transaction, the application's library sends
- * it.
+ * `store.read` and `store.autocommit` do not send BEGIN. If Holdfast joins a transaction, the application's
+ * library has already sent BEGIN.
  */
 export class PostgresSession extends PostgresStatements implements Session {
   readonly #client: PgClientLike
@@ -185,12 +185,15 @@ export class PostgresSession extends PostgresStatements implements Session {
     }
   }
 
-  /** Also marks the connection as stale if a prepared statement is outdated or the server rejects writes. */
+  /**
+   * Translates a driver error. If a prepared statement is outdated or the server rejects writes, also marks
+   * the connection so that it is discarded.
+   */
   protected override translate(error: unknown, phase: RequestPhase): unknown {
     const { code } = error as { code?: string }
     this.#stale ||= code === '0A000'
     if (code === '25006' && !this.#readOnly) {
-      this.#stale = true // even if the application catches or replaces the error
+      this.#stale = true // discard the connection even if the application catches the error
       this.#mayHaveCommitted = false
       return new HoldfastError(
         'STORE_UNAVAILABLE',
@@ -240,7 +243,7 @@ export function healthOf(client: PgClientLike): ConnectionHealth {
   if (health === undefined) {
     const made: ConnectionHealth = { error: undefined }
     client.on('error', (error) => {
-      made.error ??= error // the server's reason arrives first, then the end of the socket
+      made.error ??= error // keep the first error, because it contains the server's reason
     })
     healths.set(client, made)
     health = made

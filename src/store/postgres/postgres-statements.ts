@@ -42,7 +42,8 @@ export class PostgresStatements implements Statements {
   }
 
   /**
-   * Runs as one queue entry, so that the temporary statement timeout cannot affect a concurrent statement.
+   * Locks the rows. No other statement of the transaction can run in between, so the temporary statement
+   * timeout applies only to the locking statement.
    */
   async lockRows(request: RowLockRequest): Promise<Row[]> {
     const { wait } = request
@@ -79,7 +80,7 @@ export class PostgresStatements implements Statements {
       if (!this.#closed || last) return send()
       return Promise.reject(
         new HoldfastError('TRANSACTION_STATE', {
-          reason: 'the transaction was rolled back before this statement',
+          reason: 'the transaction was rolled back before this statement could run',
         }),
       )
     }

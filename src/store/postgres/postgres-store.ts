@@ -71,7 +71,10 @@ class PostgresEngine implements Engine {
   readonly prepared: PreparedEngine
   readonly #pool: PgPoolLike
   readonly #options: StatementOptions
-  /** Limits the transactions that are not urgent. Undefined if no connection is reserved. */
+  /**
+   * Limits the number of concurrent non-urgent transactions, so that one connection stays free for urgent
+   * transactions. Undefined if the pool is too small for that.
+   */
   readonly #permits: PrioritySemaphore | undefined
   readonly #urgent: UrgentConnections
   #closed = false

@@ -1,10 +1,10 @@
 /**
- * Connections for short statements that others wait for, such as releasing a lock or renewing a lease.
+ * Connections for short statements that other work waits for, such as releasing a lock or renewing a lease.
  *
- * Such a statement must not queue at a full pool, because every connection's user may be waiting for it.
- * Holdfast then opens one extra connection outside the pool. The statement uses the extra connection or a
- * pooled one, whichever is free first. With only the extra connection, one blocked statement would delay all
- * renewals.
+ * Such a statement must not wait for a full pool, because all users of the pool might be waiting for that
+ * statement. Holdfast therefore opens one extra connection outside the pool. The statement uses the extra
+ * connection or a pooled connection, whichever is free first. If it always used the extra connection, one
+ * blocked statement would delay all lease renewals.
  *
  * A request to a pool cannot be cancelled. Callers therefore wait in a queue here, and at most one request is
  * pending for the pool and one for the extra connection.
@@ -41,7 +41,7 @@ const IDLE_MS = 10_000
 const RETRY_MS = 250
 const ofPool = new WeakMap<PgPoolLike, UrgentConnections>()
 
-/** Returns the same object for all stores on one pool. */
+/** Returns the source of connections for urgent statements. All stores on one pool share that source. */
 export function urgentConnections(pool: PgPoolLike): UrgentConnections {
   const Pool = classOf(pool)
   if (Pool === undefined) return { connect: () => pool.connect(), close() {} }
@@ -51,8 +51,8 @@ export function urgentConnections(pool: PgPoolLike): UrgentConnections {
 }
 
 /**
- * Returns undefined if the application has replaced `connect`: its code may choose the database, the role or
- * the schema.
+ * Returns the pool's class, which is needed to open the extra connection. Returns undefined if the
+ * application has replaced `pool.connect`, because the replacement might choose the database, role or schema.
  */
 function classOf(pool: PgPoolLike): PoolClass | undefined {
   let base = Object.getPrototypeOf(pool)
@@ -65,7 +65,7 @@ class PoolOrExtraConnection implements UrgentConnections {
   readonly #Pool: PoolClass
   readonly #waiters = new Set<Waiter>()
   readonly #requested = new Set<InspectablePool>()
-  /** A pool of one connection. */
+  /** A second pool, which holds only the extra connection. */
   #extra: InspectablePool | undefined
   #retry: NodeJS.Timeout | undefined
 
@@ -136,7 +136,10 @@ class PoolOrExtraConnection implements UrgentConnections {
     )
   }
 
-  /** Retries a failed request. Waiting for the other pool is not enough, because it may never become free. */
+  /**
+   * Retries a failed connection request after a delay. Waiting only for the other of the two pools is not
+   * enough, because that pool might never have a free connection.
+   */
   #retryLater(): void {
     this.#retry ??= setTimeout(() => {
       this.#retry = undefined
@@ -148,14 +151,15 @@ class PoolOrExtraConnection implements UrgentConnections {
     const pool = this.#pool
     const extra = new this.#Pool({
       ...pool.options,
-      // The client reads the original options, because a copy lacks the hidden password and later changes.
+      // Pass the pool's original options object to the client. A copy would lack the password, which is not
+      // enumerable, and would not reflect later changes.
       Client: pool.Client.bind(undefined, pool.options),
       max: 1,
       min: 0,
       idleTimeoutMillis: IDLE_MS,
       allowExitOnIdle: true,
     })
-    // Applications set the search path or the role in these listeners.
+    // Forward the events to the application's pool, whose listeners might set the search path or the role.
     for (const event of ['connect', 'acquire', 'release', 'remove', 'error'])
       extra.on(event, (...values) => pool.emit(event, ...values))
     return extra

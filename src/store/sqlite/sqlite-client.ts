@@ -6,30 +6,31 @@ export interface SqliteDatabaseLike {
   prepare(text: string): SqliteStatementLike
   exec(text: string): unknown
   close(): unknown
-  /** better-sqlite3 and libsql. */
+  /** True while a transaction is open. Only better-sqlite3 and libsql have this field. */
   readonly inTransaction?: boolean
-  /** node:sqlite, since Node 22.16. */
+  /** True while a transaction is open. Only node:sqlite has this field, since Node 22.16. */
   readonly isTransaction?: boolean
 }
 
 export interface SqliteStatementLike {
   // biome-ignore lint/suspicious/noExplicitAny: the drivers' parameter types differ
   all(...values: any[]): unknown[]
-  // biome-ignore lint/suspicious/noExplicitAny: see above
+  // biome-ignore lint/suspicious/noExplicitAny: the drivers' parameter types differ
   run(...values: any[]): { changes: number | bigint }
   /** better-sqlite3 and libsql: true if the statement returns rows. */
   readonly reader?: boolean
   columns?(): unknown[]
-  /** better-sqlite3 and libsql. */
+  /** Makes better-sqlite3 and libsql return integers as bigint. */
   safeIntegers?(on: boolean): unknown
-  /** node:sqlite. */
+  /** Makes node:sqlite return integers as bigint. */
   setReadBigInts?(on: boolean): unknown
 }
 
 export function inTransaction(db: SqliteDatabaseLike): boolean {
   const reported = db.inTransaction ?? db.isTransaction
   if (reported !== undefined) return reported
-  // Before Node 22.16, node:sqlite has no such flag. BEGIN locks nothing, and fails inside a transaction.
+  // Before Node 22.16, node:sqlite does not report whether a transaction is open. Test it by sending BEGIN,
+  // which acquires no lock and fails inside a transaction.
   try {
     db.exec('begin')
   } catch {

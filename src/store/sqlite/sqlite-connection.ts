@@ -89,7 +89,8 @@ function hasResultRows(statement: SqliteStatementLike, text: string): boolean {
 }
 
 /**
- * Passes one array if the driver allows it, because libsql treats a lone null or blob as named parameters.
+ * Returns the arguments for the driver. The values are wrapped in one array if the driver allows it, because
+ * libsql mistakes a single null or blob argument for an object of named parameters.
  */
 function toArguments(statement: SqliteStatementLike, values: readonly unknown[]): readonly unknown[] {
   return statement.safeIntegers === undefined ? values : [values]

@@ -60,7 +60,7 @@ export class SqliteEngine implements Engine {
     checkArguments(
       'joinSync',
       isSyncSqlite(handle) ||
-        'the handle must be a synchronous SQLite connection, or a transaction of Drizzle on one',
+        'the handle must be a synchronous SQLite connection, or a transaction of Drizzle on such a connection',
     )
     return adoptSqliteSync(handle as SqliteDatabaseLike, this.options.prefix)
   }
@@ -78,7 +78,10 @@ export class SqliteEngine implements Engine {
     return this.#opening
   }
 
-  /** An in-memory database has only one connection, so its readers must queue with the writers. */
+  /**
+   * Returns whether the database is in memory. Such a database has only one connection, which readers and
+   * writers must share.
+   */
   async inMemory(): Promise<boolean> {
     if (this.#inMemory === undefined) {
       const [main] = (await this.writer()).run({
@@ -153,8 +156,8 @@ export class SqliteEngine implements Engine {
     let connection: SqliteConnection | undefined
     try {
       connection = new SqliteConnection(openHandle(open, prefix), prefix)
-      // The driver's busy timeout would block the event loop, which the lock holder may need in order to
-      // finish.
+      // Disable the driver's wait for locks, because it blocks the event loop. If the lock's holder is in
+      // this process, it needs the event loop to finish its transaction.
       connection.exec('pragma busy_timeout = 0')
       await this.#useWal(connection)
       // Set this on every connection, because some drivers default to NORMAL for a file in WAL mode.
@@ -225,7 +228,10 @@ function openHandle(open: () => SqliteDatabaseLike, prefix: string): SqliteDatab
   })
 }
 
-/** Rolls back first, because libsql keeps the file locked after `close` until garbage collection. */
+/**
+ * Closes the connection. Rolls back first, because libsql would otherwise keep the file locked until the
+ * connection is garbage-collected.
+ */
 function discard(connection: SqliteConnection): void {
   endTransaction(connection)
   try {

@@ -68,7 +68,8 @@ function codeOfOpening(message: string): number | undefined {
 }
 
 /**
- * better-sqlite3 reports only a name. Unlisted names, such as SQLITE_IOERR_READ, map to their primary code.
+ * Converts an error name of better-sqlite3 to a numeric result code. An unlisted name such as
+ * SQLITE_IOERR_READ gets the code of its prefix, SQLITE_IOERR.
  */
 function codeOfName(name: string): number | undefined {
   if (!name.startsWith('SQLITE_')) return undefined

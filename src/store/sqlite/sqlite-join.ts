@@ -80,14 +80,20 @@ export function adoptSqliteSync(db: SqliteDatabaseLike, prefix: string): SyncMem
   }
 }
 
-/** Checks `open` first, because reading a closed connection's transaction state throws or crashes. */
+/**
+ * Returns whether the connection has an open transaction. Checks first that the connection is not closed,
+ * because reading the transaction state of a closed connection throws or crashes.
+ */
 function isOpen(db: SqliteDatabaseLike): boolean {
   const { open, isOpen } = db as { open?: unknown; isOpen?: boolean }
   return open !== false && isOpen !== false && inTransaction(db)
 }
 
 const END_POLL_MS = 5
-/** After this many polls the hooks run anyway. A connection may be in another transaction at each poll. */
+/**
+ * After this many polls, the `afterCommit` hooks run even if a transaction is open. A busy connection might
+ * be in a new transaction at every poll, so the hooks would otherwise never run.
+ */
 const END_POLLS_MAX = 200
 const waiting = new WeakMap<object, (() => void)[]>()
 

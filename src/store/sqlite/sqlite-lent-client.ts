@@ -15,7 +15,8 @@ export function lendSqlite(db: SqliteDatabaseLike, loan: Loan): object {
     try {
       return use()
     } catch (error) {
-      // Some errors make SQLite roll back. Later statements would commit by themselves.
+      // Some errors make SQLite roll back. Reject later statements, because they would run in autocommit
+      // mode.
       if (!inTransaction(db)) loan.owner.doom(error)
       throw error
     }
@@ -53,7 +54,7 @@ export function lendSqlite(db: SqliteDatabaseLike, loan: Loan): object {
         const result = work.apply(this, given)
         if (!(result instanceof Promise)) return result
         throw new HoldfastError('UNSUPPORTED', {
-          reason: 'the function of an SQLite transaction must be synchronous',
+          reason: 'the callback of an SQLite transaction must be synchronous',
         })
       } catch (error) {
         exec('rollback to holdfast_function')

@@ -124,7 +124,10 @@ export class SqliteSession implements Session {
     this.#open = undefined
   }
 
-  /** Also detects errors after which SQLite rolls back by itself (`insert or rollback`, disk full). */
+  /**
+   * Runs a statement in the open transaction. Detects errors after which SQLite rolls back automatically,
+   * such as a full disk or a conflict in `insert or rollback`.
+   */
   #runOpen(statement: Statement): StatementResult {
     if (this.#open === undefined) throw endedError()
     if (this.#ended !== undefined) throw this.#ended
@@ -138,7 +141,7 @@ export class SqliteSession implements Session {
     }
   }
 
-  /** The fast path. Begins the transaction if that needs no wait. Returns whether a statement can run now. */
+  /** Begins the transaction if that is possible without waiting. Returns whether a statement can run now. */
   #tryBeginSync(): boolean {
     if (this.#released) throw endedError()
     if (this.#open !== undefined) return this.#waitingForBegin === 0
@@ -157,7 +160,7 @@ export class SqliteSession implements Session {
     return true
   }
 
-  /** Statements sent together share one BEGIN, and run in the order of the calls. */
+  /** Waits until the transaction has begun. Concurrent callers share one BEGIN and continue in call order. */
   async #ready(waitMs: number | undefined): Promise<void> {
     if (this.#released) throw endedError()
     if (this.#open !== undefined && this.#waitingForBegin === 0) return
@@ -230,7 +233,8 @@ export class SqliteSession implements Session {
               { cause: error },
             )
           }
-          // A short, random delay makes it likely to hit a gap between the other process's transactions.
+          // With a short, random delay, a retry is likely to fall between two transactions of the other
+          // process.
           await clock.sleep(0.5 + clock.random() * Math.min(2 ** tries, 8), this.#options.deadline.signal)
         }
       }

@@ -15,13 +15,13 @@ import { SqliteEngine } from './sqlite-engine.ts'
 
 export interface SqliteOptions extends Omit<StoreOptions, 'schema'> {
   /**
-   * Opens another connection to the file with `node:sqlite`, `libsql` or `better-sqlite3`. Called again after
-   * a failure.
+   * Opens a new connection to the file with `node:sqlite`, `libsql` or `better-sqlite3`. The store calls this
+   * function for each connection that it needs, and again if a connection fails.
    */
   readonly open: () => SqliteDatabaseLike
   /**
-   * How long a writer waits for a writer of another process before STORE_BUSY. Default 5,000. The wait does
-   * not block the event loop.
+   * How long a transaction waits for another process to release the write lock before it throws STORE_BUSY.
+   * Default 5,000. The wait does not block the event loop.
    */
   readonly busyWaitMs?: number | undefined
   /** The maximum number of concurrent read-only transactions. Each uses its own connection. Default 4. */

@@ -6,7 +6,7 @@ export type Figures = ReturnType<typeof figuresOf>
 
 const SAMPLES_MAX = 100
 
-/** Computes the numbers for the overview. A number is null if its part is not installed or not readable. */
+/** Computes the numbers for the overview. A number is null if its tables are missing or cannot be read. */
 export function figuresOf({ sagas, outboxes, queueGroups, parked, deadLetters, twoPhase, conflicts }: Now) {
   const exactly = (value: number): Count => ({ value, isCapped: false })
   const waitingFor = (wait: SagaWait) =>
@@ -19,7 +19,8 @@ export function figuresOf({ sagas, outboxes, queueGroups, parked, deadLetters, t
     deadLetters: deadLetters?.total ?? null,
     stuck: waitingFor('operator'),
     retrying: waitingFor('retry'),
-    // A transaction can be in both counts, so they cannot be added. The larger count is a lower bound.
+    // A transaction can count as both `open` and `prepared`, so the sum could be too high. Show the larger
+    // count as a lower bound.
     inDoubt: twoPhase && {
       value: Math.max(twoPhase.open, twoPhase.prepared),
       isCapped: twoPhase.open > 0 && twoPhase.prepared > 0,
@@ -28,7 +29,7 @@ export function figuresOf({ sagas, outboxes, queueGroups, parked, deadLetters, t
   }
 }
 
-/** Collects the figures while the page is open. The store does not keep their history. */
+/** Records the overview's numbers over time while the page is open. The database has no such history. */
 export function useHistory(now: Now | undefined): readonly Figures[] {
   const [history, setHistory] = useState<readonly Figures[]>([])
   useEffect(() => {

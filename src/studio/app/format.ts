@@ -2,9 +2,12 @@ import type { Count } from '../../operations/model.ts'
 
 let storeAheadMs: number | undefined
 
-/** Records the offset of the store's clock. Ages use that clock, because the browser's may be wrong. */
+/**
+ * Records how far the database's clock is ahead of the browser's clock. Ages are computed with the database's
+ * clock, because the browser's clock might be wrong.
+ */
 export function setStoreTime(nowMs: number): void {
-  // A cached result has an older time, so the largest difference is the most accurate.
+  // A cached response contains an outdated `nowMs`, so the largest offset seen is the most accurate.
   storeAheadMs = Math.max(storeAheadMs ?? Number.NEGATIVE_INFINITY, nowMs - Date.now())
 }
 

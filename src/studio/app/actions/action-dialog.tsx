@@ -1,4 +1,7 @@
-/** The dialog for an action. The operator enters any values, confirms the count, and watches the progress. */
+/**
+ * The dialog for an action. The operator enters the action's input if it needs any, confirms the number of
+ * affected items, and watches the progress.
+ */
 import { useEffect, useState } from 'preact/hooks'
 import type { ActionPlan } from '../../../operations/model.ts'
 import { type ApiResult, call } from '../api.ts'

@@ -29,7 +29,7 @@ export function Bulk({ page, filter, actions, children }: BulkProps) {
           {hasTarget ? (
             <b>{ids.length > 0 ? `${ids.length} selected` : `All ${amount(page.total)} that match`}</b>
           ) : (
-            'Select rows or set a filter to act on many.'
+            'Select rows or set a filter to act on several items.'
           )}
           {hasTarget &&
             actions.map((action) => (

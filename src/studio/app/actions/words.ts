@@ -12,7 +12,7 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     verb: 'Retry',
     noun: 'dead letter',
     effect:
-      'Delivers the message again, outside the order of its key. If the cause remains, it becomes a dead letter again.',
+      'Delivers the message again, possibly after newer messages with the same key. If it keeps failing, it becomes a dead letter again.',
   },
   'dead-letters.purge': {
     verb: 'Purge',

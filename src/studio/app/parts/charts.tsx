@@ -17,7 +17,7 @@ export function Sparkline({ values }: { values: readonly number[] }) {
   )
 }
 
-/** `from` and `to` are fractions of the width. */
+/** Draws a horizontal bar. `from` and `to` are fractions of the full width, between 0 and 1. */
 export function Bar({ from = 0, to, title }: { from?: number; to: number; title: string }) {
   return (
     <svg class="bar">

@@ -87,7 +87,7 @@ export function Pager({ page: { items, total, next, note }, noun }: { page: Page
     <footer class="pager">
       <p>
         {amount(items.length)} of {formatCounted(total, noun)}.{' '}
-        {total.isCapped && 'Counting stops there to limit the load.'} {note}
+        {total.isCapped && 'The count is capped to limit the database load.'} {note}
       </p>
       {after && (
         <a class="button" href={hrefWith({})}>

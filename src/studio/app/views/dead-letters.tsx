@@ -18,7 +18,7 @@ export function DeadLettersScreen({ params }: { params: Params }) {
       <Heading title="Dead letters">
         Messages that failed permanently. They stay here until you retry or purge them.
       </Heading>
-      <Panel title="By reason and topic" hint="Choose a group to act on all of it">
+      <Panel title="By reason and topic" hint="Choose a group to act on all its messages">
         <Loaded read={groups}>{(value) => <LetterGroups {...value} />}</Loaded>
       </Panel>
       <Panel title="Messages" hint="Newest first">

@@ -68,7 +68,7 @@ function Holders({ locks, search }: { locks: readonly HeldLockView[]; search: st
       {locks.length > 0 && (
         <div class="bulk">
           {search.trim() === '' ? (
-            'Set a filter to act on many.'
+            'Set a filter to release several locks.'
           ) : (
             <ActionButton action="locks.release" filter={{ search }}>
               Release all that match

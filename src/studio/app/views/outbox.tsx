@@ -40,7 +40,7 @@ export function OutboxScreen({ params }: { params: Params }) {
   const delivery = useRead('delivery')
   return (
     <>
-      <Heading title="Outbox and queue">Messages between their transaction and their consumer.</Heading>
+      <Heading title="Outbox and queue">Messages that are committed but not yet handled.</Heading>
       <Loaded read={delivery}>{(value) => <Backlogs {...value} />}</Loaded>
       <Panel title="Waiting messages" hint={STATES[query.filter.state]}>
         <div class="filters">

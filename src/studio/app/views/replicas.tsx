@@ -30,7 +30,7 @@ export function ReplicasScreen({ params }: { params: Params }) {
                 'This replica': replica,
                 Records: amount(records),
                 'Maximum age of a read':
-                  staleMs === null ? 'unknown until each peer was pulled from' : duration(staleMs),
+                  staleMs === null ? 'unknown until this replica has pulled from every peer' : duration(staleMs),
               }}
             />
             <Panel title="Peers">
