@@ -20,9 +20,7 @@ export interface OptionSpec {
   readonly summary: string
 }
 
-/**
- * The definition of a command, used by both the parser and the help. `commands.ts` explains how to add one.
- */
+/** The definition of a command, used for parsing and for help text. See `commands.ts` to add a command. */
 export interface Command {
   /** The words that select the command, such as `status` or `dead-letters list`. */
   readonly name: string

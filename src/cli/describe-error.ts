@@ -14,11 +14,12 @@ interface DescribedError {
 /** Error codes for a server that is unreachable or unusable. */
 const UNAVAILABLE = ['STORE_UNAVAILABLE', 'LOCK_ENGINE_UNAVAILABLE', 'LOCK_ENGINE_UNUSABLE']
 
-/** Errors that prevent a race search. They must not exit with 1, which means that a race was found. */
+/** Errors that keep a race test from running. Their exit code must not be 1, which means "race found". */
 const NOT_SEARCHED = ['RACE_BUSY', 'RACE_CLONE_FAILED', 'RACE_MODULE_UNLOADABLE']
 
 /**
- * `pg` reports an invalid URL only when it connects. The message omits the URL, which may contain a password.
+ * The error for an invalid URL, which `pg` reports only when it connects. The message omits the URL, because
+ * the URL might contain a password.
  */
 const INVALID_ADDRESS = usageError(
   'the postgres:// address is invalid: percent-encode special characters in the password',
@@ -66,7 +67,7 @@ function driverMessage({ code: ours, cause }: Error & { readonly code: string })
   return detail === undefined ? '' : ` (${detail})`
 }
 
-/** Returns advice to append if the error's own message has none for command-line users. */
+/** Returns extra advice for command-line users to append to the error message, or an empty string. */
 function remedy({ code, message }: Error & { readonly code: string }): string {
   if (code === 'LOCK_ENGINE_UNAVAILABLE' || /could not be reached|lost the connection/.test(message))
     return ': check the address and that the server is running'

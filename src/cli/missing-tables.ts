@@ -1,8 +1,6 @@
 import { compileSql, type Store, sql, type TableSet } from '../store/index.ts'
 
-/**
- * Returns the names of the tables that the migrations of a part refer to, without the prefix. Runs no SQL.
- */
+/** Returns the names of all tables in a table set, without the configured prefix. Runs no SQL. */
 export function tableNamesOf({ migrations }: TableSet, dialect: 'sqlite' | 'postgres'): string[] {
   const names = new Set<string>()
   for (const { statements } of migrations) {

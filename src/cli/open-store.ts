@@ -30,7 +30,7 @@ type StoreAddress =
   | { readonly kind: 'sqlite'; readonly path: string }
   | { readonly kind: 'postgres'; readonly url: string }
 
-/** A store with its file path or pool. `label` is its address without the password, for output. */
+/** A store with its file path or pool. `label` is the address to print, with the password removed. */
 export type OpenedStore = { readonly store: Store; readonly label: string } & (
   | { readonly kind: 'sqlite'; readonly path: string }
   | { readonly kind: 'postgres'; readonly pool: PgPool }
@@ -98,7 +98,7 @@ export function unconnectedStore(invocation: Invocation): Store {
     : postgres({ connect: never }, postgresNames(invocation))
 }
 
-/** Parses --store or HOLDFAST_STORE. Its usage errors never contain the password. */
+/** Parses --store or HOLDFAST_STORE. The errors for an invalid address never contain the password. */
 export function storeAddress(invocation: Invocation): StoreAddress {
   const option = textValue(invocation, 'store')
   const text = option ?? invocation.io.env.HOLDFAST_STORE
@@ -170,7 +170,7 @@ export function loadPg(): Promise<PgDriver> {
 
 function sqliteNames(invocation: Invocation): { prefix?: string } {
   if (textValue(invocation, 'schema') !== undefined)
-    throw usageError('--schema is for PostgreSQL; SQLite has --prefix')
+    throw usageError('--schema is for PostgreSQL; with SQLite, use --prefix instead')
   const prefix = textValue(invocation, 'prefix')
   return prefix === undefined ? {} : { prefix }
 }

@@ -53,7 +53,7 @@ export function parseCommandLine(argv: readonly string[], commands: readonly Com
   return parseCommand(command, argv.slice(command.name.split(' ').length))
 }
 
-/** Moves shared options behind the command name, so that `holdfast --json sagas --store URL list` works. */
+/** Moves options after the command name, so that `holdfast --json sagas --store URL list` works. */
 function moveCommandFirst(argv: readonly string[], commands: readonly Command[]): readonly string[] {
   const words: string[] = []
   const options: string[] = []
@@ -109,8 +109,8 @@ function parseCommand(command: Command, argv: readonly string[]): Parsed {
 }
 
 /**
- * Shortens an error of Node's `parseArgs` to its first sentence. The unclear "argument is ambiguous" gets a
- * clearer message.
+ * Shortens an error of Node's `parseArgs` to its first sentence. Replaces Node's "argument is ambiguous" with
+ * a message that explains the problem.
  */
 function describeParseError(message: string): string {
   const [, option] = /^Option '(?:-\w, )?--([\w-]+)(?: <value>)?' argument is ambiguous/.exec(message) ?? []

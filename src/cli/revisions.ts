@@ -5,7 +5,7 @@ import { missingTables, tableNamesOf } from './missing-tables.ts'
 
 export interface Revision {
   readonly capability: string
-  /** The revision in the database, or 0 if the part was never migrated. */
+  /** The revision in the database, or 0 if the tables were never installed. */
   readonly found: number
   /** The revision that this version of Holdfast expects. */
   readonly needed: number
@@ -48,14 +48,14 @@ export async function checkInstalledRevisions(store: Store, sets: readonly Table
   }
 }
 
-/** Tables that are missing although their part was migrated, for example after an incomplete restore. */
+/** Tables that were installed but no longer exist, for example after an incomplete restore. */
 export interface DroppedTables {
   readonly capability: string
   /** The table names, including the prefix. */
   readonly tables: readonly string[]
 }
 
-/** Finds the missing tables of all parts that have the current revision. */
+/** Finds tables that were installed but no longer exist. Checks only table sets at the current revision. */
 export async function findDroppedTables(
   store: Store,
   sets: readonly TableSet[],
@@ -86,7 +86,10 @@ export function describeDroppedTables({ capability, tables }: DroppedTables): st
   return `${capability}: ${tables.join(', ')} ${tables.length === 1 ? 'is' : 'are'} missing, although this part was migrated`
 }
 
-/** Classifies the installed revision. Code must expect at least revision `readableFrom` to use the tables. */
+/**
+ * Compares the installed revision (`found`) with the revision that this code expects (`needed`). Newer tables
+ * are usable only if `needed` is at least `readableFrom`.
+ */
 export function stateOf(found: number, needed: number, readableFrom: number): Revision['state'] {
   if (!Number.isInteger(found)) return 'unreadable'
   if (found === 0) return 'missing'

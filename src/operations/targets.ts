@@ -246,6 +246,10 @@ function resultsOf(items: readonly Item[], changed: readonly string[]): ItemResu
   return items.map(([id]) =>
     done.has(id)
       ? { id, outcome: 'done', reason: null }
-      : { id, outcome: 'skipped', reason: 'the item has changed or was deleted since the action was planned' },
+      : {
+          id,
+          outcome: 'skipped',
+          reason: 'the item has changed or was deleted since the action was planned',
+        },
   )
 }

@@ -176,5 +176,9 @@ export async function recoverTransaction(
   const left = [...new Set([...pending.map(({ participant }) => participant), ...unreachable])]
   return left.length === 0
     ? { id, outcome: 'done', reason: null }
-    : { id, outcome: 'unknown', reason: `could not finish the transaction on these participants: ${left.join(', ')}` }
+    : {
+        id,
+        outcome: 'unknown',
+        reason: `could not finish the transaction on these participants: ${left.join(', ')}`,
+      }
 }

@@ -59,5 +59,8 @@ export function lockRequest(table: string, where: Where, options: LockRowsOption
 
 function undefinedColumns(where: Readonly<Record<string, unknown>>): true | string {
   const columns = Object.keys(where).filter((column) => where[column] === undefined)
-  return columns.length === 0 || `the argument "where" has no value for ${columns.join(', ')}; write null for "is null"`
+  return (
+    columns.length === 0 ||
+    `the argument "where" has no value for ${columns.join(', ')}; write null for "is null"`
+  )
 }

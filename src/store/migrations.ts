@@ -125,7 +125,8 @@ export function planMigration(
     index: (name) => store.dialect.quoteName(store.tableName(name)),
   }
   const { name } = store.dialect
-  if (name === 'mysql') throw new HoldfastError('UNSUPPORTED', { reason: 'Holdfast has no migrations for MySQL' })
+  if (name === 'mysql')
+    throw new HoldfastError('UNSUPPORTED', { reason: 'Holdfast has no migrations for MySQL' })
   return set.migrations
     .filter((m) => m.revision > found)
     .map((m) => ({ capability: set.capability, revision: m.revision, statements: m.statements[name](names) }))

@@ -172,7 +172,8 @@ export abstract class Scope implements TransactionBase {
         if (items.length === 0) this.#flushes?.delete(flush)
       }
       if (calls.length === (this.#calls?.size ?? 0) && calls.every((call) => this.#calls?.has(call))) return
-      const reason = 'a Holdfast call ran partly inside a transaction on tx.client, and that transaction rolled back; await the call'
+      const reason =
+        'a Holdfast call ran partly inside a transaction on tx.client, and that transaction rolled back; await the call'
       this.doom(new HoldfastError('TRANSACTION_STATE', { reason }))
     }
   }

@@ -1,11 +1,13 @@
 import type { CheckHistoryOptions, ModelName, Verdict } from '../../history/index.ts'
 
-/** This path selects standard input. */
+/** The file name that means "read from standard input". */
 export const STANDARD_INPUT = '-'
 
 /** The input of the child process. It must be serializable as JSON. */
 export interface CheckJob extends Omit<CheckHistoryOptions, 'model' | 'expired' | 'configurationsMax'> {
-  /** A file, a folder of Cobra's logs, or `-`. */
+  /**
+   * The history to check: a file, a folder of logs in the Cobra checker's format, or `-` (standard input).
+   */
   readonly path: string
   readonly model: ModelName
   /** The path of a module that exports a custom model. It overrides `model`. */

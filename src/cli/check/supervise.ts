@@ -11,7 +11,10 @@ interface CheckLimits {
 }
 
 const MEMORY_POLL_MS = 50
-/** The child stops at this fraction of the timeout, so that it can still report its findings. */
+/**
+ * The child process stops searching after this fraction of the timeout, so that it can report its findings
+ * before the parent kills it.
+ */
 const SOFT_TIMEOUT_FRACTION = 0.95
 
 /**

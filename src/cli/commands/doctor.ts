@@ -16,7 +16,7 @@ import { type OpenedStore, STORE_OPTIONS, withStore } from '../open-store.ts'
 import { findDroppedTables, readRevisions } from '../revisions.ts'
 import { wholeNumber } from '../whole-number.ts'
 
-/** The default duration of a relay's leases. No other worker has a shorter default. */
+/** The default lease duration of a relay, which is the shortest default of all workers. */
 const LEASE_MS = 5_000
 
 export const doctorCommand: Command = {

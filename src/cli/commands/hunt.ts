@@ -72,7 +72,7 @@ export const huntCommand: Command = {
     }
     const allow = textValue(invocation, 'allow')?.split(',') ?? []
     const xml = textValue(invocation, 'junit')
-    // After an error or a kill, CI must not read the results of an earlier run.
+    // Write a failing report first, so that CI does not read an old report if this run crashes or is killed.
     if (xml !== undefined)
       writePage(xml, junitOf({ requests: 0, results: [], problems: ['the hunt did not finish'] }))
     const report = await withProject(invocation, { command, root: process.cwd(), allow }, (session) =>

@@ -179,7 +179,10 @@ function lines(data: object): string[] {
   return entries.map(([name, value]) => `${name.padEnd(width)}  ${value}`)
 }
 
-/** Builds the permutation from the options. Without keys, it uses the public keys and logs no warning. */
+/**
+ * Builds the permutation from the options. If no key is given, uses the publicly known default keys without
+ * logging a warning.
+ */
 function permutationOf(invocation: Invocation): Permutation {
   const name = textValue(invocation, 'permutation') ?? 'multiplicative'
   const [multiplier, offset, key] = ['multiplier', 'offset', 'key'].map((option) =>

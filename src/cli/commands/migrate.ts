@@ -48,7 +48,7 @@ export const migrateCommand: Command = {
 
   async run(invocation) {
     if (hasFlag(invocation, 'print') && hasFlag(invocation, 'dry-run')) {
-      throw usageError('--print does not connect and --dry-run does: choose one')
+      throw usageError('--print and --dry-run cannot be combined: choose one')
     }
     const sets = setsOf(textValue(invocation, 'parts'))
     if (hasFlag(invocation, 'diff')) {
@@ -98,7 +98,7 @@ function setsOf(list: string | undefined): readonly TableSet[] {
   return tablesFor(parts)
 }
 
-/** Implements --diff. The revisions do not reveal dropped tables, so SQL comments report them. */
+/** Implements --diff. Migrations do not recreate dropped tables, so the output lists them in SQL comments. */
 async function reportDiff(store: Store, sets: readonly TableSet[]): Promise<Report> {
   const statements = await diffMigrations(store, sets)
   const problems = (await findDroppedTables(store, sets, await readRevisions(store, sets))).map(

@@ -64,7 +64,9 @@ export const serveCommand: Command = {
     const { store, ...offered } = await readModule(textValue(invocation, 'module'))
     // If the server and other processes used different lock engines, both could hold the same lock.
     if (invocation.io.env.HOLDFAST_LOCKS && offered.lockEngine === undefined)
-      throw usageError('serve does not use HOLDFAST_LOCKS: export lockEngine from --module, or unset it')
+      throw usageError(
+        'serve does not use HOLDFAST_LOCKS: export lockEngine from --module, or unset the variable',
+      )
     const options = { ...network, ...offered }
     // The store may be unreachable or not migrated yet. The server then waits, and `health` reports the
     // cause.
@@ -115,7 +117,8 @@ function readOptions(invocation: Invocation): ThriftServerOptions {
   return {
     port,
     host: textValue(invocation, 'host'),
-    // An empty token or certificate is an error. It must not turn the protection off.
+    // Pass on an empty token or certificate, so that the server rejects it. Treating it as absent would turn
+    // off authentication or TLS.
     token: readFile(invocation, 'token-file')?.trim() ?? invocation.io.env.HOLDFAST_TOKEN,
     tls: cert === undefined || key === undefined ? undefined : { cert, key },
     allowPlaintext: hasFlag(invocation, 'allow-plaintext'),

@@ -60,7 +60,7 @@ export const statusCommand: Command = {
     return withStore(invocation, async ({ store, label }) => {
       const rates = overMs === undefined ? undefined : await measureRates(store, overMs)
       const found = await readStatus(store)
-      // Missing tables would otherwise look like a part that is not used.
+      // Report dropped tables. Otherwise it would look as if the application did not use their feature.
       const dropped = await findDroppedTables(store, allTables, await readRevisions(store, allTables))
       const problems = [...dropped.map(describeDroppedTables), ...exceededLimits(found, bounds)]
       return {

@@ -202,7 +202,7 @@ interface OpenedLog {
   readonly label: string
   readonly participants: Readonly<Record<string, Store>> | undefined
   readonly name: string
-  /** Undefined if the default log was never used. */
+  /** The id of the decision log. Undefined if the default log is selected and has never been used. */
   readonly id: string | undefined
 }
 
@@ -217,10 +217,14 @@ function withLog<T>(
     withStore(invocation, async ({ store, label }) => {
       const logs = await listLogs(store)
       const id = logs.find((log) => log.name === name)?.id
-      // A mistyped name must not look like a log without open transactions.
+      // Fail if --log-name is unknown. An empty result would wrongly suggest that no transaction is open.
       if (id === undefined && named !== undefined) {
         const names = logs.map((log) => `"${log.name}"`).join(', ') || 'none'
-        throw new CliError('NOT_FOUND', EXIT.problem, `this store has no log "${name}"; it has ${names}`)
+        throw new CliError(
+          'NOT_FOUND',
+          EXIT.problem,
+          `this store has no log "${name}"; existing logs: ${names}`,
+        )
       }
       return use({ store, label, name, id, participants: addresses.length === 0 ? undefined : stores })
     }),

@@ -5,11 +5,14 @@ import { type Store, sql } from '../../store/index.ts'
 import { type DoctorFinding, note, ok, warning } from './finding.ts'
 
 interface StoredTimes {
-  /** The columns that identify a row in a finding. */
+  /** The columns that identify a row in the output of `holdfast doctor`. */
   readonly key: readonly string[]
   /** Columns with the time of a past event. */
   readonly past?: readonly string[]
-  /** Columns with a deadline in the near future. Delays and sleeps are omitted: they can have any length. */
+  /**
+   * Columns with a deadline that should be in the near future. The deadlines of delayed messages and saga
+   * sleeps are not listed, because they can be arbitrarily far ahead.
+   */
   readonly near?: readonly string[]
   /** The column with the row's time to live, which limits how far ahead its deadline can be. */
   readonly ttl?: string
@@ -45,7 +48,7 @@ const CHECK = 'future-rows'
 const NEAR_MS = 900_000
 const COUNTED_MAX = 1_000
 const NAMED_MAX = 3
-/** Most of these columns have no index, so the search scans the table. */
+/** The time limit for checking one table. Most timestamp columns have no index, so the check scans it. */
 const TIMEOUT_MS = 5_000
 
 /** Returns one finding for each table that has implausible future timestamps or could not be read. */
@@ -99,6 +102,6 @@ function describeRows(
   return warning(
     CHECK,
     `rows from the future in ${table}: ${count}, for example ${examples.join(', ')}`,
-    `${unless}a clock was ahead or the store's clock is behind; correct it, then see docs/explanation/wrong-clocks.md`,
+    `${unless}a clock was ahead or the store's clock is behind; correct the wrong clock, then see docs/explanation/wrong-clocks.md`,
   )
 }

@@ -11,7 +11,7 @@ interface PoolPlan {
 }
 
 const OLD_TRANSACTION_MS = 300_000
-/** A running coordinator finishes its prepared transactions within seconds. */
+/** The age at which a prepared transaction counts as abandoned. A running coordinator needs only seconds. */
 const OLD_OWN_PREPARED_MS = 60_000
 const SHORT_STATEMENT_MS = 5_000
 

@@ -2,7 +2,8 @@ import { type DroppedTables, describeDroppedTables, type Revision } from '../rev
 import { type DoctorFinding, note, ok, problem } from './finding.ts'
 
 /**
- * An application may install only some parts, so missing tables are a problem only if all parts lack them.
+ * Checks the revisions of Holdfast's tables. An application might install only the features that it uses, so
+ * uninstalled tables count as a problem only if no feature is installed.
  */
 export function judgeRevisions(revisions: readonly Revision[]): DoctorFinding[] {
   if (revisions.every((r) => r.state === 'missing')) {

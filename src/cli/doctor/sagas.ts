@@ -52,7 +52,7 @@ export function judgeSagas(facts: SagaFacts | undefined): DoctorFinding[] {
       warning(
         'sagas-unsettled',
         `sagas that have ended although the outcome of a step is unknown: ${unsettled.length}, for example "${unsettled[0]}"`,
-        'find the step with "holdfast sagas show", and check at its service whether it took effect',
+        'find the step with "holdfast sagas show", and check in the called service whether the step took effect',
       ),
     )
   }

@@ -11,7 +11,7 @@ import { withProject } from './with-project.ts'
 const START_MS = 300_000
 const SCHEDULES = 300
 
-/** Searches a file that `holdfast hunt` wrote. Returns undefined if --only names another race. */
+/** Runs a race test that `holdfast hunt` generated. Returns undefined if --only selects another test. */
 export async function searchRecorded(
   file: string,
   options: RaceOptions,

@@ -15,7 +15,9 @@ export interface HuntSession {
   readonly cache: HuntCache
   /** Aborts when the process receives a signal to exit. */
   readonly signal: AbortSignal
-  /** Runs `work`, during which Ctrl-C aborts only the signal that `work` gets. */
+  /**
+   * Runs `work`. While it runs, Ctrl-C aborts the AbortSignal passed to `work` instead of ending the hunt.
+   */
   untilCtrlC<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T>
 }
 

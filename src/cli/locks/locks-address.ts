@@ -36,7 +36,7 @@ export interface Ensemble {
 
 const DEFAULT_PORTS = { etcd: 2379, zookeeper: 2181 } as const
 
-/** Parses --locks or HOLDFAST_LOCKS. Its usage errors never contain the password. */
+/** Parses --locks or HOLDFAST_LOCKS. The errors for an invalid address never contain the password. */
 export function locksAddress(invocation: Invocation): LocksAddress {
   const option = textValue(invocation, 'locks')
   const store = textValue(invocation, 'store')

@@ -62,7 +62,8 @@ async function openRedis(
     'ioredis',
     'Redis',
   )
-  // Do not retry the first connection. Reconnect later, because the studio is a long-running process.
+  // Fail immediately if the first connection attempt fails. Once connected, reconnect after a failure,
+  // because `holdfast studio` runs for a long time.
   let reconnectMs: number | null = null
   const client = new Redis(url, {
     lazyConnect: true,

@@ -1,4 +1,4 @@
-/** Prevents the code in a race file from choosing the exit code of the command. */
+/** Keeps the user's test code from setting the exit code of `holdfast race`. */
 import { toInspectable } from '../../core/thrown.ts'
 import { CliError } from '../cli-error.ts'
 import { EXIT, hasFlag, type Invocation } from '../command.ts'
@@ -18,9 +18,9 @@ export function exitAsCommand(code: number): never {
 let isFinished = true
 
 /**
- * Runs `work`, and turns each early end of the process into an error message and exit code 2. This covers
- * `process.exit` in the user's code, uncaught exceptions and an empty event loop. Node would exit with 0 or
- * 1, which mean "no race found" and "race found".
+ * Runs `work`. If the process is about to exit before `work` has finished, prints an error and exits with
+ * code 2. This covers `process.exit` in the user's code, uncaught exceptions and an empty event loop. Node
+ * would otherwise exit with 0 or 1, which mean "no race found" and "race found".
  */
 export async function withExitGuard<T>(invocation: Invocation, work: () => Promise<T>): Promise<T> {
   const end = (error: unknown): never => exitAsCommand(printFailure(error, invocation))

@@ -6,10 +6,10 @@ import { escapeText } from '../../history/report/svg-text.ts'
 import { headline } from '../../race/difference-text.ts'
 import { type RaceReport, renderReport } from '../../race/index.ts'
 
-/** A race that could not be searched, or a file that could not be loaded. */
+/** A race test that could not be run, or a file that could not be loaded. */
 export interface SearchFailure {
   readonly file: string
-  /** Undefined if the file could not be loaded. */
+  /** The name of the race test. Undefined if the file could not be loaded. */
   readonly race: string | undefined
   readonly code: string
   readonly message: string
@@ -17,14 +17,14 @@ export interface SearchFailure {
   readonly cause: unknown
 }
 
-/** The result for one race, or for one file that could not be loaded. */
+/** The result of one race test, or the error of a file that could not be loaded. */
 export type RaceFileResult = { readonly file: string; readonly report: RaceReport } | SearchFailure
 
 export function isFailure(searched: RaceFileResult): searched is SearchFailure {
   return 'code' in searched
 }
 
-/** Renders all reports. If `several` is true, each replay command selects its race with --only. */
+/** Renders all reports. If `several` is true, each printed replay command names its test with --only. */
 export function renderRaceResults(
   all: readonly RaceFileResult[],
   { full, several }: { readonly full: boolean; readonly several: boolean },
@@ -82,7 +82,7 @@ function problemOf(result: RaceFileResult): { readonly title: string; readonly t
   return { title: `${name}: ${finding.anomaly}`, text: `${headline(finding, tasks)}\n\n${report}` }
 }
 
-/** Returns the number of the first line that contains the name of the race, or 1. */
+/** Returns the number of the first line that contains the test's name. Returns 1 if no line contains it. */
 function lineOf(result: RaceFileResult): number {
   const name = isFailure(result) ? result.race : result.report.name
   if (name === undefined) return 1
@@ -100,7 +100,7 @@ function lineOf(result: RaceFileResult): number {
   }
 }
 
-/** Returns JUnit XML with one test suite per file and one test case per race. */
+/** Returns JUnit XML with one test suite per file and one test case per race test. */
 export function junit(all: readonly RaceFileResult[]): string {
   const files = [...new Set(all.map(({ file }) => file))]
   const suites = files.map((file) => {

@@ -1,4 +1,4 @@
-/** Prevents a search on the wrong database. This matters because the setup of a race deletes rows. */
+/** Keeps race tests from running on the wrong database, because their setup code deletes rows. */
 import { resolve } from 'node:path'
 import type { Race } from '../../race/index.ts'
 import type { RawClient } from '../../race/intercept-pg.ts'
@@ -10,7 +10,7 @@ import { EXIT, type Invocation, textValue } from '../command.ts'
 import { storeAddress } from '../open-store.ts'
 import { findRacePool, type RacePool } from './race-pool.ts'
 
-/** The target of a `pg` client. The client has these fields before it connects. */
+/** The server and database of a `pg` client. These fields are set before the client connects. */
 interface Address {
   readonly host?: string
   readonly port?: number | string
@@ -18,7 +18,7 @@ interface Address {
 }
 
 interface GuardedDatabase {
-  /** For example `"shop" on 127.0.0.1:5432`. */
+  /** The database's name in messages, for example `"shop" on 127.0.0.1:5432`. */
   readonly name: string
   /**
    * Cleans up after the search. Empties a PostgreSQL database that was empty before, or restores a SQLite
@@ -37,13 +37,13 @@ const TABLES = `
   order by 1`
 
 /**
- * Checks that the databases of these races may be changed, and returns them.
+ * Checks that these race tests are allowed to change their databases, and returns the databases.
  *
  * If a PostgreSQL database has rows, --store must name it. Otherwise a forgotten environment variable or .env
  * file could cause real rows to be deleted. The rows of a SQLite file are saved and restored, so the file
  * needs --store only if DATABASE_URL points to it.
  *
- * @throws CliError before any row is changed
+ * @throws CliError if the user must confirm a database with --store; no row has been changed
  */
 export async function guardDatabases(
   races: readonly Race[],
@@ -143,7 +143,10 @@ function addressOf(client: unknown): string {
   return `"${database}" on ${host}:${port}`
 }
 
-/** Returns the address of the temporary server or of --store, as parsed by the race's driver. */
+/**
+ * Returns the address of the database that tests are allowed to change: the temporary server, or the value of
+ * --store. The test's own `pg` driver parses the address.
+ */
 function confirmedAddress(
   pool: RacePool | undefined,
   invocation: Invocation,

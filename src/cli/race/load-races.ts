@@ -6,7 +6,10 @@ import { watchLoading } from '../../race/watchdog.ts'
 import { usageError } from '../cli-error.ts'
 import { importModule } from '../import-module.ts'
 
-/** @throws CliError if the file cannot be imported or does not export a race */
+/**
+ * Imports a file and returns its race tests.
+ * @throws CliError if the file cannot be imported or does not export a race test
+ */
 export async function loadRaces(path: string, spinMs?: number): Promise<Race[]> {
   // The file may keep references to timers, clocks or random functions, so they are patched before it loads.
   // The patches stay until the process exits.

@@ -1,5 +1,6 @@
 /**
- * `holdfast race --spec FILE.spec` runs a PostgreSQL isolation test, with the output of `isolationtester`.
+ * Implements `holdfast race --spec FILE.spec`, which runs a PostgreSQL isolation test. The output matches
+ * that of PostgreSQL's own `isolationtester`.
  */
 
 import { existsSync, readFileSync } from 'node:fs'
@@ -93,7 +94,7 @@ export async function runSpecFile({ file, client, env, out, err }: SpecFile): Pr
   })
 }
 
-/** The server splits connection options at spaces. */
+/** Escapes spaces and backslashes, because the server splits connection options at spaces. */
 function escapeBlanks(value: string): string {
   return value.replaceAll(/[\\ ]/g, (character) => `\\${character}`)
 }

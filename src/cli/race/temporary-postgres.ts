@@ -110,7 +110,8 @@ export async function startTemporaryPostgres(
   process.once('exit', onExit)
   if (!survivesSignals) for (const signal of EXIT_SIGNALS) process.once(signal, onSignal)
   const stop = async (): Promise<void> => {
-    // SIGQUIT is an immediate shutdown. No data has to be saved, and an open session could delay other modes.
+    // SIGQUIT shuts PostgreSQL down immediately. No data has to be saved, and a graceful shutdown could be
+    // delayed by an open session.
     unregister()
     await end('SIGQUIT')
     process.off('exit', onExit)
@@ -141,7 +142,8 @@ export async function startTemporaryPostgres(
 
     const initdb = launch(
       join(bin, 'initdb'),
-      // The password keeps other users of the machine out: a superuser of PostgreSQL may run programs.
+      // Require a password. Otherwise other users of this machine could log in as the PostgreSQL superuser,
+      // who can run arbitrary programs.
       [...['-D', data, '-U', 'postgres', '-A', 'scram-sha-256', '--pwfile', secret]].concat([
         '-E',
         'UTF8',
@@ -229,7 +231,7 @@ function hasEnded(child: ChildProcess): boolean {
   return child.exitCode !== null || child.signalCode !== null || child.pid === undefined
 }
 
-/** Retries, because a server process may still write files while it exits. */
+/** Deletes the folder. Retries, because a server process might still write files while it exits. */
 function remove(folder: string): void {
   rmSync(folder, { recursive: true, force: true, maxRetries: 20, retryDelay: 50 })
 }

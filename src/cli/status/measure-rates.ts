@@ -16,8 +16,9 @@ interface RateSample {
 }
 
 /**
- * Computes the rates from two samples, `overMs` apart. Sequence numbers used by rolled-back transactions
- * count as published. Returns undefined if the database role may not read the sequence.
+ * Computes the message rates from two samples, `overMs` apart. Messages of rolled-back transactions count as
+ * published, because they use sequence numbers too. Returns undefined if the database role lacks the
+ * privilege to read the sequence.
  */
 export async function measureRates(store: Store, overMs: number): Promise<Rates | undefined> {
   const before = await sample(store)

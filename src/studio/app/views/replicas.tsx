@@ -30,7 +30,9 @@ export function ReplicasScreen({ params }: { params: Params }) {
                 'This replica': replica,
                 Records: amount(records),
                 'Maximum age of a read':
-                  staleMs === null ? 'unknown until this replica has pulled from every peer' : duration(staleMs),
+                  staleMs === null
+                    ? 'unknown until this replica has pulled from every peer'
+                    : duration(staleMs),
               }}
             />
             <Panel title="Peers">
