@@ -50,7 +50,10 @@ export async function startService(app: App, env: NodeJS.ProcessEnv) {
 /** The COMMIT of an order with this amount fails, after the order and its message were written. */
 export const REFUSED_CENTS = 13
 
-/** A request waits before it inserts its order. A handler waits after it has inserted its invoice. */
+/**
+ * The points at which a test can block the application. A request is blocked before it inserts its order. A
+ * handler is blocked after it has inserted its invoice.
+ */
 const GATES = { request: 1, handler: 2 }
 
 export async function addTriggers(pool: pg.Pool): Promise<void> {

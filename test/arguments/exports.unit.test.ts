@@ -394,7 +394,8 @@ const entries = Object.entries(exports).flatMap(([entry, { default: built }]) =>
     ? []
     : [{ entry, source: built.replace('./dist/', '../../src/').replace(/\.js$/, '.ts') }],
 )
-// Import sequentially: if two entry points share an export, its row belongs to the first.
+// Import the entry points one at a time. If two of them export the same function, `ROWS` lists it under the
+// first entry point.
 const all: (Exported & { readonly entry: string })[] = []
 for (const { entry, source } of entries)
   for (const one of await exportedBy(source)) all.push({ entry, ...one })

@@ -53,7 +53,7 @@ export function anything(valid: unknown = 1): Argument {
   return { valid, accepts: Object.keys(WRONG) as Wrong[] }
 }
 
-/** The row of a function that has no arguments to validate. */
+/** The argument list for a function that has no arguments to validate. */
 export const NOTHING: readonly Argument[] = []
 
 /** Exempts a function from the test, and records the reason. */

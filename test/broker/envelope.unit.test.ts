@@ -3,7 +3,10 @@ import { fromNats } from '../../src/broker/nats/envelope.ts'
 import type { NatsMessageLike } from '../../src/broker/nats/nats-client.ts'
 import { fromDelivery } from '../../src/broker/rabbitmq/envelope.ts'
 
-/** If such a message made a subscription fail, it would be redelivered forever and block its partition. */
+/**
+ * A message from another program must not make the subscription fail. The broker would redeliver it forever,
+ * which would block its partition.
+ */
 describe('a message from another program', () => {
   const unnamed = { id: '', topic: 't', key: null, headers: {}, publishedAtMs: 0 }
 

@@ -101,7 +101,7 @@ function fakeServer() {
   const server = {
     consumers: [] as NatsConsumerInfo[],
     created: [] as Record<string, unknown>[],
-    /** `stream sequence/delivery` of each acknowledged copy. */
+    /** The acknowledged deliveries, each written as `stream sequence number/delivery number`. */
     acked: [] as string[],
     end: () => end(),
     send({ seq, dseq, storedAt = seq }: { seq: number; dseq: number; storedAt?: number }) {

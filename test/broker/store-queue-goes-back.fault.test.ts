@@ -123,7 +123,8 @@ describe.each(Object.entries(kinds))('store queue on %s after a restore', (_kind
     const [publisher, consumer] = [open(), open({ ackEveryMs: 600_000 })]
     await publisher.declare({ topic: 't', group: 'g' })
     const goBack = await keepState(url)
-    await publish(publisher, 'lost', 100) // fills the prefetch, so that the consumer stops reading
+    // These messages reach the consumer's prefetch limit, so the consumer stops reading.
+    await publish(publisher, 'lost', 100)
     const held: Delivery[] = []
     consume(consumer, (delivery) => held.push(delivery))
     await until(() => held.length === 100)
@@ -133,7 +134,7 @@ describe.each(Object.entries(kinds))('store queue on %s after a restore', (_kind
     expect((await until(() => held[100])).message.id).toBe('fresh0')
   })
 
-  it('does not move the cursor of a group that was registered afterwards', async () => {
+  it('does not move the cursor of a group that was registered after the restore', async () => {
     const [publisher, consumer] = [open(), open({ ackEveryMs: 600_000 })]
     await publish(publisher, 'first', 1)
     const goBack = await keepState(url)

@@ -285,7 +285,8 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
     publishing = false
     const [beganMs, before] = [store.clock.monotonic(), polls]
     await until(() => polls >= before + 6)
-    // After a message from another process, six polls would take only 6 ms.
+    // If the queue had switched to fast polling, as it does after a message from another process, the six
+    // polls would have taken only 6 ms.
     expect(store.clock.monotonic() - beganMs).toBeGreaterThan(LINGER_MS)
   })
 
@@ -317,7 +318,7 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
         d.ack()
       })
       await until(() => received.length === 1)
-      // A publisher that has taken its offset and not committed yet.
+      // Simulate a publisher that has been assigned an offset but has not committed yet.
       let commit!: () => void
       const committing = new Promise<void>((resolve) => {
         commit = resolve

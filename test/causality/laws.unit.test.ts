@@ -23,7 +23,7 @@ interface Case<S, Op> {
 const define = <S, Op>(given: Case<S, Op>): Case<S, Op> => given
 
 const few = fc.constantFrom('x', 'y', 'z')
-// Few times and names, so that equal stamps with different values occur.
+// Use only a few distinct times and replica names, so that different values often get equal stamps.
 const stamps = fc.record({
   wallMs: fc.nat({ max: 1 }),
   logical: fc.nat({ max: 1 }),

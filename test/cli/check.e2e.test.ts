@@ -67,7 +67,10 @@ const written = event(0, 'invoke', 'write', 1) + event(0, 'ok', 'write', 1) + ev
 file('check.json', '{}')
 const good = file('good.jsonl', written + event(1, 'ok', 'read', 1))
 const bad = file('bad.jsonl', written + event(1, 'ok', 'read', null))
-/** Concurrent pushes of repeated values, then a pop that returns "empty". The search must try every order. */
+/**
+ * A history that is slow to check: concurrent pushes of repeated values, followed by a pop that returns
+ * "empty". The checker must try every order of the pushes.
+ */
 const hard = file(
   'hard.jsonl',
   [

@@ -248,7 +248,7 @@ async function runScript(url: string, script: string): Promise<void> {
   }
 }
 
-it('doctor counts the connection outside each pool', async () => {
+it('doctor counts the extra connection that is opened in addition to each pool', async () => {
   await using opened = await freshStore('postgres')
   const { out } = await holdfast(['doctor', '--store', opened.at, '--pool-size', '10', '--processes', '4'])
   expect(out).toContain('may open 44')

@@ -1,6 +1,6 @@
 /**
- * A clock was an hour ahead and is correct again. A test cannot set the database's clock, so it changes the
- * stored times.
+ * Tests the behavior after a clock was an hour ahead and has been corrected. A test cannot set the database's
+ * clock, so these tests change the stored timestamps instead.
  */
 import { type Store, silentLog } from 'holdfast'
 import { directBroker } from 'holdfast/broker'
@@ -61,7 +61,7 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
     expect(await store.read('select lane from holdfast_outbox_lane')).toEqual([{ lane: 'key/b' }])
   })
 
-  it('the queue prunes a message from the future together with the next message', async () => {
+  it('the queue prunes a message with a future timestamp together with the next message', async () => {
     await using queue = storeQueue(store)
     const { signal } = new AbortController()
     await queue.publish(
@@ -103,7 +103,7 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
     await untilEnded(2)
   })
 
-  it('a saga without a delay starts, and keeps its sleep', async () => {
+  it('a saga without a start delay starts, and its sleep is not cut short', async () => {
     const sleeper = saga('sleeper', (s: SagaContext) => s.sleep('rest', HOUR_MS / 2))
     await sleeper.start(store, undefined, { priority: 1 })
     await sleeper.start(store, undefined)
@@ -118,7 +118,7 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
     const retried = saga('retried', (s: SagaContext) =>
       s.step('work', work, { retry: { baseMs: 600_000, capMs: 600_000 } }),
     )
-    // The leases outlast the jump, so that no takeover wakes the saga.
+    // Use leases that are longer than the clock jump. Otherwise a takeover could wake the saga.
     await using _runner = await startRunner(store, [retried], { ttlMs: HOUR_MS })
     await retried.start(store, undefined)
     await until(async () => (await count('saga where begun = 1 and held_epoch is null')) === 1)
@@ -128,7 +128,7 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
     expect(work).toHaveBeenCalledTimes(2)
   })
 
-  it('a pull from the future confirms no write, and is replaced or deleted', async () => {
+  it('a pull with a future timestamp does not confirm writes, and is replaced or deleted', async () => {
     const { replica } = siteOf('berlin', opened)
     const pulled = (from: string, atMs: number) =>
       replica.answer({ v: 1, set: 'default', from, ask: 'pulled', atMs })
@@ -159,7 +159,7 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
     expect(await paris.receive(second)).toBe('merged')
   })
 
-  it('doctor reports rows from the future, but not intended delays', async () => {
+  it('doctor reports rows with future timestamps, but not intended delays', async () => {
     const findings = async () => {
       const outcome = await holdfast([
         'doctor',

@@ -19,9 +19,9 @@ export interface LockSetup {
 }
 
 export interface LockContractOptions {
-  /** A short time to live that the engine grants without rounding. */
+  /** A short `ttlMs` that the lock engine accepts without rounding it. */
   readonly ttlMs: number
-  /** A time to live that the engine refuses as too short. */
+  /** A `ttlMs` that the lock engine refuses because it is too short. */
   readonly tooShortMs: number
   /** How many times each of eight contenders acquires the lock. */
   readonly rounds: number

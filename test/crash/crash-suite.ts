@@ -162,7 +162,7 @@ export function describeCrashes(kind: Kind): void {
       expect(first.exit, first.stderr).toEqual({ code: 0, signal: null })
       expect(first.report?.settledEverything).toBe(true)
       const hits = new Map(first.report?.hits)
-      // A failpoint that a clean run does not reach would go untested.
+      // A run without crashes must reach every failpoint. Otherwise some failpoints would not be tested.
       expect([...hits.keys()].sort()).toEqual(expect.arrayContaining(failpointsInSource()))
 
       const random = seededRandom(seed)

@@ -25,7 +25,10 @@ const {
   without,
   deadlineMs = 120_000,
 } = JSON.parse(process.argv[2] as string) as PipelineArguments
-/** Long enough not to expire on a busy machine. After a kill, the suite expires the leases itself. */
+/**
+ * The lease duration. It is long enough that leases do not expire on a busy machine. After killing the
+ * process, the test expires the leases itself.
+ */
 const LEASE_MS = 5_000
 const retry = { baseMs: 2, capMs: 20, attemptsMax: 4 }
 

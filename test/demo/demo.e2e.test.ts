@@ -115,7 +115,7 @@ describe('npm start', () => {
       const { runs } = JSON.parse(demo.stdout()) as { runs: [Run] }
       expect(runs[0].findings).toEqual([])
       expect(runs[0]).toMatchObject({ ended: 300, everythingEnded: true })
-      // The orders may run out before a service reaches its last failpoints.
+      // All orders may be finished before a service has crashed at each of its failpoints.
       expect(runs[0].kills).toBeGreaterThanOrEqual(3 * KILL_AT.length)
       expect(runs[0].kills).toBeLessThanOrEqual(4 * KILL_AT.length)
     },

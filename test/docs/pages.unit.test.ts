@@ -25,7 +25,7 @@ const tables = [
   ),
 ]
 
-it('errors.md lists each code that the table does not have, once', () => {
+it('errors.md lists each error code once, including codes outside the error table', () => {
   const codes = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.ts'))
     .flatMap((file) => [

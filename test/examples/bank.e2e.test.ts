@@ -12,7 +12,10 @@ interface Output {
   readonly ok: boolean
 }
 
-/** Deposits by process count. Two processes need more, so that they overlap even if one starts late. */
+/**
+ * Maps the number of processes to the number of deposits. Two processes need more deposits, so that they run
+ * at the same time even if one process starts late.
+ */
 const DEPOSITS: Readonly<Record<number, number>> = { 1: 96, 2: 240 }
 
 async function bank(...args: string[]): Promise<Output> {

@@ -3,8 +3,10 @@ import { checkDelivery } from '../../src/history/delivery/check-delivery.ts'
 import type { HistoryEvent } from '../../src/history/event.ts'
 
 /**
- * Publishes of message 1: `p1` succeeded, `p1>` started, `p1=` completed, `p1?` unknown, `p1-` failed.
- * Deliveries: `d1` succeeded, `d1?` unknown. `@k` sets the key, and `#g` sets the consumer group.
+ * Builds a history from a short notation. `p1` is a successful publish of message 1. `p1>` starts that
+ * publish and `p1=` completes it. `p1?` has an unknown outcome, and `p1-` has failed. `d1` is a successful
+ * delivery, and `d1?` is a delivery with an unknown outcome. `@k` sets the key, and `#g` sets the consumer
+ * group.
  */
 function run(line: string): HistoryEvent[] {
   return line.split(' ').map((token): HistoryEvent => {

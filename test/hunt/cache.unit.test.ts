@@ -11,7 +11,7 @@ it.each([
   ['package-lock.json', undefined],
   ['.env', undefined],
   ['other-route.js', 'clean'],
-])('after a change to %s, recalls %s', (name, kind) => {
+])('after a change to %s, the cached verdict is %s', (name, kind) => {
   const folder = tempFolder('hunt')
   onTestFinished(() => folder.remove())
   const callIn = (file: string) =>

@@ -39,7 +39,7 @@ async function project(sources = 'test/hunt/fixtures') {
     return { child, output, ended }
   }
   type Post = (path: string, headers?: Record<string, string>) => Promise<Response>
-  /** Records the bank while `click` sends requests, then presses Ctrl-C. */
+  /** Runs `holdfast hunt` on the bank application while `click` sends requests, then simulates Ctrl-C. */
   async function clickThrough(
     click: (post: Post, pid: string) => Promise<unknown>,
     env = {},
@@ -149,7 +149,7 @@ it('repeats a race whose token has expired', async () => {
   expect(await run(`race races --no-remedies --store ${url}`)).toMatchObject({ code: 1 })
 })
 
-it('has no verdict for a request that calls outside or is declined when repeated', async () => {
+it('has no verdict for a request that calls another server or is declined when repeated', async () => {
   const { clickThrough, run, url, folder } = await project()
   let charges = 0
   const provider = createServer((_, response) => response.end(String(++charges))).listen(0, '127.0.0.1')
@@ -166,7 +166,7 @@ it('has no verdict for a request that calls outside or is declined when repeated
   expect(out).toContain('POST /once returned status 403 when it was repeated')
   expect(out).not.toContain('no race')
 
-  // The call is also blocked if the recording did not show it.
+  // A call to another server is blocked even if it did not occur during the recording.
   const request = { method: 'POST', url: '/pay', headers: {}, body: '', encoding: 'utf8' }
   const action = { name: 'pay', request, status: 200, writes: [] }
   const recorded = {

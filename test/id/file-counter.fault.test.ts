@@ -136,7 +136,8 @@ describe('the state file', () => {
       const ids = generator(1)
       if (when === 'after') await ids.next()
       const target = folder.file('target')
-      writeFileSync(target, '') // a valid state and a valid record
+      // An empty file is valid both as the state file and as the `.reserved` file.
+      writeFileSync(target, '')
       rmSync(path + suffix, { force: true })
       plant(target, path + suffix)
       await ids.next().catch((error) => expect(error).toMatchObject({ code: 'ID_STATE_INVALID' }))
@@ -144,7 +145,7 @@ describe('the state file', () => {
     })
   })
 
-  it('refuses a pipe as its record without waiting for a writer', async () => {
+  it('refuses a named pipe as its .reserved file without waiting for a writer', async () => {
     execFileSync('mkfifo', [`${path}.reserved`])
     await expect(generator().next()).rejects.toThrow('is not a regular file')
   })
@@ -177,7 +178,7 @@ describe('the state file', () => {
     expect(await next(generator())).toBe(500n)
   })
 
-  it('is accepted if one slot of the record is damaged, and refused if both are', async () => {
+  it('is accepted if one slot of the .reserved file is damaged, and refused if both are', async () => {
     for (let i = 0; i < 2; i++) {
       const ids = generator()
       await ids.next()
@@ -199,7 +200,8 @@ describe('the state file', () => {
     await next(ids)
     for (let i = 1; i < 10; i++) await ids.next()
     rmSync(`${path}.new`, { force: true })
-    mkdirSync(`${path}.new`) // opening it for writing fails
+    // Create a folder at this path, so that the generator cannot write a file there.
+    mkdirSync(`${path}.new`)
     await expect(ids.next()).rejects.toMatchObject({ code: 'ID_STATE_INVALID' })
     rmSync(`${path}.new`, { recursive: true })
     await expect(ids.next()).rejects.toMatchObject({ code: 'ID_STATE_INVALID' })

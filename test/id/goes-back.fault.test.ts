@@ -6,7 +6,7 @@ import { freshStore, storeKinds } from '../support/stores.ts'
 
 const options = { instance: 1, permutation: multiplicative('public'), blockSize: 2, prefetch: false }
 
-describe.each(storeKinds)('an id counter on %s that goes back in time', (kind) => {
+describe.each(storeKinds)('an id counter after %s is restored from a backup', (kind) => {
   it('is moved forward by a running generator, which repeats no id', async () => {
     await using opened = await freshStore(kind)
     const warn = vi.fn()

@@ -123,7 +123,8 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
       await until(async () => (await store.read(failed)).length > 0)
     }
     const [first, second, third] = times as [number, number, number]
-    expect(Math.min(second - first, third - second)).toBeGreaterThan(790) // jitter removes up to half
+    // The bound is low because random jitter shortens each pause by up to half.
+    expect(Math.min(second - first, third - second)).toBeGreaterThan(790)
   })
 
   it('reads parked messages up to a limit in bytes', async () => {

@@ -62,7 +62,7 @@ describe.each(stores)('a consumer that meets unusual failures on $name', ({ open
     expect(await reasons(opened.store)).toEqual([expect.stringContaining('lease of the handler')])
   })
 
-  it('remembers a crash until a subscription succeeds', async () => {
+  it('remembers that the previous consumer crashed, even if subscribing fails at first', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 1 })
@@ -89,7 +89,7 @@ describe.each(stores)('a consumer that meets unusual failures on $name', ({ open
     expect(await store.query('select owner from holdfast_inbox_session')).toEqual([])
   })
 
-  it('restores a retry request only if it was taken', async () => {
+  it('restores the retry request of a dead letter only if a consumer had claimed it', async () => {
     await using opened = await open()
     const { store } = opened
     const id = await store.transaction((tx) =>

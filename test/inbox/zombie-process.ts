@@ -32,7 +32,7 @@ const consumer = createInbox(store).consumer({
   owner: name,
   ttlMs: 1_000,
   log,
-  // The signal is ignored on purpose.
+  // The handler ignores its abort signal on purpose.
   handler: (tx, message) =>
     tx.execute(sql`insert into applied (message_id, note) values (${message.id}, ${name})`),
 })

@@ -18,8 +18,8 @@ interface Line {
 }
 
 /**
- * SQLite is tested only before the first write, because a process that is suspended later keeps the file
- * locked.
+ * On SQLite, the process is suspended only before its first write. If it were suspended later, it would keep
+ * the database file locked.
  */
 const cases = [
   ['sqlite', 'inbox.handle.begun'],
@@ -87,7 +87,8 @@ describe('a message that kills its process', () => {
         crashes += 1
         expect(crashes).toBeLessThan(10)
       }
-      expect(crashes).toBe(4) // the first delivery, which is not counted, and attemptsMax = 3
+      // The first crash does not count as an attempt. Three counted attempts follow (attemptsMax = 3).
+      expect(crashes).toBe(4)
       expect(await store.query('select message_id, attempts from holdfast_dead_letter')).toEqual([
         { message_id: 'm5', attempts: 3 },
       ])

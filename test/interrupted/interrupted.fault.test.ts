@@ -46,7 +46,7 @@ interface Started {
   readonly groups: readonly number[]
 }
 
-/** A negative number names a process group. */
+/** Returns whether the process exists. A negative `pid` refers to a process group. */
 function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0)

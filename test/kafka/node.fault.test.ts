@@ -260,7 +260,7 @@ await describeKafka('one node', { change }, (node) => {
     expect(await drain(broker, topic)).toEqual(batch.slice(7))
   })
 
-  it.each([1n, 100n])('skips nothing if an offset was set %s beyond the end', async (beyond) => {
+  it.each([1n, 100n])('skips no message if an offset was set %s past the end of the log', async (beyond) => {
     const { broker, topic } = createFixture()
     await drain(broker, topic)
     await setOffset(url, topic, 1n + beyond)

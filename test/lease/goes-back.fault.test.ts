@@ -18,8 +18,8 @@ const ttlMs = 600_000
 const acquire = async (store: Store, owner: string) =>
   (await acquireLease(store, { scope, name: 'a', owner, ttlMs })) as Lease
 
-describe.each(storeKinds)('leases on %s that goes back in time', (kind) => {
-  it('refuses the former holder of an epoch that recurs', async () => {
+describe.each(storeKinds)('leases after %s is restored from a backup', (kind) => {
+  it('refuses the former holder if a new holder gets the same epoch', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened
     const goBack = await keepStore(opened)

@@ -19,7 +19,7 @@ function stopped(): Clock & { atMs: number } {
 const lease = { scope: 's', name: 'n', owner: 'o', epoch: 3n, ttlMs: 1_000, validUntilMs: 1_000 }
 
 describe('a held lease', () => {
-  it('ends a tenth of ttlMs before it expires, even if no timer has fired', () => {
+  it('counts as lost when a tenth of ttlMs remains, even if no timer has fired', () => {
     const clock = stopped()
     const held = new KeptLease(lease, new Tenures(clock))
     clock.atMs = 899

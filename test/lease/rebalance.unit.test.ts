@@ -3,8 +3,8 @@ import { describe, expect, it } from 'vitest'
 import { type LeaseSnapshot, planRebalance } from '../../src/lease/rebalance.ts'
 
 /**
- * Parses a snapshot. In `'a:12 b:3 -:4'`, a holds leases 1 and 2, b holds 3, and 4 is free. All listed
- * holders are members, unless they are in `dead`.
+ * Parses a short notation for the state of the leases. In `'a:12 b:3 -:4'`, member `a` holds leases 1 and 2,
+ * member `b` holds lease 3, and lease 4 is free. A holder that is listed in `dead` is no longer a member.
  */
 function view(me: string, text: string, { dead = '', leaving = '' } = {}): LeaseSnapshot {
   const parts = text.split(' ').map((part) => part.split(':') as [string, string])

@@ -113,7 +113,8 @@ describe.each(Object.keys(stores))('zombies on %s', (name) => {
     const zombie = await start()
     await stop(zombie)
     const successor = await takeOver()
-    // The zombie ignores its signal. The fence has not seen the new token yet, so it accepts the write.
+    // The former holder ignores its abort signal and writes. The fence accepts the write, because it has not
+    // seen the new holder's token yet.
     zombie.send('write')
     zombie.thaw()
     await zombie.line((line) => line.wrote === true)

@@ -10,7 +10,7 @@ export interface Library {
   nested(tx: Foreign, work: Work): Promise<unknown>
   /** Writes a row of `item` in the library's usual way. */
   insert(tx: Foreign, id: number): Promise<unknown>
-  /** The text has PostgreSQL's placeholders. */
+  /** Runs raw SQL. `text` uses PostgreSQL's placeholders (`$1`, `$2`, ...). */
   raw(tx: Foreign, text: string, values?: unknown[]): Promise<unknown>
   /** Wraps `tx.client` as the documentation shows. */
   adopt?: ((client: Foreign, work: Work) => Promise<unknown>) | undefined
@@ -19,7 +19,10 @@ export interface Library {
   close(): Promise<unknown>
 }
 
-/** `root` means the development dependencies of Holdfast. */
+/**
+ * Returns a `require` function that loads the libraries from the folder `version`. The version `root` loads
+ * them from Holdfast's own development dependencies.
+ */
 export function loader(version: string): NodeJS.Require {
   return createRequire(
     new URL(version === 'root' ? '../../package.json' : `${version}/package.json`, import.meta.url),

@@ -41,7 +41,8 @@ describe.each(stores)('fence on $name', ({ name, open }) => {
     )
 
   it('refuses a holder once its successor has written, and accepts the successor again', async () => {
-    expect(old.isHeld()).toBe(true) // the holder notices only at its next renewal
+    // The former holder does not notice that it has lost the lock until its next renewal.
+    expect(old.isHeld()).toBe(true)
     expect(await codeOf(present(old))).toBe('fulfilled')
     expect(await codeOf(present(next))).toBe('fulfilled')
     expect(await codeOf(present(old))).toBe('STALE_FENCE')

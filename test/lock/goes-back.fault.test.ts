@@ -11,7 +11,7 @@ import { request } from './stored-lock.ts'
 const present = (store: Store, lock: FencedLock) => store.transaction((tx) => fence(tx, lock))
 const LONG = { ttlMs: 600_000 }
 
-describe.each(storeKinds)('locks on %s that goes back in time', (kind) => {
+describe.each(storeKinds)('locks after %s is restored from a backup', (kind) => {
   it.each(['new', 'used'])(
     'fences accept the next holder of a %s name and refuse the former',
     async (name) => {
@@ -35,7 +35,7 @@ describe.each(storeKinds)('locks on %s that goes back in time', (kind) => {
     },
   )
 
-  it('a waiter whose place was lost joins again with a higher token', async () => {
+  it('a waiter whose queue entry was lost joins again with a higher token', async () => {
     await using opened = await freshStore(kind)
     const engine = storeLocks(opened.store)
     const waiter = request('a', LONG)
@@ -50,7 +50,7 @@ describe.each(storeKinds)('locks on %s that goes back in time', (kind) => {
     expect(await join()).toBeGreaterThan(lost)
   })
 
-  it('a leader whose term was lost ends it and leads again', async () => {
+  it('a leader whose lock was lost ends its term and is elected again', async () => {
     await using opened = await freshStore(kind)
     await using elsewhere = await freshStore('sqlite')
     await using locks = createLocks(opened.store, { log: silentLog })

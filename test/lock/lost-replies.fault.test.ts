@@ -1,6 +1,6 @@
 /**
- * The engine executes a request, but its reply is lost. No entry may then remain for longer than its lease,
- * and `acquire` must never return a lock that is not held.
+ * Tests lock requests that the server executes but whose reply is lost. Such a request must not stay in the
+ * lock's queue for longer than its lease, and `acquire` must never return a lock that is not held.
  */
 import { randomUUID } from 'node:crypto'
 import { Etcd3 } from 'etcd3'

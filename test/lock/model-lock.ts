@@ -29,7 +29,7 @@ export class ModelLock {
     return { answered: 'held', token: this.#entries[index]?.token }
   }
 
-  /** An expired entry stays until the next request or renewal. */
+  /** Removes the holder's entry. Other expired entries stay until the next request or renewal. */
   release({ holder }: LockRequest): boolean {
     const before = this.#entries.length
     this.#entries = this.#entries.filter((entry) => entry.holder !== holder)

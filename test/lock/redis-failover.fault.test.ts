@@ -1,6 +1,7 @@
 /**
- * After a failover to a Redis replica that lacks the last grant, a lock has two holders. The second holder
- * has the higher token. After it has written, the fence refuses the first holder.
+ * If Redis fails over before the latest acquisition has reached the replica, a lock can have two holders. The
+ * second holder has the higher token. After the second holder has written, the fence refuses the first
+ * holder.
  */
 import { fence } from 'holdfast/fence'
 import { createLocks } from 'holdfast/lock'
@@ -34,7 +35,7 @@ describeWith(server, 'Redis with a replica', () => {
         await until(async () => (await replica.info('replication')).includes('master_link_status:up'))
         await until(async () => (await replica.get('{holdfast}:token')) !== null)
 
-        // Stop the replication, as if the network failed shortly before the primary.
+        // Stop the replication, as if the network had failed shortly before the primary crashed.
         await replica.replicaof('NO', 'ONE')
         const one = await before.acquire('account', { ttlMs: 60_000 })
         await primaryServer.kill()

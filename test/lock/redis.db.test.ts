@@ -71,7 +71,8 @@ describeWith(await redisServer(), 'Redis', (url) => {
 
   it('stores a single holder as an expiring string, and converts it to a list for a second request', async () => {
     const [client, at] = [connect(), prefix()]
-    // The scripts match holders by suffix, so use one label that ends with the other.
+    // The Redis scripts find a holder by the end of its name. To test that they do not confuse holders, use
+    // two owner labels of which one is a suffix of the other.
     const [locks, others] = ['b', 'a% b'].map((owner) =>
       createLocks(redisLocks(client, { prefix: at }), { owner }),
     ) as [Locks, Locks]

@@ -91,7 +91,8 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
     const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)] as T
     const own = await lockAhead(store)
     const model = new ModelLock()
-    // The model numbers its tokens from 1. A token that was not seen before must exceed all others.
+    // The model numbers its tokens 1, 2, 3 and so on, but the real tokens differ. Each new real token must be
+    // higher than all earlier tokens.
     const tokens = [AHEAD]
     const rank = (token: bigint): bigint => {
       if (token > (tokens.at(-1) as bigint)) tokens.push(token)

@@ -68,7 +68,8 @@ async function inOrder(first: Call, second: Call): Promise<[unknown, unknown]> {
 
 const join = { wait: true }
 /**
- * Requests the lock. Returns the kind of the reply, and for a grant the rank of its token, as in `held 2`.
+ * Requests the lock and returns the kind of the reply. If the lock is granted, the result also has the
+ * token's position among all tokens so far: `held 2` means the second lowest token.
  */
 const take = async (engine: LockEngine, asked: LockRequest): Promise<string> => {
   const answer = await engine.enqueue(asked, join)
@@ -83,7 +84,8 @@ interface Race {
   /** Prepares the lock before the race. */
   readonly before: (mine: LockRequest) => Promise<unknown>
   /**
-   * The expected result of `operation`, the reply to `b` and the stored holders, if `operation` runs first.
+   * The expected values if `operation` runs first: its result, the reply that client `b` receives, and the
+   * holders in the lock's row.
    */
   readonly first: readonly [unknown, string, readonly string[]]
   /** The same expectations if `operation` runs second. */
@@ -177,7 +179,8 @@ it.each(['enqueue', 'renew'] as const)('%s reads the clock after its wait for th
   await take(b, theirs)
   const changed = async (statement: Sql) =>
     Number((await store.query<{ changed_ms: string }>(statement))[0]?.changed_ms)
-  // The first statement reads the clock 50 ms after both have stopped waiting for the blocker.
+  // Both statements wait for a third connection that locks the row. The first statement reads the clock 50 ms
+  // after that connection has released the row.
   const slowNow = sql`(select ${store.dialect.nowMs} from pg_sleep(0.05) where l.name is not null)`
   const [firstMs] = await inOrder(
     () =>

@@ -11,12 +11,15 @@ export async function storedHolders(store: Store, name: string): Promise<string[
   return (JSON.parse(row.entries) as { holder: string }[]).map(({ holder }) => holder)
 }
 
-/** Lets time pass for every lock of a store, without waiting. A negative time sets the clock back. */
+/**
+ * Changes the stored times of all locks as if `ms` had passed. A negative `ms` simulates a clock that was set
+ * back.
+ */
 export async function passTime(store: Store, ms: number): Promise<void> {
   await store.execute(sql`update ${store.table('lock')} set changed_ms = changed_ms - ${ms}`)
 }
 
-/** A token far ahead of the clock, and too large for a `number`. */
+/** A token that is far higher than any token derived from the clock, and too large for a `number`. */
 export const AHEAD = 2n ** 60n
 
 /** Stores a free lock whose last token is `AHEAD`, and returns its name. */

@@ -1,5 +1,6 @@
 /**
- * The server's clock was wrong and is correct again. The tests move the stored times instead of the clock.
+ * Tests locks after the server's clock was wrong and has been corrected. The tests simulate this by changing
+ * the stored timestamps.
  */
 import { randomUUID } from 'node:crypto'
 import { sql } from 'holdfast'
@@ -22,7 +23,7 @@ const SOON = { deadlineMs: 15_000 }
 
 interface ClockFixture extends AsyncDisposable {
   readonly engine: LockEngine
-  /** Makes the lock look as if it had been written an hour ahead. */
+  /** Changes the stored lock as if it had been written while the clock was an hour ahead. */
   wasAhead(): Promise<unknown>
   /** Makes the last token look as if it had been issued while the clock showed 1970. */
   wasBehind(): Promise<unknown>

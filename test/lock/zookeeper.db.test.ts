@@ -8,7 +8,7 @@ import { describeWith, zookeeperServer } from '../support/servers.ts'
 import { until } from '../support/wait.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
-/** Above the test server's minimum session timeout of two ticks. */
+/** The session timeout. It must exceed the test server's minimum, which is twice its `tickTime`. */
 const SESSION_MS = 2_000
 
 describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {

@@ -83,7 +83,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     ['large', 'failing', 900_000, 1],
     ['large', 'recovering', 900_000, 0],
   ])(
-    'retries a %s message of a %s lane while a lane of large messages recovers',
+    'retries a %s message of a %s key while a key with large messages recovers',
     async (_size, _state, bytes, dueAtMs) => {
       await publish(24, (n) => ({ key: bad, id: `m${n}`, payload: 'x'.repeat(n % 4 === 3 ? 1 : 900_000) }))
       await publish(1, () => ({ key: good, id: 'other', payload: 'x'.repeat(bytes) }))
@@ -143,8 +143,8 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     const seen: unknown[] = []
     await using relay = start(({ key }) => key === elsewhere || (seen.push(key) && resume.promise))
     await until(() => seen.length === 1)
-    // Wait for five rounds in which the relay could move more of the burst. A delayed message in another
-    // partition shows that a round has run.
+    // Give the relay five rounds in which it could move more of the delayed messages. To detect each round,
+    // publish a delayed message in another partition and wait until it arrives.
     for (const n of range(5)) {
       await publish(1, () => ({ key: elsewhere, deliverAfterMs: 1 }))
       await until(() => relay.figures().relayed > n)

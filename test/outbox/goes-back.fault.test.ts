@@ -100,7 +100,8 @@ it.each([1, 2])(
       async handle({ id }) {
         if (++attempts < attempt) throw new Error('refused')
         if (attempts > attempt) return void queue.push(id)
-        await store.execute(CHANGE_SERVER) // this copy is lost
+        // Simulate a failover that loses this delivery of the message.
+        await store.execute(CHANGE_SERVER)
         await publish('second')
       },
     })

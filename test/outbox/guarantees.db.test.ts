@@ -89,8 +89,8 @@ describe('a message whose transaction commits late is not skipped', () => {
   it('BREAKS if reads continue after the last sequence number', async () => {
     let reads = 0
     const cursor: typeof readReady = (s, request) => {
-      // The late message has number 1 and the early message has number 2. A cursor that has seen 2 skips
-      // both.
+      // The message that commits late has sequence number 1, and the other message has number 2. A reader
+      // that continues after number 2 never sees message 1.
       const behind = reads++ === 0 ? 0 : 2
       return sql`select * from (${readReady(s, request)}) as ready where ready.sequence > ${behind}`
     }

@@ -197,8 +197,8 @@ export function describeRelayZombies(kind: StoreKind): void {
       'a process that is suspended at %s until its lease expires repeats only its in-flight messages',
       async (place) => {
         // The process may be suspended during a lease renewal and keep the lease rows locked. IDLE_TIMEOUT
-        // ends such transactions. The `deleting` case needs the locks on messages to remain, so it terminates
-        // only the renewing session instead.
+        // normally ends such transactions. At the failpoint `deleting`, however, the message rows must stay
+        // locked. In that case, the test terminates only the session that renews the leases.
         const locksStay = place === 'outbox.relay.deleting'
         const zombie = start(`${place}=stop@1`, locksStay ? { PGAPPNAME: 'zombie' } : IDLE_TIMEOUT)
         await until(async () => (await holders()).size === 1, { what: 'a holder' })

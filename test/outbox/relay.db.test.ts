@@ -90,7 +90,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
       pollMaxMs: 60_000,
     })
     await relay.drainOnce()
-    // Published through another object for the same outbox, as another module of the application would.
+    // Publish through a second `Outbox` object for the same outbox, as another module would.
     await publish(createOutbox(store), [{ payload: 1 }])
     await until(() => seen.length === 1)
     await until(() => relay.figures().inFlight === 0)

@@ -18,7 +18,7 @@ describe('UnansweredPublishes', () => {
     expect(replies.limit(batch)).toEqual(batch)
   })
 
-  it('publishes a suspect alone until it gets a reply', () => {
+  it('publishes a message alone if it may have caused a missing reply, until it gets a reply', () => {
     const replies = new UnansweredPublishes()
     replies.unanswered({ id: 'bad', tried: 1, relayed: 0 })
     for (let i = 0; i < 20; i++) replies.answered(rows('x'))

@@ -26,7 +26,7 @@ const rows = (store: Store) =>
     "select phase, result from holdfast_effect where phase <> '' order by phase",
   )
 
-/** One store for all tests, emptied before each. */
+/** Opens one store that all tests share, and empties it before each test. */
 function useStore(open: () => Promise<StoreAt>): { readonly store: Store } {
   let opened: StoreAt
   beforeAll(async () => {

@@ -87,7 +87,7 @@ describe('an HTTP participant that is suspended during a step', () => {
         (e) => e,
       )
       await stopped(frozen.pid)
-      // The suspended process may hold the gate row's lock until the server ends its transaction.
+      // The suspended process may keep the saga's row locked until the server ends its transaction.
       const second = await callStep(urls[1] as string, { ...call, epoch: 2n, input: { note: 'second' } })
       expect(second).toMatchObject({ kind: 'done' })
       frozen.thaw()

@@ -103,4 +103,5 @@ ThreadingHTTPServer.request_queue_size = 64
 bridge = ThreadingHTTPServer(("127.0.0.1", 0), Bridge)
 threading.Thread(target=bridge.serve_forever, daemon=True).start()
 print(bridge.server_port, flush=True)
-sys.stdin.read()  # ends with the test, even if the test is killed
+# Wait until stdin closes. That happens when the test ends, even if the test is killed.
+sys.stdin.read()

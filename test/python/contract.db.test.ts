@@ -1,4 +1,7 @@
-/** Python and TypeScript on one database. TypeScript's behavior is the expected value wherever possible. */
+/**
+ * Runs the Python client and the TypeScript library on the same database. Most tests expect Python to behave
+ * exactly as TypeScript does.
+ */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
@@ -238,7 +241,7 @@ it('finds the tables by prefix and schema', async () => {
 
 function comparable(error: Record<string, unknown>) {
   const { code, outcome, message } = error
-  // Python has the fields of a refusal on the exception itself.
+  // TypeScript stores the fields of a refusal in `details`. Python stores them directly on the exception.
   const { reason, repeated = false, details } = isHoldfastError(error, 'STEP_REFUSED') ? error.details : error
   return { code, outcome, message, ...(code === 'STEP_REFUSED' && { reason, repeated, details }) }
 }

@@ -58,7 +58,7 @@ const take = (amount: number, held?: () => unknown) =>
   })
 
 const here = import.meta.filename
-/** Each of the 25 schedules has four pauses, so the test would not end if they took real time. */
+/** The length of a pause. Each of the 25 schedules has four, so real pauses would time the test out. */
 const PAUSE_MS = 60_000
 const between: Record<string, () => unknown> = {
   'setTimeout from timers/promises': () => sleep(PAUSE_MS),
@@ -105,7 +105,9 @@ it('repeats random numbers and durations in every schedule, except in one run of
     return [text, process.hrtime()[0], String(process.hrtime.bigint())]
   }
   expect((await runSearch({ alice: draw, bob: draw }, 10)).ok).toBe(true)
-  expect(drawn.size).toBe(4) // Per task: the usual values, and different values in the runs that detect noise.
+  // Each of the two tasks sees two sets of random values: one in normal runs, and another in the runs that
+  // detect which results are random.
+  expect(drawn.size).toBe(4)
 })
 
 it('explores a task that opens and closes its own connection', async () => {
@@ -223,7 +225,7 @@ it('treats an unhandled rejection as a task error, and as a race if no serial or
     void db.pool.query('selekt 1')
     return take(1)
   }
-  // Alice fails in every order. This is not a race, but her task was not tested.
+  // Alice's task fails in every order. That is not a race condition, but it leaves her task untested.
   expect(await runSearch({ alice: floating, bob: () => take(2) })).toMatchObject({
     ok: false,
     finding: undefined,

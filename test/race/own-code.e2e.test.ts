@@ -116,7 +116,7 @@ const guarantees: Record<string, Guarantee> = {
       }
       return { alice: add(10), bob: add(20) }
     },
-    // The parameter stays, or the server would not know its type.
+    // Keep the parameter in the statement. Otherwise PostgreSQL could not determine its type.
     without: { find: /(update "account" .*) and "version" = (\$\d+::text::numeric)/, put: '$1 and $2 > 0' },
     breaks: 'lost update',
   },

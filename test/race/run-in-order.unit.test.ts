@@ -9,11 +9,14 @@ interface Program {
   /** The number of steps of each task. */
   readonly steps: readonly number[]
   readonly skipEquivalent: boolean
-  /** The number of the run that has no footprints, as if its SQL could not be analyzed. */
+  /** The number of the run that does not report which tables it used, as if its SQL were not understood. */
   readonly opaque: number
 }
 
-/** One schedule of tasks that never wait. Steps of the same parity are independent. */
+/**
+ * Simulates one schedule of tasks that never wait. The steps of each task alternate between two tables.
+ * Steps on different tables are independent.
+ */
 function runOf({ steps }: Program, choices: readonly number[]) {
   const choose = follow(choices, String)
   const left = [...steps]

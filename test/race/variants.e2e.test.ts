@@ -181,7 +181,7 @@ describe('the comparison detects a race that involves', () => {
   })
 })
 
-describe('rows without an order', () => {
+describe('the rows of a query without ORDER BY', () => {
   it('keep their columns and their stored lists', async () => {
     const text = `select 'z', json_agg(list), 'a', '[2, 1]'::json from counter`
     const { activity } = await runSearch(

@@ -112,7 +112,7 @@ async function clones(): Promise<string[]> {
   return rows.map(({ datname }) => datname)
 }
 
-/** A database with a session cannot be cloned. */
+/** Closes idle connections, because PostgreSQL cannot clone a database that has open connections. */
 async function closeIdle(): Promise<void> {
   while (db.pool.idleCount > 0) (await db.pool.connect()).release(true)
 }

@@ -27,7 +27,7 @@ interface Sent {
 
 const POLICIES: readonly Policy[] = ['customer', 'cart', 'stock', 'note']
 const KEYS = 8
-/** A run stops its operations after this many findings. */
+/** A run stops early after it has found this many differences from the model. */
 const FINDINGS_MAX = 5
 
 /**

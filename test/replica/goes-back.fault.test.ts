@@ -16,7 +16,7 @@ async function pull(to: Site, from: Site): Promise<void> {
   await running.pull(from.id)
 }
 
-describe.each(storeKinds)('a replica on %s that goes back in time', (kind) => {
+describe.each(storeKinds)('a replica after %s is restored from a backup', (kind) => {
   it.each([1, 3])('keeps a new write after %i lost writes of the record', async (lost) => {
     const opened = await freshStore(kind)
     await using berlin = siteOf('berlin', opened)

@@ -11,7 +11,7 @@ export interface Op {
   readonly amount: number
 }
 
-/** The writes of one record that a site has seen or a message contains. */
+/** A set of writes to one record: the writes that a site has seen, or the writes in a message. */
 export type Known = ReadonlySet<Op>
 
 /**

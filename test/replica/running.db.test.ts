@@ -156,8 +156,8 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     const record = { collection: 'customer', key: 'k' }
     await store.transaction((tx) => replica.put(tx, 'customer', 'k', { name: 'Ann' }))
     await store.transaction((tx) => replica.delete(tx, 'customer', 'k'))
-    // Another member has not yet pruned an earlier record with this key, so its contexts still name that
-    // writer.
+    // Simulate a context from a replica that has not yet pruned an earlier record with this key. That context
+    // still includes the writes that oslo made to the earlier record.
     await store.execute("insert into holdfast_replica_member (replica, count_floor) values ('oslo', 2)")
     const deleted = decodeContext(record, (await replica.get(store, 'customer', 'k')).context)
     const context = encodeContext(record, new Map(deleted).set('oslo', 2))
@@ -202,7 +202,8 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     expect(await receive(late)).toBe('too-old')
     expect((await berlin.replica.get(berlin.store, 'cart', 'k')).exists).toBe(false)
 
-    // The new write has a count above the pruned counts, so members that still have the tombstone accept it.
+    // The new write's counter is higher than the counters of all pruned writes. Replicas that still have the
+    // tombstone therefore accept the write.
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['new']))
     for (const message of (await berlin.sent()).slice(-1)) expect(await oslo.receive(message)).toBe('merged')
     expect((await oslo.replica.get(oslo.store, 'cart', 'k')).values).toEqual([['new']])

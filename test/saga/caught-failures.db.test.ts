@@ -66,7 +66,8 @@ describe.each(stores)('caught failures on $name', ({ open }) => {
       } catch (error) {
         if (!goesOn) throw error
       }
-      await s.sleep('a while', 50) // the code is replayed
+      // The sleep parks the saga, so its code is replayed afterwards.
+      await s.sleep('a while', 50)
     })
     await using _runner = await startRunner(store, [trip])
     await trip.run(store, true)
@@ -75,7 +76,7 @@ describe.each(stores)('caught failures on $name', ({ open }) => {
     expect(undone).toEqual(['flight'])
   })
 
-  it('a signal that the loser of a race received can be received again', async () => {
+  it('a signal can be received again if the branch that received it loses in s.race', async () => {
     await using opened = await open()
     const { store } = opened
     const order = saga('order', async (s) => {
@@ -200,7 +201,8 @@ describe.each(stores)('sagas that wait, on $name', ({ open }) => {
     await using _runner = await startRunner(store, [remind])
     const handle = await remind.start(store, undefined, { afterMs: 600_000 })
     await handle.signal('note')
-    await remind.run(store, undefined, { timeoutMs: 50 }).catch(() => {}) // the runner has polled
+    // This call waits long enough for the runner to poll.
+    await remind.run(store, undefined, { timeoutMs: 50 }).catch(() => {})
     expect(began).toBe(1)
     await handle.cancel()
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })

@@ -312,7 +312,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(undone).toEqual([[expect.stringMatching(/^both~\w+\/both\/card\/charge:undo$/), undefined]])
   })
 
-  it('compensate the losers of a race before they continue', async () => {
+  it('compensate the losing branches of s.race before they continue', async () => {
     await using opened = await open()
     const { store } = opened
     const log: string[] = []

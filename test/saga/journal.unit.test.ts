@@ -17,7 +17,10 @@ interface Sent {
 const HERE: Guard = { partition: 'default/0', owner: 'a', epoch: 3n }
 const GONE: Guard = { partition: 'default/1', owner: 'a', epoch: 2n }
 
-/** Creates a journal on a fake database whose replies the test controls. Another runner holds `GONE`. */
+/**
+ * Creates a journal on a fake database whose replies the test controls. The database treats the lease `GONE`
+ * as taken over by another runner.
+ */
 function journalOn({ inFlightMax = 1, batchMax = 100 } = {}) {
   const sent: Sent[] = []
   let held = true

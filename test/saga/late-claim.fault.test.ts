@@ -40,7 +40,8 @@ it.each(stores)(
       await until(async () => (await lowestEpoch(store)) >= 2, { everyMs: 2, what: 'the next lease' })
       await until(() => runner.figures().partitions > 0, { everyMs: 2, what: 'a partition to open' })
     })
-    // The failpoint needs the runner, and the claim can come before the runner is ready.
+    // Do not wait for the runner to be ready here. The failpoint uses the variable `runner`, and the runner
+    // can claim the saga before it is ready.
     await using runner = sagaRunner(store, { sagas: [job], pollMs: 20, parkAfterMs: 0, ttlMs })
     expect(await handle.result()).toBe('done')
     expect(hasPaused).toBe(true)

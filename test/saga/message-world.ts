@@ -17,7 +17,7 @@ export interface Order {
   readonly dish: string
   /** How long the saga waits for the kitchen. */
   readonly patienceMs?: number
-  /** Fails after the kitchen has answered. */
+  /** If true, the saga fails after the kitchen has replied. */
   readonly fails?: boolean
 }
 

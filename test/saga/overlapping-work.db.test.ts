@@ -98,7 +98,7 @@ describe.each(stores)('overlapping work on $name', ({ open }) => {
     expect(await parent.run(store, undefined, { id: 'p' })).toBe('paid')
   })
 
-  it('counts a child under its own key', async () => {
+  it('uses the key of a child saga for its concurrency limit', async () => {
     await using opened = await open()
     const { store } = opened
     const child = saga('child', async (_s, _user: string) => {}, {

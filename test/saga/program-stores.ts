@@ -11,7 +11,10 @@ export interface ProgramAddresses {
 
 export const isPostgres = (at: string): boolean => at.startsWith('postgres')
 
-/** The journal's store also holds the two-phase decisions, so it never prepares and may be SQLite. */
+/**
+ * Opens the stores. The journal's store also holds the decisions of two-phase commits. It therefore never has
+ * to prepare a transaction, and can be SQLite.
+ */
 export function openPrograms(at: ProgramAddresses): ProgramStores & { close(): Promise<void> } {
   const canPrepare = isPostgres(at.other)
   const open = (place: string) =>

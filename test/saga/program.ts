@@ -10,7 +10,7 @@ import type { TwoPhase } from 'holdfast/two-phase'
 import { traceAttempt, traceTransaction } from './trace.ts'
 
 export interface Step {
-  /** `both`: one transaction over both stores. */
+  /** Where the step writes its effect. `both` means one transaction that spans both stores. */
   readonly kind: 'local' | 'own' | 'other' | 'both'
   readonly name: string
   /**
@@ -125,7 +125,7 @@ export function note(tx: OwnTransaction, id: string, what: string) {
   return tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
 }
 
-/** An idempotent `note`, for compensations that have no barrier and may run twice. */
+/** Records an effect unless it is already recorded. Used for compensations that can run twice. */
 function noteOnce(tx: OwnTransaction, id: string, what: string): Promise<number> {
   return tx.execute(
     sql`insert into effects (saga, what) select ${id}, ${what} where not exists (select 1 from effects where saga = ${id} and what = ${what})`,
@@ -180,7 +180,7 @@ export function toChild(stores: ProgramStores): Saga<{ id: string; step: Step },
   })
 }
 
-/** `version` 2 is the code after a deploy. */
+/** Defines the saga that runs a random program. `version` 2 simulates changed code after a deploy. */
 export function toSaga(stores: ProgramStores, version = 1): Saga<number, string> {
   return saga<number, string>('program', async (s, seed) => {
     const program = makeProgram(seed, { twoPhase: stores.twoPhase !== undefined })

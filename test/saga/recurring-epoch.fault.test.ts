@@ -1,4 +1,7 @@
-/** The store loses the grant of a lease, and another runner acquires the partition under the same epoch. */
+/**
+ * The store loses the commit in which a runner acquired a lease. Another runner then acquires the same lease
+ * and gets the same epoch.
+ */
 import { type Store, sql } from 'holdfast'
 import { saga } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'

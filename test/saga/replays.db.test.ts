@@ -23,7 +23,7 @@ describe.each(stores)('replays on $name', ({ open }) => {
     expect(await handle.result()).toEqual(['tea', 'milk'])
   })
 
-  it('keeps a signal that was received by the losers of two races', async () => {
+  it('keeps a signal that the losing branches of two s.race calls have received', async () => {
     await using opened = await open()
     const { store } = opened
     const cart = saga('cart', async (s) => {

@@ -11,7 +11,7 @@ const LONG_LEASE = { ttlMs: 120_000 }
 const write = (s: SagaContext, store: Store, what: string) =>
   s.transaction(what, store, (tx) => note(tx, s.sagaId, what))
 
-describe.each(stores)('a store that goes back in time, on $name', ({ open }) => {
+describe.each(stores)('a store that is restored from a backup, on $name', ({ open }) => {
   it.each(['in memory', 'parked'])('repeats lost transactions of a saga that was %s', async (where) => {
     await using opened = await open()
     const { store, at } = opened

@@ -21,7 +21,8 @@ const runner = sagaRunner(stores.own, {
   ttlMs: ttlMs ?? (stores.twoPhase === undefined ? 1_000 : 2_000),
   pollMs: 25,
   parkAfterMs: 5,
-  // Exceeds any database wait, because a plain step that outlasts it may be compensated twice.
+  // This limit is longer than any wait for the database. An `s.step` that is still running after the limit
+  // could be compensated twice.
   abandonMs: 10_000,
   concurrency: 32,
 })

@@ -1,4 +1,4 @@
-/** Tests how cancellation, timeouts, the pivot, lost races and runner shutdown affect a running saga. */
+/** Tests how cancellation, timeouts, `s.pivot`, `s.race` and runner shutdown affect a running saga. */
 import { type ForwardContext, type SagaContext, saga } from 'holdfast/saga'
 import { describe, expect, expectTypeOf, it } from 'vitest'
 import { deferred } from '../../src/core/deferred.ts'
@@ -129,7 +129,7 @@ describe.each(stores)('stopping a saga on $name', ({ open }) => {
     expect(log).toEqual([])
   })
 
-  it('the loser of a race is aborted and compensated, and does not continue', async () => {
+  it('the losing branch of s.race is aborted and compensated, and does not continue', async () => {
     await using opened = await open()
     const { store } = opened
     const log: unknown[] = []

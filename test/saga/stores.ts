@@ -13,7 +13,8 @@ export interface OpenedStore extends StoreAt {
 export const EFFECTS = 'create table effects (saga text not null, what text not null)'
 
 /**
- * Stores with all Holdfast tables and an `effects` table. It has no key, so duplicate effects are visible.
+ * Stores with all Holdfast tables and a table `effects`. That table has no unique key, so an effect that
+ * happens twice leaves two rows.
  */
 export const stores: readonly { readonly name: StoreKind; open(): Promise<OpenedStore> }[] = storeKinds.map(
   (name) => ({

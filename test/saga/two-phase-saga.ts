@@ -18,14 +18,15 @@ export function openTwoPhase(at: Addresses): TwoPhaseWorld {
 /** Holds the id of the current saga, so that a failpoint can block one particular saga. */
 export const running = new AsyncLocalStorage<string>()
 
-/** The `effects` table has no key, so duplicate effects are visible. */
+/** The table `effects` has no unique key, so an effect that happens twice leaves two rows. */
 export const EFFECTS = [
   'create table effects (saga text not null, what text not null)',
   'create table tally (saga text primary key, n integer not null)',
 ]
 
 /**
- * Records an effect. Also updates one row per saga, so that a leftover prepared attempt blocks the next one.
+ * Records an effect. Also updates one row per saga, so that a transaction that an earlier attempt left
+ * prepared blocks the next attempt.
  */
 export async function note(tx: OwnTransaction, id: string, what: string): Promise<void> {
   await tx.execute(

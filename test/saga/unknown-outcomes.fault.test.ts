@@ -297,7 +297,7 @@ describe.each(stores)('branches, on $name', ({ open }) => {
     expect(entries.filter((entry) => entry.outcome === 'failed')).toHaveLength(2)
   })
 
-  it('the time after a race is the same on replay', async () => {
+  it('the time that a saga reads after s.race is the same on replay', async () => {
     await using opened = await open()
     const { store } = opened
     const racing = saga('racing', async (s) => {
@@ -309,7 +309,7 @@ describe.each(stores)('branches, on $name', ({ open }) => {
     await racing.run(store, undefined)
   })
 
-  it('a race without branches is refused', async () => {
+  it('s.race without branches is refused', async () => {
     await using opened = await open()
     const { store } = opened
     const racing = saga('racing', (s) => s.race('none', {}))

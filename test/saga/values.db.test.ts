@@ -38,7 +38,8 @@ describe.each(stores)('values on $name', ({ open }) => {
     })
     await using _runner = await startRunner(store, [job])
     for (const [i, [what, , pattern]] of BAD.entries()) {
-      if (what === 'undefined inside') continue // see below
+      // An undefined property is omitted, not rejected. A later test in this file covers that case.
+      if (what === 'undefined inside') continue
       await expect(job.run(store, i, { id: what }), what).rejects.toThrow(pattern)
       expect(await effectsOf(store, what), what).toEqual(['done', 'undone'])
     }

@@ -9,7 +9,7 @@ import { until } from '../support/wait.ts'
 const URGENT = { urgent: true }
 const PID = sql`select pg_backend_pid() as pid`
 
-/** A pool whose only connection the application holds. */
+/** Creates a pool of size 1 and checks out its connection, so that the pool is exhausted. */
 async function fullPool(options: pg.PoolConfig = {}) {
   const database = await freshPool({ ...options, max: 1 })
   const { pool } = database
@@ -42,7 +42,7 @@ it("opens the extra connection with the pool's options and listeners", async () 
   expect(await full.store.autocommit(settings, URGENT)).toEqual([{ name: 'shop', path: 'tenant' }])
 })
 
-it('ends a prepared transaction for which the whole pool waits', async () => {
+it('rolls back a prepared transaction whose locks block all pooled connections', async () => {
   await using full = await fullPool()
   await full.held.query('create table t (n integer primary key)')
   await full.held.query("begin; insert into t values (1); prepare transaction 'full-pool'")

@@ -256,7 +256,8 @@ describe('cancelling a statement on the server', () => {
     if (given === undefined) abort.abort(new Error('stop'))
     await ended
     expect(await lockWaits()).toBe(0)
-    expect(await busyBackends()).toBe(1) // the holder
+    // Only the connection that holds the row lock is still busy.
+    expect(await busyBackends()).toBe(1)
     await put(direct, 2) // the rollback has released this key
     await release()
   })

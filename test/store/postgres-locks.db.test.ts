@@ -51,7 +51,10 @@ const waiting = async (): Promise<number> => {
 }
 
 const STRENGTHS: readonly LockStrength[] = ['update', 'no-key-update', 'share', 'key-share']
-/** PostgreSQL manual, Explicit Locking, "Conflicting Row-Level Locks". */
+/**
+ * Returns whether two transactions can hold these locks on the same row. Source: the table "Conflicting
+ * Row-Level Locks" in the PostgreSQL manual.
+ */
 const compatible = (held: LockStrength, wanted: LockStrength): boolean => {
   const [weaker, stronger] = [held, wanted].sort((x, y) => STRENGTHS.indexOf(y) - STRENGTHS.indexOf(x))
   if (weaker === 'key-share') return stronger !== 'update'

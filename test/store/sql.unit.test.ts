@@ -6,7 +6,7 @@ import { compileSql, type SqlSyntax } from '../../src/store/sql.ts'
 const dollars: SqlSyntax = { quoteName: (name) => `"${name}"`, placeholder: (position) => `$${position}` }
 const marks: SqlSyntax = { quoteName: (name) => `\`${name}\``, placeholder: () => '?' }
 
-/** All tests share this call site, just as all stores share the statements of a capability. */
+/** All tests use this one template, and so share its cache entry. Real stores also share templates. */
 const find = (table: Sql, id: number, tail: Sql) => sql`select ${7} from ${table} where id = ${id}${tail}`
 
 const jobs = sql.ident('a_jobs')

@@ -16,7 +16,7 @@ it.each([
   [0, 2_000, { isCapped: false, text: '{"isCapped":true}' }],
   [1_000, 10_000, {}],
   [0, 20_000, { total: { isCapped: true } }],
-])('shares a read that took %d ms for %d ms if its result is %j', async (tookMs, freshMs, result) => {
+])('if a read took %d ms, caches its result for %d ms (result: %j)', async (tookMs, freshMs, result) => {
   const read = vi.fn(async () => {
     nowMs += tookMs
     return jsonReply(200, result)
@@ -30,7 +30,7 @@ it.each([
   expect(read).toHaveBeenCalledTimes(2)
 })
 
-it('limits the reads that run and those that wait', async () => {
+it('limits the number of running reads and of waiting reads', async () => {
   const slow = deferred<StudioReply>()
   const read = vi.fn(() => slow.promise)
   const admitted = Array.from({ length: READ_LIMITS.concurrency + READ_LIMITS.waitingMax }, (_, key) =>
@@ -54,7 +54,7 @@ it.each([
   expect((await reads.get('0', async () => REPLY)) === REPLY).toBe(true)
 })
 
-it('does not keep a read that began before an action', async () => {
+it('does not cache the result of a read that began before an action', async () => {
   const before = reads.get('now', async () => jsonReply(200, 'old'))
   reads.clear()
   await before

@@ -32,7 +32,8 @@ async function keepFile(path: string): Promise<GoBack> {
     const tables = target.prepare("select name from main.sqlite_master where type = 'table'").all() as {
       name: string
     }[]
-    // A blocking wait would also block a writer in this process.
+    // Do not let SQLite wait for the lock. The wait would block the event loop, so a writer in this process
+    // could not release the lock.
     target.exec('pragma busy_timeout = 0')
     await until(() => {
       target.exec('begin immediate')
@@ -74,7 +75,8 @@ async function copyDatabase(server: string, from: string, to: string): Promise<v
         await client.query(`create database ${to} template ${from}`)
         break
       } catch (error) {
-        // 55006 (object in use): a client was still connecting. Retry, since new connections are refused.
+        // SQLSTATE 55006 (object in use) means that a client was still connecting. A retry will succeed,
+        // because the database now refuses new connections.
         if ((error as { code?: string }).code !== '55006') throw error
       }
     }

@@ -17,7 +17,7 @@ export interface Exit {
 
 export interface FixtureOptions {
   readonly args?: readonly string[]
-  /** Added to the environment of the tests. */
+  /** Environment variables for the child, in addition to the variables that it inherits. */
   readonly env?: Readonly<Record<string, string>>
   /** Runs the file with tsx instead of bundling it. Needed if it starts other files by relative path. */
   readonly inPlace?: boolean

@@ -26,8 +26,8 @@ if (drivers) {
 export const sqliteDrivers: readonly SqliteDriver[] = [...openers.keys()]
 
 /**
- * The driver that the CLI also uses. Tests run the CLI in their own process, and two SQLite libraries in one
- * process must not open the same file.
+ * The default is the driver that the CLI uses. Some tests run the CLI inside the test process, and two SQLite
+ * libraries in one process must not open the same file.
  */
 const defaultDriver: SqliteDriver = builtin === undefined ? 'libsql' : 'node:sqlite'
 

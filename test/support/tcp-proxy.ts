@@ -78,7 +78,8 @@ export async function tcpProxy({ target, onChunk }: TcpProxyOptions): Promise<Tc
           if (verdict !== 'cut-after') return void to.write(chunk)
           pairs.delete(pair)
           from.resetAndDestroy()
-          to.resume().end(chunk) // a reset here could overtake the chunk
+          // Close the socket normally. After a TCP reset, the receiver might never read the chunk.
+          to.resume().end(chunk)
         })
       })
       from.on('end', () => {

@@ -1,7 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 
 export interface UntilOptions {
-  /** Default 120,000. This limit only stops a hanging test. Change it only if the test is about timing. */
+  /**
+   * The longest wait (default 120,000). The limit exists only to stop a hanging test, so change it only in
+   * tests about timing.
+   */
   readonly deadlineMs?: number
   /** Pause between two evaluations. Default 10. */
   readonly everyMs?: number

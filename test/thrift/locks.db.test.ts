@@ -75,7 +75,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
   behavesOn('sqlite', () => zookeeperLocks(open, { root: '/thrift' }), { isDurable: false })
 })
 
-it('does not sweep a lock that its client renews at another server', async () => {
+it('does not release a lock as expired if its client renews it through another server', async () => {
   await using db = await freshStore('sqlite')
   await using first = await serve(db.store)
   await using second = await serve(db.store)

@@ -20,7 +20,7 @@ import { clientOf, frameOf, LOGIN, rawSocket, serve } from './served.ts'
 
 const sagas = [saga('offered', async () => {})]
 const START = frameOf(startSaga, { name: 'offered', id: 'a', inputJson: '{"a":[1,"b"]}' })
-/** Longer than a test may take. */
+/** A timeout that never expires, because it is longer than the time limit of a test. */
 const NEVER_MS = 3_000_000
 const idsBy = (fill: () => Promise<void>) => ({ fill, next: fill }) as never
 
@@ -192,7 +192,7 @@ it('serves a lock holder while others send mutated frames and stall', async () =
       const frame = Buffer.from(seed.subarray(0, Math.max(5, seed.length - cutBytes)))
       for (const [at, byte] of changes) frame[at % frame.length] = byte
       frame.writeUInt32BE(frame.length - 4)
-      // The last frame makes the server close the connection if it has accepted the mutation.
+      // If the server accepts the mutated frame, the last frame still makes it close the connection.
       const { closed } = await rawSocket(server, ...(isAuthenticated ? [LOGIN] : []), frame, Buffer.alloc(4))
       expect(await client.call(renewLock, { held })).toHaveProperty('success')
       expect(await closed).toMatch(/cannot read the Thrift message|UNAUTHORIZED/)

@@ -57,8 +57,9 @@ async function crashAndVerify(
   await recoverAll(world)
   const { orders, payments } = await world.audit()
   expect(payments).toEqual(orders)
-  // A coordinator that loses its log tries to insert an abort, and that insert passes the same failpoints.
-  // So a late failpoint proves a commit only if the log stayed reachable.
+  // A coordinator that cannot reach the decision log tries to insert the decision "abort". That insert passes
+  // the same failpoints as the decision "commit". Reaching those failpoints therefore proves a commit only if
+  // the log stayed reachable.
   const hasLog = victim !== 'log' && !(world.at.place === 'orders' && victim === 'orders')
   expect(Object.keys(ends)).toHaveLength(pairs.length)
   expect(Object.values(ends)).toContain('stayed')

@@ -220,7 +220,7 @@ describe('foreign prepared transactions', () => {
         `begin; insert into moved values ('${name.slice(-20)}'); prepare transaction '${name}'`,
       )
     }
-    // This gid names our log, but another role prepares the transaction.
+    // This transaction id (gid) refers to our decision log, but another database role prepares it.
     const role = `other_${world.at.payments.slice(-8)}`
     await client.query(`create role ${role} login; grant all on moved to ${role}`)
     const url = new URL(world.at.payments)

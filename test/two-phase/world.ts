@@ -79,7 +79,10 @@ export function useWorld(place: Place, use: (world: World) => void): void {
 export const NOTHING = { orders: [], payments: [], prepared: [] }
 export const moved = (...ids: string[]) => ({ orders: ids, payments: ids, prepared: [] })
 
-/** Repeats recovery until nothing remains. The server may still be running a killed process's statement. */
+/**
+ * Repeats recovery until no unfinished transaction remains. One pass may not be enough, because the server
+ * can still be running a statement of a killed process.
+ */
 export async function recoverAll(world: World): Promise<void> {
   const twoPhase = world.coordinator()
   await until(

@@ -240,7 +240,7 @@ describe('a background part', () => {
 })
 
 describe('periodic work', () => {
-  it('continues immediately while there is more, then waits for its interval', async () => {
+  it('runs again immediately while work remains, then waits for its interval', async () => {
     const calls: number[] = []
     const part = start((life) =>
       every(life, { name: 'delete old rows', everyMs: 1_000 }, async () => {

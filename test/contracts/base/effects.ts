@@ -150,7 +150,8 @@ export function describeEffects({ describe, it, expect }: TestKit, fixture: Base
           await tx.execute(sql`update ${fixture.store.table('lease')} set until_ms = 1`)
         }
         takeOver = acquire(fixture.other, 'b').finally(() => order.push('taken over'))
-        await fixture.store.clock.sleep(100) // an unblocked takeover would finish in this time
+        // Wait long enough for the takeover to finish if nothing blocked it.
+        await fixture.store.clock.sleep(100)
         order.push('committing')
       })
       expect(await takeOver).toMatchObject({ epoch: 2n })
@@ -190,7 +191,7 @@ export function describeEffects({ describe, it, expect }: TestKit, fixture: Base
       expect(await stored()).toEqual([])
     })
 
-    it('a result without an effect is refused', async () => {
+    it('refuses to store a result for an effect that was not recorded', async () => {
       expect(await codeOf(fixture.store.transaction((tx) => storeEffectResult(tx, key, '1')))).toBe(
         'CONFIG_INVALID',
       )

@@ -52,14 +52,15 @@ export function describeFence({ describe, it, expect }: TestKit, fixture: BaseUn
       await fixture.store.transaction(async (tx) => {
         await fence(tx, { resource: 'account/1', token: 2n, holder: 'b' })
         stale = codeOf(present(fixture.other, 1n)).finally(() => order.push('refused'))
-        await fixture.store.clock.sleep(100) // an unblocked call would finish in this time
+        // Wait long enough for the stale holder's call to finish if nothing blocked it.
+        await fixture.store.clock.sleep(100)
         order.push('committing')
       })
       expect(await stale).toBe('STALE_FENCE')
       expect(order).toEqual(['committing', 'refused'])
     })
 
-    it('in a race the accepted tokens never decrease', async () => {
+    it('the accepted tokens never decrease if holders write concurrently', async () => {
       await fixture.store.execute('create table accepted (seq integer primary key, token bigint not null)')
       let seq = 0
       const write = (at: Store, token: bigint) =>

@@ -11,7 +11,8 @@ const event = (process: number, type: string, f: string, value?: unknown, key?: 
   JSON.stringify({ process, type, f, value, key })
 
 const HISTORIES: readonly string[] = [
-  // JSON lines: a register with a crashed compare-and-set, transactions, a bank, deliveries.
+  // Sample histories as JSON lines: a register with an unfinished compare-and-set, transactions, bank
+  // transfers and message deliveries.
   [
     event(0, 'invoke', 'write', 1),
     event(0, 'ok', 'write', 1),
@@ -53,7 +54,7 @@ const HISTORIES: readonly string[] = [
     event(1, 'invoke', 'deliver', 'm1', 'k'),
     event(1, 'ok', 'deliver', 'm1', 'k'),
   ].join('\n'),
-  // EDN, Porcupine's two logs, sessions as text, dbcop's JSON.
+  // Sample histories in other formats: EDN, Porcupine's two log formats, plain text and dbcop's JSON.
   '{:process 0, :type :invoke, :f :write, :value 1}\n{:process 0, :type :ok, :f :write, :value 1}\n{:process 1, :type :invoke, :f :read, :value nil}\n{:process 1, :type :ok, :f :read, :value #{1 "a" \\b}}',
   'INFO  jepsen.util - 0\t:invoke\t:write\t3\nINFO  jepsen.util - 1\t:invoke\t:read\tnil\nINFO  jepsen.util - 0\t:ok\t:write\t3\nINFO  jepsen.util - 1\t:fail\t:read\t:timed-out',
   '{:process 0, :type :invoke, :f :put, :key "1", :value "x"}\n{:process 0, :type :ok, :f :put, :key "1", :value "x"}',

@@ -120,7 +120,10 @@ const cases: readonly Case[] = [
 
 const PROCESSES = 3
 
-/** Builds a history. In each turn of `order`, a process completes its operation or starts a new one. */
+/**
+ * Builds a history. Each element of `order` selects a process, which completes its current operation or
+ * starts a new operation.
+ */
 function build(drawn: readonly Drawn[], order: readonly number[], unique: boolean): HistoryEvent[] {
   const events: HistoryEvent[] = []
   const inFlight = new Map<number, Drawn>()
@@ -177,7 +180,8 @@ describe('the checker agrees with trying every order', () => {
             const { verdict, anomalies } = checkLinearizable(paired, { model, fast })
             expect(verdict).toBe(expected)
             for (const { prefix } of anomalies) {
-              // Set elements are checked separately, so another element may make the prefix invalid.
+              // The reported prefix of the history must be linearizable, except for sets. The checker handles
+              // each set element separately, so another element can make that prefix invalid.
               const until = prefix?.before.completedAt
               if (until === undefined) continue
               if (model !== 'set') expect(byForce(until)).toBe(true)
@@ -191,7 +195,7 @@ describe('the checker agrees with trying every order', () => {
         }),
         { seed: SEED, numRuns: runs },
       )
-      // Both verdicts must be frequent, or the comparison proves little.
+      // Both valid and invalid histories must be frequent. Otherwise the comparison would prove little.
       expect(Math.min(seen.valid, seen.invalid)).toBeGreaterThan(runs / 30)
     },
   )

@@ -9,7 +9,7 @@ import { casesOf, SEED } from '../../support/random-cases.ts'
 import { mutate, objects, simulate } from './simulated.ts'
 
 const runs = casesOf(30)
-/** Limits the search, because a busy queue has too many orders for a unit test. */
+/** Limits the search, because concurrent queue operations have too many possible orderings to try. */
 const BOUNDS = { configurationsMax: 3_000 }
 
 function drawn(model: string, seed: number): { events: HistoryEvent[]; changes: number } {

@@ -228,7 +228,7 @@ it('returns unknown with a reason if there are too many configurations', () => {
   expect(verdict).toMatchObject({ verdict: 'unknown', reason: expect.stringMatching(/more than 10000 ways/) })
 })
 
-// Twenty concurrent pushes have too many orders for the search.
+// Twenty concurrent pushes have more possible orderings than the search can try.
 const many = Array.from({ length: 20 }, (_, i) => `${i + 2}>push:${i + 50}`).join(' ')
 const manyEnded = Array.from({ length: 20 }, (_, i) => `${i + 2}=`).join(' ')
 

@@ -125,7 +125,10 @@ function build(txns: readonly SmallTransaction[], definition: Definition) {
   return builder.finish({ definition, unit: 'transaction' })
 }
 
-/** Compares the checker with an oracle. Both verdicts must occur, or the comparison proves little. */
+/**
+ * Compares the checker with a brute-force reference checker. Both valid and invalid histories must occur,
+ * because the comparison would otherwise prove little.
+ */
 function compare(
   level: Level,
   definition: Definition,

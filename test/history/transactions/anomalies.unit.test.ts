@@ -82,7 +82,7 @@ describe('insufficient information', () => {
       verdict: 'valid',
     })
   })
-  it('without times, can refute strict serializability but not prove it', () => {
+  it('without timestamps, can refute strict serializability but not prove it', () => {
     expect(
       checkIsolationLevel(history(['A: w x 1', 'B: r x 1']), { level: 'strict-serializable' }),
     ).toMatchObject({
@@ -165,7 +165,7 @@ describe('explanations', () => {
 describe('set', () => {
   const check = (lines: readonly string[], level: Level = 'serializable') =>
     checkTransactions(history(lines, 'adya', true), { model: 'set', level })
-  it('additions commute and reads order them', () => {
+  it('additions can have any order, unless a read reveals their order', () => {
     expect(check(['A: a x 1', 'B: a x 2', 'C: l x [2]', 'D: l x [1 2]'])).toMatchObject({ verdict: 'valid' })
     expect(check(['A: a x 1', 'B: a x 2', 'C: l x [2]', 'D: l x [1]'])).toMatchObject({
       verdict: 'invalid',

@@ -5,7 +5,10 @@
 export interface SmallOp {
   readonly f: 'r' | 'w' | 'a' | 'l' | 'add' | 'set'
   readonly key: string
-  /** `r`: a value or null; `w`, `a`, `add`: a value; `l`: a list; `set`: its elements, ascending. */
+  /**
+   * The content depends on the operation. `r` has a number or null. `w`, `a` and `add` have a number. `l` has
+   * a list, and `set` has the set's elements in ascending order.
+   */
   readonly value: number | null | readonly number[]
   readonly version?: number
 }
@@ -212,7 +215,7 @@ function precedence(txns: readonly SmallTransaction[], rules: OracleRules): [num
   return pairs
 }
 
-/** Tries every choice of which unanswered transactions took effect. */
+/** A transaction without a response may or may not have committed. Tries every combination. */
 function someWorld(
   all: readonly SmallTransaction[],
   holds: (txns: readonly SmallTransaction[]) => boolean,

@@ -28,7 +28,7 @@ describe('choosing between alternatives', () => {
   }
   const edge = fc.tuple(fc.nat(NODES - 1), fc.nat(NODES - 1))
   const problem = fc.record({
-    // Certain edges point from lower to higher nodes, so they are acyclic.
+    // The edges in `certain` always lead to a node with a higher number, so they cannot form a cycle.
     certain: fc.array(
       edge.map(([a, b]): Edge => [Math.min(a, b), Math.max(a, b)]).filter(([a, b]) => a !== b),
       { maxLength: 5 },
@@ -190,7 +190,10 @@ describe('histories of a simulated database, without recorded versions or times'
 describe('hot keys whose order was not recorded', () => {
   // These histories have too many pairs of versions for the solver, so a simulated run must find the order.
   const size = { sessions: 8, transactions: 400, keys: 3 }
-  /** Expires after 40 calls, which is enough for a simulated run but not for the solver. */
+  /**
+   * Returns a fake deadline check that reports a timeout after 40 calls. That is enough time to find an order
+   * by simulation, but not enough for the solver.
+   */
   const patience = (): (() => boolean) => {
     let asked = 0
     return () => ++asked > 40

@@ -26,7 +26,7 @@ const one = (text, ...values) => db.prepare(text).get(...values).n
 const insert = (table, who) => Number(run(`insert into ${table} (who) values (?)`, who).lastInsertRowid)
 const note = (label, thing) => void run('replace into note values (?, ?)', label, thing)
 
-/** The last statement decides which serial order a run must equal, whichever task got the first id. */
+/** Makes a task record that it ran last. That row decides which serial order the run is compared with. */
 const clean = (task) => (who) => {
   const value = task(who)
   run('update tally set last = ?', who)

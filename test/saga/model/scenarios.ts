@@ -116,7 +116,7 @@ export const scenarios: Readonly<Record<string, Scenario>> = {
   },
 }
 
-/** For each rule, a scenario that fails if the protocol loses the rule. */
+/** Maps each rule of the protocol to a scenario that fails if the rule is turned off. */
 export const guardedBy: Readonly<Record<keyof Rules, keyof typeof scenarios>> = {
   recordsBegin: 'crash in the first step of a saga that was started in a transaction',
   compensatesUnknown: 'the code catches a time-out and charges another card',

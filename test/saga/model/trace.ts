@@ -14,7 +14,7 @@ export type TraceEvent =
       readonly kind: string
       readonly stage: number
       readonly outcome: 'done' | 'refused' | 'failed' | null
-      /** For a race: JSON of the branch that won. */
+      /** For a call of `s.race`, this is the winning branch as JSON. */
       readonly result: string | null
     }
   | { readonly type: 'attempt'; readonly step: string; readonly phase: string }
@@ -74,7 +74,8 @@ export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string
         problems.push(`${step} is compensated without a reason`)
     } else ended = event.state
   }
-  // Check the end only after all events, because one statement writes it and the last rows in any order.
+  // Check the saga's final state only after all events. One statement writes that state and the last call
+  // rows, so the trace can list them in any order.
   for (const step of ended === undefined ? [] : calls.keys()) {
     const call = callOf(step) as Call
     if (mayHaveEffect(call, run, PROTOCOL)) problems.push(`the saga ${ended}, but ${step} has no outcome`)

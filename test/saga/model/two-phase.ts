@@ -7,7 +7,9 @@ import type { Model, Move } from './explore.ts'
 
 export interface TwoPhaseRules {
   /**
-   * If true, a recoverer repeats its insert when the conflicting row is gone. If false, it assumes "commit".
+   * Applies if a recoverer's insert of "abort" conflicts with a decision that is deleted before the recoverer
+   * can read it. If true, the recoverer repeats the insert. If false, it assumes that the decision was
+   * "commit".
    */
   readonly retriesInsert: boolean
   /**
@@ -23,7 +25,8 @@ interface Recoverer {
   at: 'idle' | 'reads decision' | 'inserts abort' | 'reads conflict' | 'ends parts'
   listed: number[]
   /**
-   * The listed parts that the recoverer must still resolve. `missing` counts parts that were already gone.
+   * The prepared transactions that the recoverer has found and must still commit or roll back. `missing`
+   * counts the transactions that had already ended when the recoverer reached them.
    */
   open: number[]
   missing: number
@@ -40,7 +43,7 @@ interface World {
    * In state `asks`, the commit decision got no reply. The coordinator inserts "abort" to learn the outcome.
    */
   coordinator: 'prepares' | 'decides' | 'asks' | 'commits' | 'rolls back' | 'gone'
-  /** Parts whose PREPARE was confirmed. */
+  /** The databases that have confirmed their PREPARE. */
   confirmed: number[]
   result: 'committed' | 'aborted' | null
   /** True if a recoverer treated a missing decision as "commit". Used only in problem reports. */
