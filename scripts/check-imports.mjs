@@ -63,7 +63,10 @@ function partOf(path) {
   return first
 }
 
-/** Returns the unit within which a file may import freely. Each dialect and each broker is its own unit. */
+/**
+ * Returns the folder that a file belongs to. Imports within that folder are always allowed. Each dialect and
+ * each broker counts as a separate folder.
+ */
 function unitOf(path) {
   return ['dialect', 'broker-kind'].includes(partOf(path))
     ? posix.dirname(path).split('/').slice(0, 3).join('/')

@@ -159,9 +159,12 @@ function deliveries(sent: readonly Row[], groups: Readonly<Record<string, readon
       })),
     ),
   ]
-  return all
-    .sort((a, b) => a.at - b.at) // stable, so publishes stay ahead
-    .map(({ event }) => event)
+  return (
+    all
+      // The sort is stable, so a publish stays before a delivery with the same timestamp.
+      .sort((a, b) => a.at - b.at)
+      .map(({ event }) => event)
+  )
 }
 
 function write(folder: string, name: string, events: readonly HistoryEvent[]): string {

@@ -12,8 +12,9 @@ import { byHand, type Call } from './by-hand.ts'
 const ACCOUNTS = 5_000
 
 /**
- * Measures the overhead of the barrier on PostgreSQL, for two workloads: charging an account, and inserting a
- * single row. Each call is the first of its saga, which is the most expensive case.
+ * Measures the overhead of the barrier (the check that runs each saga step at most once) on PostgreSQL. There
+ * are two workloads: charging an account, and inserting a single row. Each call is the first call of its
+ * saga, which is the most expensive case.
  *
  * The other variants are for comparison:
  * - `no result`: the barrier around work that returns nothing.
@@ -123,7 +124,7 @@ function stepOf({ id }: Call): StepCall {
   return { saga: id, step: 'charge', phase: 'do', epoch: 1n }
 }
 
-/** A `beforeCommit` hook. */
+/** A `beforeCommit` hook that inserts the id of the call into the table `seen`. */
 async function insertSeen(_: Transaction, [id]: readonly string[]) {
   return sql`insert into seen (id) values (${id as string})`
 }

@@ -68,7 +68,7 @@ const recordCharge = ({ id, account }: Call) => ({
 
 const NOW = '(extract(epoch from clock_timestamp()) * 1000)::bigint'
 
-/** Inserts the gate row and the step row, with the same statement as `createParticipant`. */
+/** Inserts one row for the saga and one for the step, with the statement that `createParticipant` uses. */
 const enter = ({ id }: Call) => ({
   name: 'enter',
   text: `insert into holdfast_effect as present (scope, id, phase, epoch, result, recorded_at_ms)

@@ -88,7 +88,7 @@ const VARIANTS: readonly Variant[] = [
   ],
 ]
 
-/** All replicas but two write in sequence. The remaining two then write concurrently. */
+/** Builds a record that the replicas write one after another, except that the last two write concurrently. */
 function ours<S>(kind: Mergeable<S>, replicas: number, write: (state: S, replica: string) => S): Record {
   const all = names(replicas)
   const base = all.slice(2).reduce(write, kind.empty)
@@ -110,7 +110,8 @@ function yjs(replicas: number, write: (doc: Y.Doc, i: number) => void): Record {
   let base = Y.encodeStateAsUpdate(new Y.Doc())
   for (let i = 2; i < replicas; i++) base = at(i, base)
   const [a, b] = [at(0, base), at(1, base)]
-  // Merges in a document, like a service that also reads the value. mergeUpdates keeps overwritten values.
+  // Merge by applying both updates to a document, as a service that reads the value would. `Y.mergeUpdates`
+  // is not used, because its result still contains overwritten values.
   const merge = () => {
     const doc = new Y.Doc()
     Y.applyUpdate(doc, a)

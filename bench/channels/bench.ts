@@ -6,7 +6,10 @@ import type { Bench } from '../main.ts'
 
 const TURNS = 200
 
-/** Compares the cost of a channel without subscribers with a transaction on a driver that does nothing. */
+/**
+ * Measures the cost of a diagnostics channel that has no subscribers. The baseline is a transaction on a fake
+ * driver that does nothing.
+ */
 export const bench: Bench = {
   withoutServer: true,
   async run({ rounds, scale }) {

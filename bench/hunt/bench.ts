@@ -15,8 +15,8 @@ const APPLICATIONS = [
 ]
 
 /**
- * Measures the whole command, including recording and remedies: its duration, the percentage of planted races
- * that it finds, and its false alarms.
+ * Measures a complete run of `holdfast hunt`, including recording requests and trying remedies. Reports the
+ * duration, the percentage of known race conditions that it finds, and the number of false alarms.
  */
 export const bench: Bench = {
   async run({ serverUrl, rounds, only, progress }) {

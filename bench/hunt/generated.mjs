@@ -1,4 +1,4 @@
-// An application with 40 endpoints on 20 tables, which calls each endpoint once. Ten have a planted race.
+// An application that calls each of its 40 endpoints once. It has 20 tables and ten known race conditions.
 import { once } from 'node:events'
 import express from 'express'
 import pg from 'pg'

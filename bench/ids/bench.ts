@@ -6,7 +6,10 @@ import { v7 } from 'uuid'
 import { atLeast, median, type Sample, toRows } from '../lib/report.ts'
 import type { Bench } from '../main.ts'
 
-/** Measures ids per second on one core. Holdfast generates 64-bit integers, and the other libraries text. */
+/**
+ * Measures ids per second on one core. Holdfast generates 64-bit integers, whereas the other libraries
+ * generate strings.
+ */
 export const bench: Bench = {
   withoutServer: true,
   async run({ rounds, scale, only, progress }) {

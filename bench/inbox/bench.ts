@@ -10,7 +10,10 @@ import { openPool, withDatabase } from '../lib/server.ts'
 import type { Bench } from '../main.ts'
 import { byHand } from './by-hand.ts'
 
-/** Measures the overhead of the effect row for a handler that writes one row, on PostgreSQL. */
+/**
+ * Measures the overhead of the effect row, with which the inbox detects duplicates. The handler writes one
+ * row to PostgreSQL.
+ */
 export const bench: Bench = {
   async run({ serverUrl, rounds, scale, progress }) {
     const samples: Sample[] = []

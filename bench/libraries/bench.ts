@@ -12,7 +12,10 @@ const INSERT =
   'insert into holdfast_outbox (name, partition_no, message_id, topic, message_key, payload, headers) values ($1, $2, $3, $4, $5, $6, $7)'
 const payload = { id: 'order-1', total: 12 }
 
-/** Compares a transaction with one `publish` and a transaction with the same insert as the library's raw statement. */
+/**
+ * Measures the overhead of one `publish` in the transaction of each database library. The baseline runs the
+ * same insert through the library's own function for raw SQL.
+ */
 export const bench: Bench = {
   async run({ serverUrl, rounds, scale, only, progress }) {
     install('newest')

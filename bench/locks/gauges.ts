@@ -9,7 +9,7 @@ export interface Gauge {
   read(): Promise<number>
 }
 
-/** Measures the CPU time of the Redis server. Each reading costs one command. */
+/** Measures the CPU time of the Redis server. Each measurement sends one command to the server. */
 export function redisCpu(url: string): Gauge & { close(): void } {
   const client = new Redis(url)
   return {

@@ -1,4 +1,4 @@
-/** Measures the latency of healthy keys with and without each kind of blocked work. */
+/** Measures whether messages that cannot be delivered increase the latency of messages with other keys. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { migrate, silentLog } from 'holdfast'
 import { directBroker } from 'holdfast/broker'
@@ -62,7 +62,8 @@ function metricOf({ end }: Scenario): string {
 }
 
 /**
- * Sends 200 healthy messages per second. Returns the p99 from the start of the transaction to the handler.
+ * Sends 200 deliverable messages per second. Returns their p99 latency, measured from the start of the
+ * transaction until the handler runs.
  */
 async function measure(url: string, { end, count, message }: Scenario, scale: number): Promise<number> {
   const pool = openPool(url, 20)

@@ -95,7 +95,8 @@ export const bench: Bench = {
 const EXPLORATIONS = 10
 
 /**
- * Sums the schedules and seconds of ten searches. The caller subtracts short searches to exclude start-up.
+ * Runs ten searches and returns their total schedules and seconds. To exclude the start-up time, the caller
+ * subtracts the totals of short searches from the totals of long searches.
  */
 async function total(definition: RaceDefinition, schedules: number) {
   const blocked: number[] = []

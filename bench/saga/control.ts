@@ -2,7 +2,8 @@ import { openPool } from '../lib/server.ts'
 import type { Job, SagaSystem } from './job.ts'
 
 /**
- * The baseline: a minimal log without group commit. The start, each step and the end cost one commit each.
+ * The baseline: a minimal saga journal that does not batch its writes. It commits once when a saga starts,
+ * once for each step, and once when the saga ends.
  */
 export async function open(job: Job): Promise<SagaSystem> {
   const pool = openPool(job.url, 20)

@@ -14,7 +14,7 @@ import { FILTERED, fill, type Read, SEARCHES, VIEWS } from './fill.ts'
 const REQUESTS = 21
 const POLL_MS = 3_000
 const MESSAGES_PER_SECOND = 200
-/** Enough polls to cover the interval at which the studio rereads a large table. */
+/** The number of polls. It is high enough that the studio has to read a large table again. */
 const POLLS = 7
 const LATENCY = 'outbox: publish to broker, p99'
 

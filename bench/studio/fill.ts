@@ -5,7 +5,10 @@ export const START_MS = 1_700_000_000_000
 
 const PAYLOAD = `'{"order":"order-' || i || '","card":"4242","note":"' || repeat(md5(i::text), 4) || '"}'`
 
-/** Puts rare reasons, topics and states in the oldest rows: the worst case for a list sorted newest first. */
+/**
+ * Fills the tables. Rare reasons, topics and states appear in the oldest rows, which is the slowest case for
+ * a filtered list that shows the newest rows first.
+ */
 export async function fill(pool: pg.Pool, rows: number): Promise<void> {
   await Promise.all([
     pool.query(`insert into holdfast_dead_letter (id, source, partition_no, attempts, failed_at_ms, message_id, topic, message_key, payload, reason)
@@ -32,7 +35,7 @@ export type Read = readonly [name: string, input?: unknown]
 
 const after = `${START_MS + 500}:`
 
-/** The requests that open pages repeat when they poll. */
+/** The requests that the studio's pages send periodically while they are open in a browser. */
 export const VIEWS: Readonly<Record<string, Read>> = {
   now: ['now'],
   'outbox and queue': ['delivery'],

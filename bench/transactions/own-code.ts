@@ -9,9 +9,10 @@ const PAGE = Buffer.alloc(4096)
 const PAGES = 1_000
 
 /**
- * Measures Holdfast's own time per SQLite transaction, with a driver that does nothing. Calls run both in a tight
- * loop and after a disk sync, when the CPU caches are cold. Reports medians, which other load affects little.
- * A busy loop of similar length is the control: it uses little memory, so cold caches do not slow it down.
+ * Measures the time that Holdfast's own code needs per SQLite transaction, using a driver that does nothing.
+ * The transactions run both in a tight loop and after a disk sync, when the CPU caches are cold. The results
+ * are medians, because other load on the machine hardly changes a median. A busy loop of similar duration is
+ * measured for comparison. It uses little memory, so cold caches do not slow it down.
  */
 export async function ownCode(folder: string, scale: number): Promise<Sample[]> {
   const statement = { all: () => [{ journal_mode: 'wal' }], run: () => ({ changes: 1 }), reader: false }

@@ -12,7 +12,7 @@ export const TABLE = 'holdfast_example_account'
 /** Access to the account without Holdfast. Each client has its own connection. */
 export interface RawAccount {
   read(): Promise<number>
-  /** `select … for update`, which SQLite does not have. */
+  /** Reads the balance with `select … for update`. SQLite does not support that statement. */
   readForUpdate(): Promise<number>
   write(balance: number): Promise<void>
   begin(): Promise<void>
@@ -71,12 +71,13 @@ async function openSqlite(path: string): Promise<Bank> {
           db.prepare(`select balance from ${TABLE} where id = 1 for update`)
           throw new Error('unreachable: SQLite has no FOR UPDATE')
         },
-        // Not a prepared statement: after SQLITE_BUSY, libsql keeps a prepared statement's snapshot open,
-        // so all later reads on the connection would return a stale balance.
+        // Do not use a prepared statement here. After SQLITE_BUSY, libsql keeps a prepared statement's
+        // snapshot open, so all later reads on the connection would return a stale balance.
         write: async (balance) =>
           void db.exec(`update ${TABLE} set balance = ${Math.trunc(balance)} where id = 1`),
         begin: async () => {
-          // A busy wait would block the event loop, and therefore also the client that holds the lock.
+          // Do not let SQLite wait for the lock. The wait would block the event loop, so the client that
+          // holds the lock could not continue.
           db.exec('pragma busy_timeout = 0')
           db.exec('begin')
         },

@@ -19,7 +19,7 @@ export interface Run {
   /** Confirmed deposits that are not in the account. */
   readonly lost: number
   readonly perSecond: number
-  /** True if this way is expected to keep every confirmed deposit. */
+  /** True if this way of depositing is expected never to lose a confirmed deposit. */
   readonly keeps: boolean
   readonly refusal?: string
 }
@@ -32,7 +32,7 @@ export interface Plan {
   readonly deposits: number
 }
 
-/** Runs each way on an empty account. All processes start depositing at the same time. */
+/** Runs each way of depositing on an empty account. All processes start at the same time. */
 export async function runWays(plan: Plan): Promise<Run[]> {
   const { address, ways, processes, clients, deposits } = plan
   const bank = await openBank(address, 1)

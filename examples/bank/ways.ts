@@ -13,7 +13,7 @@ export interface Client {
 export interface Way {
   readonly name: string
   readonly title: string
-  /** Returns true if this way must keep every confirmed deposit with this store and process count. */
+  /** Returns true if no confirmed deposit should be lost with this store and this number of processes. */
   keeps(kind: Bank['kind'], processes: number): boolean
   /** Makes one deposit. It counts as confirmed if the promise resolves, and as refused if it rejects. */
   deposit(client: Client): Promise<void>

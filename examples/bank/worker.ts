@@ -9,7 +9,7 @@ export interface WorkerSetup {
 
 export interface Job {
   readonly way: string
-  /** The total for all clients of this process. */
+  /** The total number of deposits that the clients of this process make. */
   readonly deposits: number
 }
 

@@ -11,7 +11,7 @@ export interface CommonOptions<Mechanism extends string> {
   readonly orders: number
   readonly seed: number
   readonly faults: FaultLevel
-  /** Runs only this version. If undefined, both versions run. */
+  /** The only version of the system to run. If undefined, both versions run. */
   readonly only: 'holdfast' | 'naive' | undefined
   /** The mechanism to disable in the Holdfast run. */
   readonly without: Mechanism | undefined

@@ -14,7 +14,10 @@ import { FAULT_LEVELS } from './shared/faults.ts'
 
 const EXIT = { ok: 0, problem: 1 }
 
-/** Runs the four services, either as a comparison or as an ablation. Returns the exit code. */
+/**
+ * Runs the four services and returns the exit code. The demo either compares the naive version with the
+ * Holdfast version, or disables one Holdfast mechanism at a time (`--ablation`).
+ */
 export async function runDemo<Mechanism extends string>(
   flow: OrderFlow<Mechanism>,
   argv: readonly string[],
@@ -135,7 +138,10 @@ class Demo<Mechanism extends string> {
   }
 }
 
-/** The Holdfast run must be free of anomalies. In a comparison with faults, the naive run must have some. */
+/**
+ * Returns true if the Holdfast run has no anomalies. If both versions ran with injected faults, the naive run
+ * must also have at least one anomaly.
+ */
 function isExpectedResult(runs: readonly RunResult[], faults: boolean): boolean {
   return runs.every((result) =>
     result.mode === 'holdfast'

@@ -31,7 +31,7 @@ export interface ServiceConfig {
   /** Starts at 1 and increases with each restart. */
   readonly incarnation: number
   readonly faults: FaultRates
-  /** See `ordersToPauseIn`. */
+  /** The keys of the orders during which a process must pause. See `ordersToPauseIn`. */
   readonly pauseIn: readonly string[]
   /** The failpoint at which this process crashes. See `RunOptions.killAt`. */
   readonly killAt: string | undefined
@@ -119,7 +119,10 @@ runAsChild<ServiceConfig, ServiceCommand, ServiceMessage>(async (config, parent)
   const { routes, handlers = {} } = running
   const { port } = await serve(routes, { losesAnswer, handlers })
 
-  /** Returns Infinity if counting fails, because injected faults also affect these queries. */
+  /**
+   * Counts the service's unfinished work. Returns Infinity if the count fails, which can happen because
+   * injected faults also affect these queries.
+   */
   async function countInFlight(): Promise<number> {
     try {
       return (await running.inFlight()) + (await queue.unread(service))

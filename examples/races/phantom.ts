@@ -18,7 +18,7 @@ function bookings(name: string, readRoom: string) {
   return race(name, {
     store: pool, // must come from the same copy of pg that TypeORM uses
     setup: async (db) => {
-      // `initialize` connects, and a temporary database starts only after this file has loaded.
+      // Connect here and not at import time, because the temporary database starts after this file loads.
       if (!source.isInitialized) await source.initialize()
       await db.query(`create table if not exists room (id int primary key, seats int not null);
                       create table if not exists booking (id serial primary key, room int not null);

@@ -4,7 +4,7 @@ import { openDatabase } from './database.mjs'
 
 const UNIQUE_VIOLATION = '23505'
 
-/** A shop with four races. The repair consists of one unique constraint and two row locks. */
+/** Opens a shop with four race conditions. `repaired` fixes them with a unique constraint and row locks. */
 export async function openShop({ repaired }) {
   const database = await openDatabase({ uniqueEmail: repaired })
   const locked = repaired ? { lock: { mode: 'pessimistic_write' } } : {}

@@ -1,4 +1,4 @@
-// An ordinary test, which passes with and without the races. SHOP=repaired selects the repaired shop.
+// An ordinary test, which does not detect the race conditions. Set SHOP=repaired to test the repaired shop.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { test } from 'node:test'

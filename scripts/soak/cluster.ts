@@ -39,7 +39,10 @@ export class Cluster {
     this.#etcdUrl = etcdUrl
   }
 
-  /** Points to the primary. During a failover it points to the standby, which is read-only until promoted. */
+  /**
+   * The URL of the primary. During a failover, the same URL leads to the standby, which is read-only until it
+   * is promoted.
+   */
   get url(): string {
     return urlOf((this.#router.address() as AddressInfo).port)
   }
@@ -131,7 +134,10 @@ export class Cluster {
     return node
   }
 
-  /** SIGQUIT stops PostgreSQL without a checkpoint or sending more WAL. SIGKILL would leak shared memory. */
+  /**
+   * Crashes a node. SIGQUIT stops PostgreSQL immediately: it neither writes a checkpoint nor sends more WAL.
+   * SIGKILL is not used for PostgreSQL, because it would leak shared memory.
+   */
   async #crash({ pid, folder }: Node): Promise<void> {
     signal(-pid, 'SIGKILL')
     const pidFile = join(folder, 'data/postmaster.pid')
@@ -154,7 +160,8 @@ export async function query<Row>(url: string, text: string): Promise<Row[]> {
     connectionTimeoutMillis: 60_000,
     query_timeout: 60_000,
   })
-  client.on('error', () => {}) // the statement rejects too
+  // Ignore the error event, because a connection error also makes the query fail.
+  client.on('error', () => {})
   await client.connect()
   try {
     return (await client.query(text)).rows
@@ -210,7 +217,7 @@ function configuration({ name, folder, port, apiPort }: Omit<Node, 'pid'>, etcdU
   }
 }
 
-/** PostgreSQL does not run as root. */
+/** Returns the user for the server processes if this script runs as root, which PostgreSQL refuses. */
 function serverUser(): { uid: number; gid: number } | undefined {
   if (process.getuid?.() !== 0) return undefined
   const id = (flag: string): number => Number(execFileSync('id', [flag, 'postgres'], { encoding: 'utf8' }))

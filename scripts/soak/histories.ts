@@ -56,11 +56,12 @@ export async function readHandled(places: Places, { name, store }: Group): Promi
 }
 
 /**
- * Yields the publish events for one group. A publish that survived must be handled exactly once. If its
- * publisher received no reply, it completes at the end of the history, so no other message has to follow it.
+ * Yields the publish events for one consumer group. A message whose commit survived all failovers must be
+ * handled exactly once. If the publisher received no reply, the publish is recorded as completed at the end
+ * of the history. The checker then does not require any other message to arrive after it.
  *
- * A publish that did not survive may have been delivered outside the cluster before the failover. It must not
- * have an effect inside the cluster.
+ * If a failover lost the commit, the message may already have been delivered outside the PostgreSQL cluster.
+ * Such a message must not have an effect inside the cluster.
  */
 function* publishes(
   journal: readonly JournalLine[],

@@ -32,7 +32,7 @@ const WAIT = { everyMs: 1_000, deadlineMs: 180_000 }
 const minutes = Number(parseArgs({ options: { minutes: { type: 'string', default: '5' } } }).values.minutes)
 assert(minutes > 0, '--minutes must be a positive number')
 assert(isPatroniInstalled(), "the soak needs Debian's packages patroni, python3-etcd and postgresql")
-// The soak uses fixed names, so it always starts its own servers.
+// The soak test uses fixed names that could collide on a shared server, so it starts its own servers.
 delete process.env.HOLDFAST_TEST_ETCD_URL
 delete process.env.HOLDFAST_TEST_NATS_URL
 
@@ -60,7 +60,8 @@ async function soak(): Promise<void> {
   const services = new Services(places, join(RESULTS, 'services.log'))
   await runRounds(places, services).catch(fail)
   await services.stop('publisher')
-  // After a failure, the wait only keeps messages in flight from being reported as lost.
+  // If the test has already failed, still wait briefly. Otherwise the report would list unfinished messages
+  // as lost.
   await catchUp(places, hasPassed ? WAIT.deadlineMs : 20_000).catch(fail)
   await services.stop()
 

@@ -6,8 +6,9 @@ export const BROKERS = ['cluster', 'file', 'nats'] as const
 export type BrokerName = (typeof BROKERS)[number]
 
 /**
- * The consumer groups. No group combines a store in the cluster with a broker outside it, because a failover
- * would undo the effects of messages that the broker considers acknowledged.
+ * The consumer groups. A group that writes to the PostgreSQL cluster never reads from a broker outside the
+ * cluster. A failover could lose such a group's writes, and the broker would not redeliver the acknowledged
+ * messages.
  */
 export const GROUPS = [
   { name: 'cluster-to-cluster', broker: 'cluster', store: 'cluster' },

@@ -21,7 +21,7 @@ const PAUSE_MAX_MS = 400
 /** Allows so many attempts that no message becomes a dead letter. */
 const RETRY = { baseMs: 200, capMs: 1_000, attemptsMax: 1_000 }
 const POLL = { pollMinMs: 150, pollMaxMs: 500 }
-/** Longer than a fast failover, and shorter than a slow one. */
+/** The lease duration. Leases stay valid during a fast failover, but expire during a slow failover. */
 const TTL_MS = 10_000
 
 const places = JSON.parse(process.argv[3] as string) as Places

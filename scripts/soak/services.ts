@@ -8,7 +8,10 @@ const ROLES = ['publisher', 'publisher', 'relay', 'relay', 'consumer', 'consumer
 
 /** Starts and kills the processes of the soak test. */
 export class Services {
-  /** Refusals and failures are counted when their process exits. `ended` counts unexpected exits. */
+  /**
+   * `refused` counts refused messages and `failed` counts failed handlers. A process's numbers are added only
+   * after it has exited. `ended` counts the processes that exited unexpectedly.
+   */
   readonly counts = { kills: 0, refused: 0, failed: 0, ended: 0 }
   readonly #places: Places
   readonly #logFile: string

@@ -119,7 +119,10 @@ async function holdLocks(store: Store, atStop: AtStop) {
   await locks.acquireShared('price-list')
 }
 
-/** The coordinator hangs after the bank has prepared, and no recovery runs. */
+/**
+ * Leaves a two-phase transaction undecided. Its coordinator hangs after the bank's database has prepared the
+ * transaction, and no recovery runs.
+ */
 async function leavePayoutInDoubt(shop: Store, bank: Store, atStop: AtStop) {
   await bank.transaction((tx) => tx.execute('create table payout (courier text, cents integer)'))
   const twoPhase = createTwoPhase(shop, { participants: { shop, bank }, owner: 'payouts' })
@@ -135,7 +138,7 @@ async function leavePayoutInDoubt(shop: Store, bank: Store, atStop: AtStop) {
   })
 }
 
-/** Two sites change the same records before they are connected. */
+/** Creates replication conflicts: two sites change the same records before they are connected. */
 async function createConflicts({ store: berlin, broker }: Shop, paris: Store, atStop: AtStop) {
   const collections = {
     cart: collection<string[]>({ merge: 'multi-value' }),

@@ -12,7 +12,7 @@ export async function startExample(port = 0) {
   const postgres = await startPostgres()
   process.prependOnceListener('exit', postgres.killSync)
 
-  // The failures are intended, and hundreds of log lines about them would hide the address.
+  // The example causes failures on purpose. Hundreds of log lines about them would hide the studio's URL.
   const log = { warn: console.warn, error: console.error }
   console.warn = console.error = () => {}
   const { store, bank, orders } = await startBadNight(postgres.url)

@@ -1,4 +1,7 @@
-/** Data sets from AWDIT and IsoVista. AWDIT's folder names are the strongest level that holds. */
+/**
+ * Data sets from the checkers AWDIT and IsoVista. Each AWDIT folder is named after the strongest isolation
+ * level that its histories satisfy.
+ */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import {

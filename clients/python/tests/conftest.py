@@ -56,7 +56,7 @@ def stack(request, places):
 
 
 class Stack:
-    """A data layer on a driver, used as an application uses it."""
+    """One combination of a data layer (such as an ORM) and a driver, used as an application would."""
 
     def __init__(self, layer, driver, place):
         self.layer, self.driver, self.place = layer, driver, place
@@ -68,7 +68,7 @@ class Stack:
         )
 
     def sql(self, text):
-        """Runs on another connection, which sees only committed rows."""
+        """Runs SQL on a separate connection, which sees only committed rows."""
         cursor = self.observer.execute(text)
         return cursor.fetchall() if cursor.description else None
 

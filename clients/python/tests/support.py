@@ -20,7 +20,7 @@ STACKS = [
 
 
 def on(*words):
-    """Runs a test on the stacks whose name contains one of the words."""
+    """Runs a test on each combination of data layer and driver whose name contains one of the words."""
     return pytest.mark.parametrize("stack", [s for s in STACKS if any(w in s for w in words)], indirect=True)
 
 

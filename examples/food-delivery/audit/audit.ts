@@ -24,7 +24,10 @@ export interface AuditResult {
   readonly ended: number
   readonly delivered: number
   readonly cancelled: number
-  /** The finish time (Unix milliseconds) by idempotency key. If a key has several orders, the earliest. */
+  /**
+   * Maps each idempotency key to the time at which its order finished, in Unix milliseconds. If a key has
+   * several orders, the earliest time is used.
+   */
   readonly endedAtMs: ReadonlyMap<string, number>
   /** The unfinished orders, counted by state. */
   readonly stuck: readonly { readonly state: string; readonly count: number }[]

@@ -17,7 +17,10 @@ export interface Ticket {
 
 export type KitchenAnswer = 'accepted' | 'sold-out' | 'price-changed'
 
-/** The two checks of a ticket. `--without lock` and `--without version` each replace one of them. */
+/**
+ * The stock check and the price check that run before the kitchen accepts an order. `--without lock` and
+ * `--without version` each replace one of these checks.
+ */
 export interface TicketChecks {
   /** Returns the stock of a dish. `seen` is the stock that the cook read before the transaction. */
   readonly portionsLeft: (tx: OwnTransaction, dish: string, seen: number) => Promise<number>
@@ -39,7 +42,10 @@ export async function createTicket(tx: OwnTransaction, order: Order, askedBy: st
 /** Reads the stock without a lock, so the value may be stale when the cook decides. */
 export const selectStock = (dish: string) => sql`select portions_left from dish where id = ${dish}`
 
-/** Accepts or refuses a ticket and records the decision. Returns undefined if the ticket is no longer new. */
+/**
+ * Accepts or refuses a ticket (an order in the kitchen's queue) and records the decision. Returns undefined
+ * if the ticket is no longer in the state `new`.
+ */
 export async function decideTicket(
   tx: OwnTransaction,
   ticket: Ticket,

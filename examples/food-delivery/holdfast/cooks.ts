@@ -4,7 +4,10 @@ import { selectStock, type Ticket } from '../business/kitchen.ts'
 import { kitchenMs } from '../shared/domain.ts'
 import type { HoldfastContext } from './context.ts'
 
-/** Accepts or refuses a ticket, unless it is already decided. `seenPortions` may be stale. */
+/**
+ * Accepts or refuses an order in the kitchen, unless it is already decided. `seenPortions` is the stock that
+ * the cook read earlier, so it may be stale.
+ */
 type Decide = (tx: OwnTransaction, ticket: Ticket, seenPortions: number) => Promise<void>
 
 const COOKS = 12

@@ -62,7 +62,8 @@ export interface Runtime {
     source?: Broker,
   ): void
   /**
-   * Injects commit faults into a transaction that the runtime did not start. Call it after the last write.
+   * Injects commit faults into a transaction that the runtime did not start. Call this method after the
+   * transaction's last write.
    */
   injectCommitFault(tx: OwnTransaction): void
   /** Counts the unsent messages in the outbox. */

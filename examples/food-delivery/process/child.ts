@@ -24,15 +24,19 @@ export interface StartOptions<Config, Message> {
   readonly config: Config
   /** Receives every message, including `ready`. When `ready` arrives, `isReady` is already true. */
   onMessage(message: Message): void
-  /** Called after the process exits. `killed` is true for a SIGKILL that did not follow a call to `stop`. */
+  /**
+   * Called after the process exits. `killed` is true if SIGKILL ended the process and `stop` had not been
+   * called.
+   */
   onEnd(killed: boolean): void
 }
 
 /**
  * A child process that loads a program (see `runAsChild`) and waits until `start` sends its configuration.
  *
- * `fail` is called if the process cannot be spawned, is not ready in time, or exits unexpectedly. SIGKILL is
- * expected. After a timeout or an exit, the error includes the end of the child's stderr output.
+ * `fail` is called if the process cannot be spawned, is not ready in time, or exits unexpectedly. An exit
+ * through SIGKILL is not a failure, because the demo kills processes on purpose. After a timeout or an exit,
+ * the error includes the end of the child's stderr output.
  */
 export class Child<Config, Command, Message extends { kind: string }> {
   readonly #process: ChildProcess
@@ -64,7 +68,7 @@ export class Child<Config, Command, Message extends { kind: string }> {
     })
   }
 
-  /** True from the child's `ready` message until it exits. */
+  /** True if the child has sent its `ready` message and has not exited. */
   get isReady(): boolean {
     return this.#ready
   }
@@ -79,7 +83,7 @@ export class Child<Config, Command, Message extends { kind: string }> {
     this.#sendToChild({ kind: 'start', config: options.config })
   }
 
-  /** Does nothing if the process has exited. */
+  /** Sends a command to the child process. Does nothing if the process has exited. */
   send(command: Command): void {
     this.#sendToChild({ kind: 'command', command })
   }

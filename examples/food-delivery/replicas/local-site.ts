@@ -7,7 +7,7 @@ import type { Entry, Operation, Reading, SiteName } from './operations.ts'
 /** The response to a successful operation. */
 export interface OperationResult {
   readonly confirmed: boolean
-  /** How far the site may lag behind its peers, or null if that is unknown. */
+  /** An upper bound on how far the site lags behind its peers, or null if the lag is unknown. */
   readonly staleMs: number | null
 }
 

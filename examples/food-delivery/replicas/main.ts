@@ -30,7 +30,10 @@ export async function main(argv: readonly string[], io: Io, signal: AbortSignal)
   return ok ? 0 : 1
 }
 
-/** The Holdfast run must be free of anomalies. In a comparison with faults, the naive run must have some. */
+/**
+ * Returns true if the Holdfast run has no anomalies. If both versions ran with injected faults, the naive run
+ * must also have at least one anomaly.
+ */
 function isExpectedResult(results: readonly RunResult[], faults: boolean): boolean {
   return results.every((result) =>
     result.mode === 'naive'

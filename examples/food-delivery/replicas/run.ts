@@ -43,9 +43,15 @@ const FAULT_EVERY_MS = { none: 0, default: 1_200, heavy: 700 } as const
 /** A customer's pause between operations. It makes the run long enough for faults to occur. */
 const THINK_MS = 50
 const DOWNTIME_MS = 500
-/** How long the final overwrite waits for a restart, or for a version that may never arrive. */
+/**
+ * How long `#finalOverwrite` waits for a site to restart, or for a write to reach the second site. The limit
+ * is needed because the write may never arrive.
+ */
 const FINAL_WAIT_MS = 3_000
-/** How long to wait for the sites to agree. Deliberately broken runs may never agree, so they wait less. */
+/**
+ * How long to wait until all sites have the same data. The limit is shorter for runs that are broken on
+ * purpose, because their sites may never agree.
+ */
 const SETTLE_MS = { broken: 6_000, holdfast: 45_000 } as const
 
 /** The operation that `#finalOverwrite` sends to two sites. */

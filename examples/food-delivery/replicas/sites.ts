@@ -96,7 +96,7 @@ export class Sites {
     await Promise.all([...this.#processes.values()].map(({ child }) => child.stop(STOP_MS)))
   }
 
-  /** Resolves when the site is ready. */
+  /** Starts the process of a site, and resolves when the site is ready. */
   #start(site: SiteName): Promise<void> {
     const running: SiteProcess = {
       child: new Child(PROGRAM, this.#fail),

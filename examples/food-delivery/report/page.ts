@@ -93,7 +93,7 @@ function table(runs: readonly RunResult[]): string {
 </table></div>`
 }
 
-// The chart has bars for the finished orders, one lane for each service, and one lane for each kind of fault.
+// The chart has bars for the finished orders, one row for each service, and one row for each kind of fault.
 
 const LEFT = 150
 const WIDTH = 1000

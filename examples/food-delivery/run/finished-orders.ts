@@ -55,8 +55,8 @@ export class FinishedOrders {
     let sinceMs = 0
     for (let poll = 1; !this.#stopped; poll++) {
       try {
-        // Polls overlap, because a row commits some time after its timestamp is taken.
-        // An occasional full scan finds rows that committed even later.
+        // Each poll rereads the end of the previous time range, because a row commits some time after its
+        // timestamp is taken. An occasional full scan finds rows that committed even later.
         const fromMs = poll % FROM_START_EVERY === 0 ? 0 : sinceMs - OVERLAP_MS
         const rows = await this.#database?.read<{ idempotency_key: string; ended_at_ms: number | string }>(
           `select idempotency_key, ended_at_ms from orders where ended_at_ms >= ${fromMs}`,

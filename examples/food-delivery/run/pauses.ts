@@ -20,7 +20,10 @@ export interface Pausable {
   readonly wake: () => void
 }
 
-/** A request to pause during the order `key`. A `forced` request waits until a pause is possible. */
+/**
+ * A process's request to pause while it handles the order with the idempotency key `key`. If `forced` is
+ * true, the request waits until a pause is possible.
+ */
 export interface PauseRequest {
   readonly service: string
   readonly key: string
@@ -43,7 +46,7 @@ const POLL_MS = 20
 export class Pauses {
   readonly #timeline: Timeline
   readonly #ended: Orders
-  /** The keys of the orders whose forced pause has already been granted. */
+  /** Some orders must have one pause. This set has the keys of the orders that already got that pause. */
   readonly #forcedKeys = new Set<string>()
   readonly #paused = new Map<Pausable, string>()
 
@@ -52,7 +55,10 @@ export class Pauses {
     this.#ended = ended
   }
 
-  /** True from the grant of a pause until the stale update is sent. A paused process must not be killed. */
+  /**
+   * Returns true if the process was allowed to pause and has not sent its stale update yet. Such a process
+   * must not be killed.
+   */
   isPaused(process: Pausable): boolean {
     return this.#paused.has(process)
   }

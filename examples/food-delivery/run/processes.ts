@@ -14,7 +14,7 @@ interface Instance {
   readonly service: ServiceName
   child?: ServiceProcess
   pausable?: Pausable
-  /** Undefined while the instance is down. */
+  /** The URL at which the instance listens, or undefined while it is down. */
   url: string | undefined
   readonly questions: ((inFlight: number) => void)[]
 }
@@ -26,7 +26,7 @@ export class Processes {
   readonly #pauses: Pauses
   readonly #instances: readonly Instance[]
   #spare: ServiceProcess | undefined
-  /** The round-robin counter of `url`. */
+  /** The counter with which the method `url` selects the processes in turn. */
   #turn = 0
   #failure: Error | undefined
   /** Rejects if a service fails to start or exits unexpectedly. Never resolves. */
@@ -78,12 +78,13 @@ export class Processes {
   /** @param index from 0 to `count` - 1 */
   kill(index: number): void {
     const { child, service } = this.#instances[index] as Instance
-    // During a pause, spare the whole service: the paused process and its successor must both finish their
-    // work.
+    // Do not kill any process of a service while one of its processes is paused. The paused process and the
+    // process that takes over must both finish their work.
     const isPausing = this.#instances.some(
       (one) => one.service === service && one.pausable !== undefined && this.#pauses.isPaused(one.pausable),
     )
-    // Spare a process that is still starting. It has no work to lose, and repeated kills would keep it down.
+    // Do not kill a process that is still starting. It has no work to lose, and repeated kills could prevent
+    // it from ever becoming ready.
     if (child?.isReady && !isPausing) child.kill()
   }
 
@@ -100,7 +101,7 @@ export class Processes {
     if (this.#failure !== undefined) throw this.#failure
   }
 
-  /** Resolves when the instance listens, which may be after further restarts. */
+  /** Starts a process for the instance. Resolves when that process, or a replacement, is listening. */
   #start(instance: Instance, incarnation: number): Promise<void> {
     const { service, questions } = instance
     const child = this.#spare ?? this.#spawn()

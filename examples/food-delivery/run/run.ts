@@ -82,14 +82,17 @@ const CONCURRENCY = 48
 const ORDER_WAIT_MS = 2_000
 /** The run fails if no order finishes for this long. Customers would otherwise keep retrying. */
 const STALL_MS = 120_000
-/** Draining stops if no order finishes for this long. The audit then reports the stuck orders. */
+/**
+ * At the end of a run, the demo waits for the remaining orders. It stops waiting if no order finishes for
+ * this long. The audit then reports the stuck orders.
+ */
 const DRAIN_MS = 30_000
-/** The total time limit for draining, even if orders are still finishing. */
+/** The longest total wait for the remaining orders at the end of a run, even if they make progress. */
 const DRAIN_MAX_MS = 180_000
 
 /**
- * Starts the services, places the orders while injecting faults, waits until all is idle, and runs the
- * audit.
+ * Starts the services, places the orders while injecting faults, waits until all services are idle, and runs
+ * the audit.
  */
 export async function run(options: RunOptions): Promise<RunResult> {
   const { name, workload, signal } = options
@@ -202,8 +205,8 @@ async function execute(options: RunOptions, storage: Storage, kafka?: KafkaAddre
 }
 
 /**
- * For Holdfast on PostgreSQL, starts a proxy that cuts connections. In other runs, the services simulate
- * that.
+ * Starts a proxy that cuts database connections, if this run uses Holdfast on PostgreSQL. In other runs, the
+ * services simulate lost connections themselves.
  */
 async function startProxy(
   { version, seed, faults, storage }: RunOptions,

@@ -10,7 +10,8 @@ export interface PlannedOrder {
 
 interface PriceChange {
   /**
-   * The number of orders that must finish first. A timer would cause more price changes on a slow machine.
+   * The price changes after this many orders have finished. The demo does not use a timer, because a slow
+   * machine would then have more price changes.
    */
   readonly afterOrders: number
   readonly dish: string

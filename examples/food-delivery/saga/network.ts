@@ -11,12 +11,12 @@ export interface NetworkOptions {
   readonly incarnation: number
   readonly report: (fault: FaultReport) => void
   readonly pause: Pause
-  /** The keys of the orders that have a forced pause, in addition to the random pauses. */
+  /** The keys of the orders during which a process must pause. Other pauses happen at random. */
   readonly pauseIn: readonly string[]
 }
 
 const RETRY_MS = 25
-/** Much longer than the restart of a killed service. */
+/** The time limit for delivering a request. It is much longer than the restart of a killed service. */
 const DELIVERY_TIMEOUT_MS = 30_000
 
 /**
@@ -73,7 +73,10 @@ function trackedOrderKey(hostname: string, pathname: string): string | undefined
   return hostname === 'delivery' ? /([^/.]*)[^/]*$/.exec(pathname)?.[1] : undefined
 }
 
-/** Detects the status "asked". Every order replaces that status, so a late write of it is always wrong. */
+/**
+ * Returns true if the request sets the first status, "asked". Every order gets another status later, so a
+ * delayed write of "asked" is always wrong.
+ */
 function isFirstStatus(request: RequestInit | undefined): boolean {
   return (JSON.parse(String(request?.body)) as { says?: unknown }).says === 'asked'
 }

@@ -4,7 +4,10 @@ import { orderRoutes } from '../holdfast/order-routes.ts'
 import type { SagaService } from './context.ts'
 import { placeOrderSaga } from './place-order.ts'
 
-/** The sagas of a killed or paused process wait this long. A shorter lease would expire on a busy machine. */
+/**
+ * The lease duration. If a process is killed or paused, another process takes over its sagas after this time.
+ * A shorter lease would expire by accident on a busy machine.
+ */
 const LEASE_MS = 2_500
 
 /** The order service: accepts orders and runs a saga for each order. */

@@ -7,8 +7,8 @@ import { chance } from '../shared/random.ts'
 const ORDERS_PER_PAUSE = 250
 
 /**
- * Selects the orders that have a forced pause, from the first half of the workload. Even a short run then
- * contains a stale write that only the epoch check can reject.
+ * Selects the orders during which a process must pause, from the first half of the workload. Even a short run
+ * then contains a stale write that only the epoch check can reject.
  */
 export function ordersToPauseIn(keys: readonly string[], seed: number): string[] {
   const early = Math.ceil(keys.length / 2)
@@ -25,7 +25,10 @@ export function ordersToPauseIn(keys: readonly string[], seed: number): string[]
 export type Pause = (about: {
   /** The idempotency key of the current order. */
   readonly key: string
-  /** If a pause is not possible now, true waits until it is, and false skips the pause. */
+  /**
+   * Applies if the process cannot pause right now. If true, it waits until it can. If false, it continues
+   * without a pause.
+   */
   readonly forced: boolean
 }) => Promise<(() => void) | undefined>
 

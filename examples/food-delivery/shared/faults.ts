@@ -1,6 +1,6 @@
 /** The frequency of each fault. Probabilities are per message, response or commit. */
 export interface FaultRates {
-  /** Mean time between two kills; 0 for none. */
+  /** The mean time between two process kills. 0 disables the kills. */
   readonly killEveryMs: number
   readonly duplicate: number
   readonly delay: number

@@ -28,7 +28,8 @@ export function faultyTransport(
     partitions: broker.partitions,
     async publish(batch, options) {
       const results = await broker.publish(batch, options)
-      // Include a counter, or every retry of a failed publish would fail too.
+      // Include a counter in the input that selects the faults. Otherwise every retry of a failed publish
+      // would get the same fault.
       if (batch[0] !== undefined) about(batch[0], `publish ${publishes++}`)
       return results
     },

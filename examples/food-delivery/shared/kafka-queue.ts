@@ -25,7 +25,8 @@ export async function openKafkaQueue(address: KafkaAddress): Promise<Queue & { d
 }
 
 /**
- * Creates the topics of a run, and deletes them after `work`. Kafka deletes the groups' offsets with them.
+ * Creates the topics of a run, runs `work`, and deletes the topics. Kafka then also deletes the offsets of
+ * their consumer groups.
  */
 export async function withTopics<T>(address: KafkaAddress, work: () => Promise<T>): Promise<T> {
   const queue = await openKafkaQueue(address)

@@ -28,8 +28,8 @@ export class Coordinators {
   readonly #orders: Order[]
   readonly #running = new Map<number, Coordinator>()
   /**
-   * Set once all coordinators are ready. Orders wait until then, or the first coordinator could take them
-   * all.
+   * True after all coordinators have become ready. Orders are not distributed before that, because the
+   * coordinator that starts first could receive all of them.
    */
   #begun = false
   readonly #done: Promise<void>

@@ -17,10 +17,13 @@ import type { Mode } from './place-order.ts'
 
 const COORDINATORS = 2
 const KILL_EVERY_MS = { none: undefined, default: 700, heavy: 350 } as const
-/** Much longer than recovery normally takes. */
+/** The time limit for recovery. It is much longer than recovery normally takes. */
 const SETTLE_MS = 20_000
 
-/** The failpoints at which a coordinator may crash. Every successful order passes the first in each list. */
+/**
+ * The failpoints at which a coordinator can crash, for each mode. Every successful order reaches the first
+ * failpoint of its list.
+ */
 const FAILPOINTS: Readonly<Record<Mode, readonly string[]>> = {
   naive: ['demo.between', 'demo.refunding'],
   holdfast: [
@@ -136,17 +139,17 @@ async function run(
 }
 
 /**
- * The first process of the first coordinator always crashes at a failpoint, so that even short runs have a
- * crash.
+ * Returns true for the first coordinator before its first restart. That process always crashes at a
+ * failpoint, so that even a short run has a crash.
  */
 const hasForcedCrash = (index: number, incarnation: number): boolean => index === 0 && incarnation === 1
 
 const ORDERS_BEFORE_MAX = 40
 
 /**
- * Chooses from the seed at which failpoint a process crashes, and after how many hits. About 20 % of the
- * processes have no failpoint. The forced crash uses the first failpoint and few hits, so that it always
- * occurs.
+ * Uses the seed to choose the failpoint at which a process crashes, and how often the process must reach it
+ * first. About 20 % of the processes get no failpoint. A process that must crash gets the first failpoint and
+ * a low count, so that the crash happens in every run.
  */
 function chooseFailpoint(options: {
   mode: Mode
@@ -225,7 +228,10 @@ async function settled(pools: readonly PgPool[]): Promise<void> {
   }
 }
 
-/** The Holdfast run must be free of anomalies. In a comparison with faults, the naive run must have some. */
+/**
+ * Returns true if the Holdfast run has no anomalies. If both versions ran with injected faults, the naive run
+ * must also have at least one anomaly.
+ */
 function isExpectedResult(results: readonly Result[], faults: boolean): boolean {
   return results.every(({ mode, anomalies }) =>
     mode === 'naive'

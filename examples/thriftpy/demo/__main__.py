@@ -39,7 +39,7 @@ def run(version, kills):
 
 
 def interrupt(number, frame):
-    """Exits through the cleanup, which a second signal must not interrupt."""
+    """Exits so that the cleanup code runs. Ignores a repeated signal, which would interrupt the cleanup."""
     signal.signal(number, signal.SIG_IGN)
     sys.exit(128 + number)
 

@@ -9,7 +9,7 @@ from .system import execute
 
 
 def audit(orders):
-    """Returns the size of each kind of damage. All are 0 if the shop is consistent."""
+    """Returns a number for each kind of inconsistency. All numbers are 0 if the shop is consistent."""
     reserved = count("stock", "select order_id from reservations")
     paid = count("accounts", "select order_id from transfers where state = 'settled'")
     held = count("accounts", "select order_id from transfers where state = 'held'")

@@ -35,7 +35,10 @@ KILLS = [
 
 @contextmanager
 def killing(system, kill):
-    """The block starts the orders. Then the victim is killed at the first matching COMMIT, and restarted."""
+    """Kills a process during the first matching COMMIT, and restarts it.
+
+    Start the orders inside the `with` block.
+    """
     lock = KILLS.index(kill)
     with psycopg.connect(database_of(kill.database), autocommit=True) as db:
         db.execute(

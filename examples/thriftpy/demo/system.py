@@ -69,7 +69,7 @@ def execute(service, text, values=None):
 
 
 def wait_for(subject, attempt):
-    """Returns the first true result of `attempt`. Retries after a ConnectionError too."""
+    """Calls `attempt` until it returns a truthy value, and returns that value. Ignores ConnectionError."""
     deadline = time.monotonic() + WAIT_SECONDS
     while time.monotonic() < deadline:
         with suppress(ConnectionError):
@@ -80,7 +80,10 @@ def wait_for(subject, attempt):
 
 
 def free_ports():
-    """Avoids ephemeral ports, because an outgoing connection could take the port of a killed service."""
+    """Returns a free port outside the range that outgoing connections use.
+
+    Otherwise an outgoing connection could take the port of a killed service before it restarts.
+    """
     for port in random.sample(range(20_000, 30_000), 100):
         with suppress(OSError):
             socket.create_server(("127.0.0.1", port)).close()

@@ -18,5 +18,5 @@ def database_of(service):
 
 
 def open_pool(service):
-    """Each `with pool.connection()` is one transaction."""
+    """Opens the connection pool of a service. Each `with pool.connection()` block is one transaction."""
     return ConnectionPool(database_of(service), min_size=1, max_size=4, open=True)

@@ -1,4 +1,4 @@
-"""A transfer to the shop holds the customer's money first. Then it is settled or refunded."""
+"""Payments. A transfer first reserves the customer's money, and later pays the shop or refunds it."""
 
 
 def hold(db, order):

@@ -34,7 +34,7 @@ def read_levels(db):
 
 
 def plan_purchases(levels):
-    """A real plan takes minutes and asks suppliers, so the job calls this outside a transaction."""
+    """Decides what to buy. A real shop needs minutes for this, so it runs outside a transaction."""
     return [(item, FULL_STOCK - level) for item, level in levels if level < FULL_STOCK]
 
 

@@ -13,7 +13,7 @@ UNSTORABLE = re.compile(r"[\x00\ud800-\udfff]")
 
 
 def check(subject: str, *results: bool | str) -> None:
-    """Raises CONFIG_INVALID with all problems."""
+    """Raises one CONFIG_INVALID error that lists all failed checks, if there are any."""
     problems = [result for result in results if isinstance(result, str)]
     if problems:
         raise invalid(subject, *problems)
@@ -25,7 +25,10 @@ def invalid(subject: str, *problems: str) -> HoldfastError:
 
 
 def is_name(name: str, value: object, length_max: int = 200) -> bool | str:
-    """Counts UTF-16 code units, so that both languages accept the same names."""
+    """Validates a name.
+
+    The length is counted in UTF-16 code units, so that Python and TypeScript accept the same names.
+    """
     if not isinstance(value, str) or not value:
         return f"{name} must be a non-empty string"
     if UNSTORABLE.search(value):
@@ -43,5 +46,8 @@ def is_one_of(name: str, value: object, words: Collection[str]) -> bool | str:
 
 
 def plain(text: str) -> str:
-    """Returns the value of a `str` enum. Formatting and some drivers would use its name instead."""
+    """Converts a member of a `str` enum to its plain string value.
+
+    String formatting and some drivers would otherwise use the member's name.
+    """
     return str.__str__(text)

@@ -40,7 +40,7 @@ class Connections:
         self._pid = os.getpid()
 
     def call(self, name: str, timeout_ms: float, /, **arguments: object) -> Any:
-        """Makes one attempt. The time-out includes connecting."""
+        """Calls a method of the server once, without retries. The timeout includes the time to connect."""
         deadline = time.monotonic() + timeout_ms / 1_000
         outcome: Outcome = "not-applied"
         sock = self._take()
@@ -124,7 +124,7 @@ class Connections:
 
 
 def _is_reusable(sock: socket.socket) -> bool:
-    """Returns False if the server has closed the connection or has sent something."""
+    """Returns False if the server has closed this idle connection or has sent unexpected data on it."""
     try:
         sock.setblocking(False)
         sock.recv(1)

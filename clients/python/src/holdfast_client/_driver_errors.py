@@ -1,4 +1,7 @@
-"""Translates driver errors. The database's message appears only in the cause, because it may quote rows."""
+"""Translates driver errors into HoldfastError.
+
+The database's own message can contain row values, so it appears only in the error's `__cause__`.
+"""
 
 from __future__ import annotations
 
@@ -45,12 +48,12 @@ def store_error(code: str) -> HoldfastError:
 
 
 def is_from(value: object, *packages: str) -> bool:
-    """Recognizes the objects of a package without importing it."""
+    """Returns whether the value's class comes from one of the packages, without importing them."""
     return any(kind.__module__.partition(".")[0] in packages for kind in value.__class__.__mro__)
 
 
 def code_of(error: BaseException) -> str | None:
-    """Returns None for an error that is not from the database."""
+    """Returns the Holdfast error code for a database error or a HoldfastError, and None otherwise."""
     if isinstance(error, HoldfastError):
         return error.code
     if is_from(error, "django", "sqlalchemy") and error.__cause__ is not None:

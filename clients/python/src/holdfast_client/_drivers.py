@@ -35,7 +35,7 @@ class Driver(ABC):
         self._tables = tables
 
     def run(self, text: str, *values: object) -> Result:
-        """Runs a statement with `?` for each value."""
+        """Runs a statement that has one `?` placeholder for each value."""
         with self._translated(), closing(self._cursor()) as cursor:
             cursor.execute(self._native(text), [plain(v) if isinstance(v, str) else v for v in values])
             columns = [column[0] for column in cursor.description or ()]
@@ -99,10 +99,12 @@ class Driver(ABC):
 
 class Sqlite(Driver):
     now_ms = "cast((julianday('now') - 2440587.5) * 86400000.0 as integer)"
-    _quote = "`"  # SQLite reads an unknown column in double quotes as a string
+    # Quote names with backticks. In double quotes, SQLite would treat a misspelled column name as a string.
+    _quote = "`"
 
     def is_autocommit(self) -> bool:
-        mode = getattr(self.connection, "autocommit", None)  # Python 3.12 and later
+        # The attribute `autocommit` exists only in Python 3.12 and later.
+        mode = getattr(self.connection, "autocommit", None)
         return mode if isinstance(mode, bool) else self.connection.isolation_level is None
 
     def has_begun(self) -> bool:
@@ -152,7 +154,8 @@ class Postgres(Driver):
             raise HoldfastError(
                 "UNSUPPORTED", "pipeline mode hides the results of statements; leave it first"
             )
-        # ClientCursor binds values as psycopg2 does. It prepares nothing, so it also works behind a proxy.
+        # ClientCursor binds values on the client, as psycopg2 does. It does not use prepared statements, so
+        # it also works behind a connection pooler.
         psycopg = import_module("psycopg")
         return psycopg.ClientCursor(self.connection, row_factory=psycopg.rows.tuple_row)
 
@@ -161,7 +164,7 @@ class Postgres(Driver):
 
 
 def driver_of(given: Any, tables: Tables | None) -> Driver:
-    """Accepts a connection or a cursor."""
+    """Returns the `Driver` for a connection or a cursor."""
     connection = given.connection if hasattr(given, "fetchone") and hasattr(given, "connection") else given
     if hasattr(connection, "commit") and not hasattr(connection, "__aenter__"):
         if is_from(connection, "sqlite3"):

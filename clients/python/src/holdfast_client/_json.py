@@ -12,7 +12,10 @@ from .errors import HoldfastError
 
 
 def encode_json(subject: str, value: object, limit_bytes: int) -> str:
-    """Raises PAYLOAD_INVALID, with the path, for a value that JSON would lose or change."""
+    """Encodes a value as JSON.
+
+    Raises PAYLOAD_INVALID if JSON would lose or change a part of the value. The error names that part's path.
+    """
     try:
         issue = next(_issues(value, "$"), None)
         if issue is not None:

@@ -28,14 +28,18 @@ def layer_of(given: Any, tables: Tables | None = None) -> Layer:
         if hasattr(connection, "ensure_connection"):
             return _Django(connection, tables)
     if is_from(given, "sqlalchemy") and hasattr(given, "begin_nested"):
-        current = given() if callable(given) else given  # scoped_session
+        # A scoped_session is callable and returns the current Session.
+        current = given() if callable(given) else given
         if not hasattr(current, "__aenter__"):
             return _SqlAlchemy(current, tables)
     return Layer(given, tables)
 
 
 def finished(result: T) -> T:
-    """Rejects coroutines and generators. Their code has not run yet, so it must not be recorded as done."""
+    """Raises an error if the application's callback returned a coroutine or a generator.
+
+    The callback's code has not run yet in that case, so the work must not be recorded as done.
+    """
     if inspect.iscoroutine(result):
         result.close()
     if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
@@ -44,7 +48,7 @@ def finished(result: T) -> T:
 
 
 class Layer:
-    """A driver without an ORM."""
+    """The data layer of an application that uses a database driver directly, without an ORM."""
 
     def __init__(self, given: Any, tables: Tables | None) -> None:
         self._given = given
@@ -67,7 +71,7 @@ class Layer:
 
     @contextmanager
     def savepoint(self, db: Driver) -> Iterator[None]:
-        """Keeps all writes of the block, or none."""
+        """Runs the `with` block in a savepoint, so that all its writes are rolled back if it raises."""
         with self._savepoint(db):
             yield
             if db.is_aborted():
@@ -77,7 +81,8 @@ class Layer:
     def transaction(self) -> Iterator[Any]:
         """Yields the object through which the application writes, then commits."""
         db = self.driver()
-        is_explicit = db.is_autocommit()  # the driver's commit() may then do nothing
+        # In autocommit mode, send BEGIN and COMMIT as SQL, because the driver's commit() may do nothing.
+        is_explicit = db.is_autocommit()
         if is_explicit:
             db.run("begin")
         try:
@@ -133,7 +138,8 @@ class _Django(Layer):
             raise HoldfastError("UNSUPPORTED", "with Django, open the transaction with transaction.atomic()")
         with self._atomic():
             yield
-            self._refuse_aborted()  # Django would roll back without an error
+            # Raise an error if the transaction is aborted. Django would roll it back silently.
+            self._refuse_aborted()
 
     def _atomic(self) -> Any:
         return import_module("django.db.transaction").atomic(using=self._given.alias)
@@ -153,7 +159,9 @@ class _SqlAlchemy(Layer):
     def join(self, subject: str) -> Driver:
         db = super().join(subject)
         if self._is_session():
-            self._given.flush()  # pending changes must lock their rows before a message is numbered
+            # Write the Session's pending changes first. They must lock their rows before an outbox message
+            # gets its sequence number.
+            self._given.flush()
         return db
 
     def has_begun(self) -> bool:
@@ -177,7 +185,8 @@ class _SqlAlchemy(Layer):
             finally:
                 if not self._given.in_nested_transaction():
                     raise _ended_by_work()
-            if not nested.is_active:  # the work caught the error of a flush
+            # The savepoint is inactive if a flush failed and the application caught the error.
+            if not nested.is_active:
                 raise store_error("TRANSACTION_ABORTED")
 
     def _is_session(self) -> bool:

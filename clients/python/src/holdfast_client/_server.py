@@ -16,7 +16,8 @@ from ._wire import THRIFT, Memory, check_struct, protocol_of, receive_frame, sen
 
 _log = logging.getLogger("holdfast")
 _POLL_SECONDS = 0.1
-# A step is decoded before its token is checked. It needs fewer than 100 reads, but a malicious frame could
+# Limits the read operations for decoding one step request, because the request is decoded before its
+# authentication token is checked. A valid request needs fewer than 100 reads, but a malicious request could
 # cause millions.
 _STEP_READS_MAX = 1_000
 

@@ -37,7 +37,10 @@ def send_frame(sock: socket.socket, frame: bytes, deadline: float) -> None:
 
 
 def receive_frame(sock: socket.socket, limit_bytes: int, deadline: float) -> bytes:
-    """The deadline is for the whole frame, so a peer cannot extend it by sending slowly."""
+    """Reads one frame.
+
+    The deadline applies to the whole frame, so a peer cannot gain time by sending slowly.
+    """
     size = int.from_bytes(_receive(sock, 4, deadline), "big")
     if size > limit_bytes:
         raise ValueError(f"the message has more than {limit_bytes} bytes, or the transport is not framed")
@@ -86,14 +89,21 @@ def protocol_of(memory: Memory) -> Any:
 
 
 def check_struct(memory: Memory, struct: Any) -> None:
-    """Raises ValueError unless the next bytes match `struct`. Checked input decodes in linear time."""
+    """Raises ValueError unless the next bytes are a valid encoding of `struct`.
+
+    Input that passes this check can be decoded in linear time.
+    """
     start = memory.offset
     _check(memory, TType.STRUCT, (TType.STRUCT, struct), 0)
     memory.offset = start
 
 
 def _check(memory: Memory, kind: int, expected: Any, depth: int) -> None:
-    """`expected` is a type, a type with the specification of its members, or None for an unknown field."""
+    """Checks one encoded value.
+
+    `expected` is either a Thrift type, or a tuple of a type and the specification of its members. It is None
+    for an unknown field.
+    """
     wanted, spec = expected if isinstance(expected, tuple) else (expected, None)
     if depth > _DEPTH_MAX:
         raise ValueError("the message is nested too deeply")

@@ -25,7 +25,8 @@ __all__ = ["Client", "Lock", "Saga"]
 _log = logging.getLogger("holdfast")
 _DURATION_MAX_MS = 3_600_000
 _VALUE_LIMIT_BYTES = 1_048_576
-_RESERVE = 0.1  # safety margin: the client treats a lock as lost this fraction of its TTL before it expires
+# A safety margin. The client treats a lock as lost when only this fraction of its TTL remains.
+_RESERVE = 0.1
 
 
 @dataclass(frozen=True)
@@ -73,12 +74,20 @@ class Client:
         return bool(self._call("health"))
 
     def start_saga(self, name: str, input: object = None, *, id: str) -> None:
-        """Idempotent by `id`. Raises SAGA_ID_TAKEN if the id belongs to another saga or input."""
+        """Starts a saga.
+
+        Repeating the call with the same `id` does not start a second saga. Raises SAGA_ID_TAKEN if the id was
+        already used with a different saga name or input.
+        """
         check("start_saga", is_name("name", name, 150), is_name("id", id, 380))
         self._call("startSaga", name=name, id=id, inputJson=encode_json("input", input, _VALUE_LIMIT_BYTES))
 
     def read_saga(self, id: str, *, wait_ms: int = 0) -> Saga:
-        """Waits at most `wait_ms` until the saga has ended or is stuck. Raises SAGA_NOT_FOUND."""
+        """Returns the state of a saga.
+
+        First waits up to `wait_ms` for the saga to end or become stuck. Raises SAGA_NOT_FOUND if the saga
+        does not exist.
+        """
         check("read_saga", is_name("id", id, 500), is_count("wait_ms", wait_ms, 0, _DURATION_MAX_MS))
         saga = self._call("readSaga", id=id, waitMs=wait_ms)
         return Saga(saga.id, saga.name, saga.state, json.loads(saga.outputJson or "null"), saga.reason)
@@ -86,7 +95,11 @@ class Client:
     def signal_saga(
         self, id: str, name: str, payload: object = None, *, signal_id: str | None = None
     ) -> bool:
-        """Idempotent by `signal_id`. Returns False if the saga has ended. Raises SAGA_NOT_FOUND."""
+        """Sends a signal to a saga.
+
+        A repeated call with the same `signal_id` has no further effect. Returns False if the saga has ended.
+        Raises SAGA_NOT_FOUND if the saga does not exist.
+        """
         check(
             "signal_saga",
             is_name("id", id, 500),
@@ -135,7 +148,7 @@ class Client:
         return [id % 2**64 for id in self._call("nextIds", count=count)]
 
     def close(self) -> None:
-        """Closes the connections. Locks that are still held expire."""
+        """Closes the connections. Held locks are not released, but expire after their TTL."""
         self._connections.close()
 
     def __enter__(self) -> Client:
@@ -171,11 +184,11 @@ class Lock:
         return not self._ended.is_set()
 
     def renew(self) -> None:
-        """Extends the lock by its `ttl_ms`. Raises LOCK_LOST."""
+        """Renews the lock for another `ttl_ms`. Raises LOCK_LOST if the lock is no longer held."""
         self._renew(self._timeout_ms)
 
     def release(self) -> bool:
-        """Returns whether the lock was held until now."""
+        """Releases the lock. Returns False if the lock was already lost or released."""
         was_held = self.is_held()
         self._ended.set()
         if self._released_in_time is None:
@@ -200,7 +213,10 @@ class Lock:
         self._valid_until = max(self._valid_until, sent_at + valid_ms / 1_000)
 
     def _keep_alive(self) -> None:
-        """Renews after a third of the lease, and retries until the lock has ended."""
+        """Renews the lock whenever a third of its TTL has passed.
+
+        Retries a failed renewal until the lock is released or lost.
+        """
         ttl = self._ttl_seconds
         pause = min(ttl / 20, 1)
         is_failing = False

@@ -22,7 +22,8 @@ class HoldfastError(Exception):
         outcome: Outcome = "not-applied",
         details: Mapping[str, Any] | None = None,
     ) -> None:
-        super().__init__(code, message)  # pickle passes these to the constructor
+        # Pass both values to the base class, because pickle uses them to call this constructor again.
+        super().__init__(code, message)
         self.code = code
         self.message = message
         self.outcome = outcome

@@ -13,15 +13,17 @@ def check_fence(
 ) -> None:
     """Presents the fencing token of an exclusive lock. Call it before the writes of your transaction.
 
-    Raises STALE_FENCE if the resource has accepted a higher token, or this token from another holder: a token
-    can recur after the lock's store was restored. Let the error end the transaction.
+    Raises STALE_FENCE if the resource has already accepted a higher token, or the same token from another
+    holder. Two holders can get the same token if the lock's store was restored from a backup. After this
+    error, roll the transaction back.
     """
     check(
         "check_fence", is_name("resource", resource, 500), is_count("token", token), is_name("holder", holder)
     )
     db = layer_of(cursor, tables).join("check_fence")
     table = db.table("fence")
-    # An equal token is written too, so that the next holder waits for this transaction.
+    # Update the row even if it already has this token. The update locks the row, so the lock's next holder
+    # must wait for this transaction.
     accepted = db.run(
         f"insert into {table} as present (resource, token, holder) values (?, ?, ?)"
         " on conflict (resource) do update set token = excluded.token, holder = excluded.holder"

@@ -41,7 +41,7 @@ struct StepAnswer {
   2: required bool repeated
 }
 
-/** Your service implements it, and sagas call it. */
+/** Your application implements this service, and sagas call it to run their steps. */
 service Participant {
   StepAnswer holdfastStep(1: StepCall call, 2: string token) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict, 7: Refused refused, 8: Stale stale)
@@ -54,11 +54,11 @@ struct Saga {
   3: required string state
   /** Set if the saga has completed. */
   4: optional string outputJson
-  /** If the saga has failed, was cancelled or is stuck: the first line of the reason. */
+  /** The first line of the reason why the saga has failed, was cancelled or is stuck. Otherwise not set. */
   5: optional string reason
 }
 
-/** Pass it unchanged to `renewLock` and `releaseLock`, on any connection. */
+/** A held lock. Pass it unchanged to `renewLock` and `releaseLock`, on any connection. */
 struct Lock {
   1: required string name
   /** The fencing token. */
@@ -72,20 +72,20 @@ struct Lock {
   6: required i32 validMs
 }
 
-/** `holdfast serve --thrift PORT` implements it. */
+/** `holdfast serve --thrift PORT` implements this service. */
 service Holdfast {
-  /** The first call on each connection if the server has a token. */
+  /** If the server requires a token, call this method first on each connection. */
   void authenticate(1: string token) throws (1: Unauthorized unauthorized, 2: Invalid invalid)
   /** Returns whether the server can use its store and its lock engine. Needs no token. */
   bool health()
 
-  /** Idempotent by `id`. */
+  /** Starts a saga. Repeating the call with the same `id` does not start a second saga. */
   void startSaga(1: string name, 2: string id, 3: string inputJson) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict)
-  /** Waits at most `waitMs` until the saga has ended or is stuck. */
+  /** Returns the state of a saga. First waits up to `waitMs` for the saga to end or become stuck. */
   Saga readSaga(1: string id, 2: i32 waitMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)
-  /** Idempotent by `signalId`. Returns false if the saga has ended. */
+  /** Sends a signal to a saga, at most once per `signalId`. Returns false if the saga has ended. */
   bool signalSaga(1: string id, 2: string name, 3: string signalId, 4: string payloadJson) throws (1: Unauthorized unauthorized,
     2: Invalid invalid, 3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)
 

@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Message:
-    """A delivered message. `id` and `topic` identify it. The other fields reach the work unchanged."""
+    """A delivered message, identified by `id` and `topic`. Your callback receives all fields unchanged."""
 
     id: str
     topic: str
@@ -27,7 +27,7 @@ class Message:
 
 @dataclass(frozen=True)
 class Handled(Generic[T]):
-    """`result` is the value that the work returned, or None for a duplicate."""
+    """The outcome of `handle`. `result` is the return value of your callback, or None for a duplicate."""
 
     kind: Literal["handled", "duplicate"]
     result: T | None = None
@@ -73,7 +73,10 @@ def prune_handled(
     limit: int = 1_000,
     tables: Tables = DEFAULT_TABLES,
 ) -> int:
-    """Deletes the expired effect rows of up to `limit` messages. Commit and repeat until it returns 0."""
+    """Deletes up to `limit` expired records of handled messages.
+
+    Commit after each call, and repeat the call until it returns 0.
+    """
     return prune_effects(cursor, tables, _scope_of(group), window_ms, limit)
 
 

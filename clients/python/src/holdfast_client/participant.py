@@ -1,9 +1,10 @@
 """The barrier for the steps of sagas. It shares its rows with `holdfast/participant`.
 
-A saga has one gate row, with the empty phase and the highest epoch seen. Every call locks the gate first, so
-the calls of a saga run one after the other. Then the call inserts the row `<step>/<phase>`; the primary key
-detects duplicates. A compensation also inserts the row of its forward phase, marked `!undone`. Without that
-marker, a delayed `do` could take effect after its `undo` had found nothing to compensate.
+Each saga has one gate row, which serves as its lock. The row's phase is the empty string, and it stores the
+highest epoch seen so far. Every call locks the gate row first, so the calls of a saga run one after the
+other. The call then inserts the row `<step>/<phase>`, whose primary key detects duplicates. A compensation
+also inserts the row of the phase that it reverses (`do` or `try`), marked `!undone`. Without that marker, a
+delayed `do` could take effect after its `undo` had found nothing to compensate.
 """
 
 from __future__ import annotations
@@ -55,14 +56,21 @@ class StepCall:
 
 @dataclass(frozen=True)
 class StepContext(StepCall):
-    """In `undo`, `confirm` and `cancel`, `forward` is the result of `do` or `try`."""
+    """The context that a step's callback receives.
+
+    In the phases `undo`, `confirm` and `cancel`, `forward` holds the result of the earlier `do` or `try`.
+    """
 
     forward: Any = None
 
 
 @dataclass(frozen=True)
 class StepOutcome:
-    """`done`: the work ran. `repeated`: it ran earlier. `nothing`: there was no effect to compensate."""
+    """The outcome of one call of a step.
+
+    `kind` is `done` if the callback ran now, `repeated` if it ran in an earlier call, and `nothing` if there
+    was no effect to compensate.
+    """
 
     kind: Literal["done", "repeated", "nothing"]
     result: Any = None
@@ -105,7 +113,8 @@ class Participant:
         except StepRefusedError as refusal:
             if verdict is None or call.phase not in ("do", "try"):
                 raise
-            # The rollback unlocked the gate. If a duplicate has succeeded meanwhile, return its result.
+            # The rollback released the lock on the saga's row, so a duplicate call may have succeeded since
+            # then. In that case, return the duplicate's result.
             with layer.savepoint(db):
                 verdict = self._enter(db, call, _encode_refusal(refusal))
             if isinstance(verdict, StepOutcome):
@@ -176,7 +185,7 @@ class Participant:
         return _decide(call, is_first, found)
 
     def _pass_gate(self, db: Driver, call: StepCall, rows: Mapping[str, str | None]) -> set[str]:
-        """Locks the gate until COMMIT and inserts the missing rows. Returns the keys that it wrote."""
+        """Locks the saga's row until COMMIT and inserts the missing rows. Returns the written keys."""
         values = [
             v for key, result in rows.items() for v in (self._scope, call.saga, key, call.epoch, result)
         ]

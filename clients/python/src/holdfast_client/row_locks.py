@@ -46,7 +46,8 @@ def lock_rows(
     name = db.name(*table.split("."))
     if not isinstance(where, str):
         where, values = db.equal_to(where)
-    # The line break ends a comment in the condition, which would otherwise hide the lock clause.
+    # The condition might end with an SQL `--` comment. Without the line break, the lock clause would become
+    # part of that comment.
     text = f"select * from {name} where ({where}\n)"
     if order_by:
         text += f" order by {', '.join(db.name(column) for column in order_by)}"

@@ -90,7 +90,11 @@ class ParticipantHandler:
         self._idl = idl
 
     def holdfastStep(self, call: Any, token: object = None) -> Any:
-        """Raises only declared exceptions. They do not contain the text of unexpected errors."""
+        """Runs one call of a saga step.
+
+        Raises only the exceptions that holdfast.thrift declares. They never reveal the message of an
+        unexpected error.
+        """
         presented = token.encode() if isinstance(token, str) else b""
         if self._token is not None and not hmac.compare_digest(presented, self._token.encode()):
             raise self._idl.Unauthorized("UNAUTHORIZED", "the token is missing or wrong")
@@ -135,7 +139,8 @@ class ParticipantHandler:
             if error.code == "STEP_INVALID":
                 return idl.Invalid(error.code, error.message)
         _log.error("a step failed", exc_info=error)
-        # A saga retries Unavailable forever. So check why COMMIT failed: a deferred constraint always fails.
+        # A saga retries forever after Unavailable, so return that exception only for temporary errors. If
+        # COMMIT failed, check the cause: a violated deferred constraint would fail every retry too.
         cause = error.__cause__ if code_of(error) == "COMMIT_UNKNOWN" else None
         if code_of(cause or error) in _TEMPORARY:
             return idl.Unavailable("STEP_BUSY", "the database is busy or unavailable", "unknown", 1_000)

@@ -118,7 +118,10 @@ class _Column:
         )
 
     def update(self, key: Mapping[str, object], expected: int | str, changes: Mapping[str, object]) -> bool:
-        """Returns whether the row was updated. Of concurrent updates, only the first finds `expected`."""
+        """Updates the row if its version equals `expected`, and returns whether it did.
+
+        If several updates run concurrently, only the first still finds that version.
+        """
         db = self._db
         following = self._next_in_sqlite(expected) if isinstance(db, Sqlite) else self._next_in_postgres()
         assignments = ", ".join(f"{db.name(name)} = ?" for name in changes)
@@ -129,7 +132,8 @@ class _Column:
     def is_overtaken(self, stored: int | str, expected: int | str) -> bool:
         """Returns whether a trigger moved the version backwards by storing now().
 
-        now() is the start of this transaction. A transaction that started later can have stored a later time.
+        now() returns the time at which this transaction started. A transaction that started later may already
+        have stored a later time.
         """
         if isinstance(self._db, Sqlite) or self._kind == "counter":
             return False
@@ -137,7 +141,7 @@ class _Column:
         value, rounded = f"?::{type_name}", f"{type_name}({6 if modifier < 0 else modifier})"
         condition = f"{value} = now()::{rounded} and {value} <> now()"
         select = f"select 1 where {condition} and {value} <= clock_timestamp()::{rounded}"
-        # With whole seconds, a retry would store the same value.
+        # Return False if the column stores only whole seconds, because a retry would store the same value.
         return modifier != 0 and bool(self._db.run(select, stored, expected, expected).rows)
 
     def unfit(self, reason: str) -> HoldfastError:
@@ -167,13 +171,14 @@ class _Column:
         raise self.unfit(f"the type {type_name} is not a {self._kind}")
 
     def _postgres_type(self) -> tuple[str, int]:
-        """Returns the column's base type (with domains resolved) and its precision."""
+        """Returns the column's type and precision. For a CREATE DOMAIN type, returns the base type."""
         rows = self._db.run(
             "with recursive chain (id, modifier) as ("
             " select atttypid, atttypmod from pg_attribute where attrelid = ?::regclass and attname = ?"
             " union all select typbasetype, typtypmod"
             " from chain join pg_type on oid = id where typtype = 'd')"
-            # 80 is INSTEAD OF UPDATE. Such a trigger does not check the version again after a wait.
+            # The bit mask 80 selects INSTEAD OF UPDATE triggers. Such a trigger does not check the version
+            # again after it has waited for a row lock.
             " select typname, modifier,"
             " exists (select from pg_trigger where tgrelid = ?::regclass and tgtype & 80 = 80)"
             " from chain join pg_type on oid = id where typtype <> 'd'",

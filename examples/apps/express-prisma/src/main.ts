@@ -3,7 +3,7 @@ import { app, outbox } from './app.js'
 import { config } from './config.js'
 import { disconnect } from './database.js'
 
-// Not awaited, so that the probes can respond while the database is unavailable or not yet migrated.
+// Do not await the start: the health checks must respond while the database is down or not yet migrated.
 void outbox.start()
 const server = app.listen(config.PORT, config.HOST)
 await once(server, 'listening')
@@ -11,7 +11,7 @@ console.log(`listening on ${config.HOST}:${config.PORT}`)
 
 const signal = await new Promise((resolve) => process.once('SIGTERM', resolve).once('SIGINT', resolve))
 console.log(`stopping after ${signal}`)
-// Clients keep their connection after the last response, which would delay `close`.
+// Close idle keep-alive connections. Otherwise they would delay the shutdown of the server.
 setInterval(() => server.closeIdleConnections(), 100).unref()
 await Promise.all([once(server.close(), 'close'), outbox.stop({ drainMs: 5_000 })])
 await disconnect()
