@@ -183,7 +183,7 @@ export async function findUnattendedRetries(reader: BoundedReader): Promise<Unat
     kind: 'retry',
     level: 'warning',
     subject: `"${source}"`,
-    found: `the retry of ${plural(Number(messages), 'dead letter')} of "${source}" in the topic "${topic}" was requested, and no consumer of this group runs`,
+    found: `the retry of ${plural(String(messages), 'dead letter')} of "${source}" in the topic "${topic}" was requested, and no consumer of this group runs`,
     advice: 'start a process with this consumer',
     oldestAgeMs: undefined,
   }))
@@ -251,7 +251,7 @@ function appendedAt(store: Store, offset: Sql): Sql {
 }
 
 function waiting(row: Waiting): string {
-  return `${plural(Number(row.messages), 'message')} ${Number(row.messages) === 1 ? 'has' : 'have'} waited for up to ${printAge(waitingAgeMs(row))}`
+  return `${plural(String(row.messages), 'message')} ${Number(row.messages) === 1 ? 'has' : 'have'} waited for up to ${printAge(waitingAgeMs(row))}`
 }
 
 function waitingAgeMs({ oldest }: Waiting): number {
