@@ -62,7 +62,10 @@ describe('the command line', () => {
     ['migrate --store mysql://me:secret@db/x', /^holdfast: --store must begin with .* got "mysql:"\n$/],
     ['migrate --store sqlite::memory:', /^holdfast: sqlite::memory: would be .*\n$/],
     ['migrate --store sqlite:x --schema y', /^holdfast: --schema is for PostgreSQL.*\n$/],
-    ['migrate --store sqlite:x --print --dry-run', /^holdfast: --print does not connect.*\n$/],
+    [
+      'migrate --store sqlite:x --print --dry-run',
+      /^holdfast: --print and --dry-run cannot be combined.*\n$/,
+    ],
     [
       'doctor --store sqlite:/tmp --pool-size 0',
       /^holdfast: --pool-size must be .* from 1 to 100000, got "0"\n$/,
