@@ -125,7 +125,7 @@ it('reports the call site of a setTimeout reference that was saved before the se
   const taken = setTimeout
   const wait = () => new Promise((resolve) => taken(resolve, 60_000))
   await expect(runSearch({ alice: wait, bob: wait })).rejects.toThrow(
-    /a real timer from a function saved before the search, started by task \w+, at .*async-work\.db\.test\.ts:\d+/,
+    /a real timer from a function saved before the search, started by task \w+, at .*async-work\.e2e\.test\.ts:\d+/,
   )
 })
 
@@ -178,7 +178,7 @@ it.each<[string, () => unknown]>([
     bob: () => take(2),
   }
   await expect(runSearch(tasks, 25, { stallMs: 200 })).rejects.toThrow(
-    new RegExp(`${what} started by task alice, at .*async-work\\.db\\.test\\.ts:\\d+`),
+    new RegExp(`${what} started by task alice, at .*async-work\\.e2e\\.test\\.ts:\\d+`),
   )
 })
 

@@ -234,7 +234,7 @@ describe('special cases of HTTP handlers', () => {
     await expect(search).rejects.toMatchObject({
       code: 'RACE_UNCONTROLLED_AWAIT',
       message: expect.stringContaining(`${hostname}:${port}`),
-      cause: { stack: expect.stringContaining('http.db.test.ts') },
+      cause: { stack: expect.stringContaining('http.e2e.test.ts') },
     })
   })
 
