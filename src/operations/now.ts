@@ -39,7 +39,7 @@ export async function readNow(context: Context): Promise<Now> {
       kind: 'unreadable',
       level: 'warning',
       subject,
-      found: `could not read the tables of "${subject}": ${error.message}`,
+      found: `could not read the status of "${subject}": ${error.message}`,
       advice: 'run "holdfast doctor"',
     })
     return null

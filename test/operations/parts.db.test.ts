@@ -1,9 +1,11 @@
 import { createInbox } from 'holdfast/inbox'
 import { createLocks } from 'holdfast/lock'
 import { createOutbox } from 'holdfast/outbox'
+import { redisLocks } from 'holdfast/redis'
 import { collection, createReplica } from 'holdfast/replica'
 import { storeQueue } from 'holdfast/store-queue'
 import { failpoints } from 'holdfast/testing'
+import { Redis } from 'ioredis'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { createOperations } from '../../src/operations/index.ts'
 import { freshStore, storeKinds } from '../support/stores.ts'
@@ -190,4 +192,15 @@ it('recovers only the two-phase transactions that were selected', async () => {
   ])
   expect(await run(operations, { action: 'two-phase.recover', filter: { all: true } })).toEqual(['done'])
   expect(await world.audit()).toEqual(moved('a', 'b'))
+})
+
+it('does not blame tables if the locks are in a Redis server that cannot be read', async () => {
+  await using opened = await freshStore('sqlite')
+  const client = new Redis({ lazyConnect: true })
+  client.disconnect()
+  await using locks = createLocks(redisLocks(client), { log })
+  expect(await createOperations(opened.store, { locks }).now()).toMatchObject({
+    locks: null,
+    warnings: [{ found: expect.stringMatching(/^could not read the status of "lock": .*redis/i) }],
+  })
 })
