@@ -8,7 +8,6 @@ export {
   deadLetters,
 } from './dead-letters.ts'
 export type { RelayFigures } from './figures.ts'
-export type { NewDeadLetter } from './insert-dead-letter.ts'
 export type { OutboundMessage, PayloadOf } from './message.ts'
 export { createOutbox, type Outbox, type OutboxFigures, type Published } from './outbox.ts'
 export type { OutboxOptions } from './outbox-options.ts'
