@@ -12,55 +12,49 @@ import type { Notify } from '../store/dialect.ts'
 import { channelOf, NotificationListener, type OpenListenClient } from '../store/listener.ts'
 import type { Store } from '../store/store.ts'
 
-/** Sends one NOTIFY at a time. All commits that happen meanwhile are combined into the next NOTIFY. */
-export class Announcer {
-  readonly #store: Store
-  readonly #notify: Notify
-  readonly #channel: string
-  readonly #log: Log
-  #isSending = false
-  #isFailing = false
+export interface Announcements {
+  readonly notify: Notify
+  readonly channel: string
+  readonly log: Log
   /** The partitions for the next NOTIFY. `'all'` means that any partition may have new messages. */
-  #next: Set<number> | 'all' | undefined
+  next?: Set<number> | 'all' | undefined
+  isSending?: boolean
+  isFailing?: boolean
+}
 
-  /** @throws UNSUPPORTED */
-  constructor(store: Store, name: string, log: Log) {
-    this.#store = store
-    this.#notify = notifyOf(store, 'createOutbox({ notify })')
-    this.#channel = channelOf(store, 'outbox', name)
-    this.#log = log
-  }
+/** @throws UNSUPPORTED */
+export function createAnnouncements(store: Store, name: string, log: Log): Announcements {
+  const notify = notifyOf(store, 'createOutbox({ notify })')
+  return { notify, channel: channelOf(store, 'outbox', name), log }
+}
 
-  /** Announces a commit in these partitions. Undefined means all partitions. */
-  announce(partitions: readonly number[] | undefined): void {
-    if (partitions === undefined || this.#next === 'all') this.#next = 'all'
-    else this.#next = new Set([...(this.#next ?? []), ...partitions])
-    if (!this.#isSending) void asOwnWork(() => this.#send())
-  }
+/**
+ * Announces a commit in the partitions `ids`; undefined means all partitions. Sends one NOTIFY at a time, and
+ * combines all commits during one NOTIFY into the next.
+ */
+export function announceCommit(store: Store, state: Announcements, ids: readonly number[] | undefined): void {
+  if (ids === undefined || state.next === 'all') state.next = 'all'
+  else state.next = new Set([...(state.next ?? []), ...ids])
+  if (!state.isSending) void asOwnWork(() => sendPending(store, state))
+}
 
-  /** Sends the pending announcements. Logs only the first of consecutive failures, and never rejects. */
-  async #send(): Promise<void> {
-    this.#isSending = true
-    while (this.#next !== undefined) {
-      const payload = this.#next === 'all' ? '' : [...this.#next].join(',')
-      this.#next = undefined
-      try {
-        await this.#store.autocommit(this.#notify.send(this.#channel, payload), { urgent: true })
-        this.#isFailing = false
-      } catch (error) {
-        if (!this.#isFailing)
-          this.#log.warn(
-            'could not notify relays of other processes; they will find the messages by polling',
-            {
-              channel: this.#channel,
-              error,
-            },
-          )
-        this.#isFailing = true
-      }
+/** Logs only the first of consecutive failures, and never rejects. */
+async function sendPending(store: Store, state: Announcements): Promise<void> {
+  const { notify, channel, log } = state
+  state.isSending = true
+  while (state.next !== undefined) {
+    const payload = state.next === 'all' ? '' : [...state.next].join(',')
+    state.next = undefined
+    try {
+      await store.autocommit(notify.send(channel, payload), { urgent: true })
+      state.isFailing = false
+    } catch (error) {
+      const message = 'could not notify relays of other processes; they will find the messages by polling'
+      if (!state.isFailing) log.warn(message, { channel, error })
+      state.isFailing = true
     }
-    this.#isSending = false
   }
+  state.isSending = false
 }
 
 interface ListenOptions {

@@ -42,11 +42,14 @@ const NONE: ReadonlySet<string> = new Set()
  * delay reading or publishing.
  */
 export class Deleter {
+  /** The number of messages that wait to be deleted, except rows that another transaction had locked. */
+  inFlight = 0
+  /** Resolves when the queue is empty. */
+  running: Promise<void> | undefined
   readonly #context: RelayContext
   readonly #deleting: Activity
   readonly #queue: Stored[] = []
   readonly #batchFull = new Wakeup()
-  #running: Promise<void> | undefined
   #waiting = 0
   #nextAtMs = 0
 
@@ -67,19 +70,15 @@ export class Deleter {
       published_at_ms,
     }))
     for (const row of identities) partition.deleting.add(row)
+    this.inFlight += identities.length
     this.#waiting += identities.length
     if (this.#waiting >= this.#context.options.batchSize) this.#batchFull.notify()
     this.#push({ partition, rows: identities, isContended: false })
   }
 
-  /** Resolves when the queue is empty. */
-  async settled(): Promise<void> {
-    await this.#running
-  }
-
   #push(stored: Stored): void {
     this.#queue.push(stored)
-    this.#running ??= this.#run()
+    this.running ??= this.#run()
   }
 
   /** Deletes the queued rows in batches until the queue is empty. Never rejects. */
@@ -109,7 +108,7 @@ export class Deleter {
       for (const stored of batch) this.#deleted(stored, locked)
       wakeup.notify()
     }
-    this.#running = undefined
+    this.running = undefined
   }
 
   /**
@@ -135,12 +134,12 @@ export class Deleter {
 
   #drop(batch: readonly Stored[]): void {
     this.#queue.splice(0, batch.length)
-    for (const { rows, isContended } of batch) if (!isContended) this.#context.inFlight -= rows.length
+    for (const { rows, isContended } of batch) if (!isContended) this.inFlight -= rows.length
     this.#deleting.ended()
   }
 
   #deleted({ partition, rows, isContended }: Stored, locked: ReadonlySet<string>): void {
-    if (!isContended) this.#context.inFlight -= rows.length
+    if (!isContended) this.inFlight -= rows.length
     const isLocked = (row: OutboxRowIdentity): boolean => locked.size > 0 && locked.has(identityOfRow(row))
     const left = rows.filter(isLocked)
     partition.deleted(left.length === 0 ? rows : rows.filter((row) => !isLocked(row)))

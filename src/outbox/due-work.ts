@@ -15,11 +15,17 @@ import { type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Activity } from '../worker/background.ts'
 import { advanceLanes, moveInTransaction } from './parking.ts'
-import type { RelayPartition } from './partition.ts'
+import { clearRouteFailures, type RelayPartition } from './partition.ts'
 import { DUE_POLL_MS } from './polling.ts'
 import type { RelayPublisher } from './publisher.ts'
 import type { RelayContext } from './relay-context.ts'
-import { type DueTimes, MOVED_COLUMNS, type PartitionName, readDueTimes } from './relay-statements.ts'
+import {
+  type DueTimes,
+  MOVED_COLUMNS,
+  type OutboxProbe,
+  type PartitionName,
+  readDueTimes,
+} from './relay-statements.ts'
 
 /** The maximum number of delayed messages that one transaction moves to `outbox`. */
 const MOVE_MAX = 50
@@ -36,11 +42,18 @@ const PAUSE_MAX_MS = 100
 const NEVER = Number.POSITIVE_INFINITY
 
 export class DueWork {
+  /** The time of the next round, on the monotonic clock. */
+  nextAtMs = 0
   /** The running check for due messages, if there is one. The promise never rejects. */
   running: Promise<void> | undefined
   readonly #context: RelayContext
   readonly #publisher: RelayPublisher
   readonly #activity: Activity
+  /**
+   * The longest valid wait for a retry. A longer wait means that the store's clock was ahead when the retry
+   * was scheduled.
+   */
+  readonly #waitMaxMs: number
   #pausedUntilMs = 0
   #drainStartedMs: number
   #hasPendingRetry = false
@@ -51,6 +64,7 @@ export class DueWork {
     this.#context = context
     this.#publisher = publisher
     this.#activity = context.life.activity('find delayed and parked messages')
+    this.#waitMaxMs = Math.ceil(context.options.retry.capMs) + CLOCK_TOLERANCE_MS
     this.#drainStartedMs = this.#now()
   }
 
@@ -66,32 +80,44 @@ export class DueWork {
     )
   }
 
-  /**
-   * The longest valid wait for a retry. A longer wait means that the store's clock was ahead when the retry
-   * was scheduled.
-   */
-  get waitMaxMs(): number {
-    return Math.ceil(this.#context.options.retry.capMs) + CLOCK_TOLERANCE_MS
+  requestCheck(): void {
+    this.nextAtMs = 0
   }
 
   startDrain(): void {
+    this.nextAtMs = 0
     this.#drainStartedMs = this.#now()
+  }
+
+  /**
+   * Postpones the next round until after the next poll, because the loop's probe also reads the due times.
+   * Postponing afterwards would overwrite the earlier time of a message that was parked during the probe.
+   */
+  beforeProbe(pollPauseMs: number): void {
+    if (this.isIdle) this.nextAtMs = this.#now() + 2 * pollPauseMs + DUE_POLL_MS
+  }
+
+  /** Schedules a round for the earliest due time that the probe has found. */
+  afterProbe(seen: OutboxProbe | undefined): void {
+    for (const waitMs of [seen?.delayed_ms, seen?.parked_ms])
+      if (waitMs != null) this.nextAtMs = Math.min(this.nextAtMs, this.#now() + Number(waitMs))
+    if (Number(seen?.parked_max_ms) > this.#waitMaxMs) this.nextAtMs = 0
   }
 
   /** Starts one round of handling the due messages, and schedules the next round. */
   start(): void {
     const context = this.#context
-    // Schedule the next round before reading. A message that is parked during the read moves `nextDueAtMs` to
+    // Schedule the next round before reading. A message that is parked during the read moves `nextAtMs` to
     // an earlier time, and a later assignment would overwrite that time.
-    context.nextDueAtMs = this.#now() + DUE_POLL_MS
+    this.nextAtMs = this.#now() + DUE_POLL_MS
     this.#hasPendingRetry = false
     this.running = this.#round()
       .then(
         () => this.#activity.succeeded(),
         (error) => {
           if (context.life.stopping.aborted) return
-          context.lastError = error
-          context.nextDueAtMs = this.#now() + this.#activity.failed(error)
+          context.recordError(error)
+          this.nextAtMs = this.#now() + this.#activity.failed(error)
         },
       )
       .finally(() => {
@@ -124,16 +150,16 @@ export class DueWork {
     const { store, outbox, partitions } = this.#context
     const statement = readDueTimes(store, outbox.name, [...partitions.keys()])
     const rows = await store.read<DueTimes>(statement)
-    const misdated = rows.filter((row) => Number(row.parked_max_ms) > this.waitMaxMs)
+    const misdated = rows.filter((row) => Number(row.parked_max_ms) > this.#waitMaxMs)
     for (const row of misdated)
-      await advanceLanes(store, { name: outbox.name, partition: Number(row.partition_no) }, this.waitMaxMs)
+      await advanceLanes(store, { name: outbox.name, partition: Number(row.partition_no) }, this.#waitMaxMs)
     return misdated.length === 0 ? rows : store.read<DueTimes>(statement)
   }
 
   #retry(partition: RelayPartition, dueAtMs: number): void {
     const route = partition.parked
     if (!partition.isOpen || route.isBusy) return
-    if (dueAtMs === NEVER) route.clear()
+    if (dueAtMs === NEVER) clearRouteFailures(route)
     const nowMs = this.#now()
     const readyAtMs = Math.max(dueAtMs, route.pausedUntilMs)
     // A manual drain skips retries that became due after it started. Otherwise it might never end.
@@ -148,7 +174,7 @@ export class DueWork {
     void this.#publisher.retry(partition).then((hasAdvanced) => {
       this.#pausedUntilMs = hasAdvanced ? 0 : this.#now() + this.#pauseMs(nowMs)
       this.#retrying.delete(partition)
-      this.#context.nextDueAtMs = 0
+      this.nextAtMs = 0
       this.#context.wakeup.notify()
     })
   }
@@ -172,7 +198,7 @@ export class DueWork {
   /** Returns true if `atMs` has been reached. Otherwise schedules a round for that time. */
   #isDue(atMs: number): boolean {
     if (atMs <= this.#now()) return true
-    this.#context.nextDueAtMs = Math.min(this.#context.nextDueAtMs, atMs)
+    this.nextAtMs = Math.min(this.nextAtMs, atMs)
     return false
   }
 

@@ -82,26 +82,3 @@ export function uncountedFailure(refusal: Refusal, delayMs: number): PublishFail
   const { message_key, attempts = 0 } = refusal.row
   return { ...refusal, fate: message_key === null ? 'aside' : 'wait', attempts, delayMs: Math.ceil(delayMs) }
 }
-
-/**
- * The minimum interval between warnings about refused messages. Without it, a missing queue would cause one
- * warning per message.
- */
-const LOG_AGAIN_MS = 30_000
-
-/** Logs a failure and adds it to the relay's totals. Ignores failures that did not count as an attempt. */
-export function reportFailure(context: RelayContext, { row, error, fate, attempts }: PublishFailure): void {
-  if (attempts === (row.attempts ?? 0)) return
-  const { counts, life } = context
-  const fields = { topic: row.topic, id: row.message_id, attempts, error }
-  if (fate === 'dead-letter') {
-    counts.deadLetters++
-    life.log.error('a message has become a dead letter', fields)
-    return
-  }
-  counts.addRetry()
-  const nowMs = life.clock.monotonic()
-  if (nowMs < context.nextRefusalLogAtMs) return
-  context.nextRefusalLogAtMs = nowMs + LOG_AGAIN_MS
-  life.log.warn('the broker refused a message; retrying', { ...fields, refusals: counts.retries })
-}

@@ -18,80 +18,47 @@ export interface RelayFigures {
   readonly emptyReads: number
 }
 
-/** The rates of one outbox object, shared by all of its relays. */
-export interface RelayRates {
+/** The totals of one relay. */
+export type RelayCounts = Record<'relayed' | 'retries' | 'deadLetters' | 'reads' | 'emptyReads', number>
+
+/** The totals of one outbox object and all of its relays. */
+export interface OutboxTotals {
+  readonly published: Rate
   readonly relayed: Rate
-  readonly retries: Rate
+  retries: number
 }
 
-/** The totals of one relay. */
-export class RelayCounts {
-  relayed = 0
-  retries = 0
-  deadLetters = 0
-  reads = 0
-  emptyReads = 0
-  readonly #rates: RelayRates
-
-  constructor(rates: RelayRates) {
-    this.#rates = rates
-  }
-
-  get relayedPerSecond(): number {
-    return this.#rates.relayed.perSecond()
-  }
-
-  addRelayed(count: number): void {
-    this.relayed += count
-    this.#rates.relayed.add(count)
-  }
-
-  addRetry(): void {
-    this.retries++
-    this.#rates.retries.add(1)
-  }
+interface Rate {
+  total: number
+  readonly firstSecond: number
+  /** The latest seconds that had events, oldest first. */
+  recent: { readonly second: number; count: number }[]
 }
 
 const WINDOW_SECONDS = 10
 
-/** Counts events and returns their recent rate. */
-export class Rate {
-  /** The number of events since this object was created. */
-  total = 0
-  readonly #clock: Clock
-  readonly #startedMs: number
-  readonly #counts = new Array<number>(WINDOW_SECONDS + 1).fill(0)
-  #second: number
+export function createOutboxTotals(clock: Clock): OutboxTotals {
+  const rate = (): Rate => ({ total: 0, firstSecond: currentSecond(clock), recent: [] })
+  return { published: rate(), relayed: rate(), retries: 0 }
+}
 
-  constructor(clock: Clock) {
-    this.#clock = clock
-    this.#startedMs = clock.monotonic()
-    this.#second = Math.floor(this.#startedMs / 1000)
-  }
+export function addToRate(rate: Rate, count: number, clock: Clock): void {
+  rate.total += count
+  const second = currentSecond(clock)
+  const last = rate.recent.at(-1)
+  if (last?.second === second) last.count += count
+  else rate.recent = [...rate.recent.slice(-WINDOW_SECONDS), { second, count }]
+}
 
-  add(count: number): void {
-    this.total += count
-    this.#advance()
-    this.#counts[this.#second % this.#counts.length] =
-      (this.#counts[this.#second % this.#counts.length] as number) + count
-  }
+/** Returns the average of the last ten whole seconds, or of the time so far if the rate is younger. */
+export function ratePerSecond({ total, firstSecond, recent }: Rate, clock: Clock): number {
+  const now = currentSecond(clock)
+  const seconds = Math.min(WINDOW_SECONDS, now - firstSecond)
+  if (seconds === 0) return total
+  const past = recent.filter(({ second }) => second >= now - seconds && second < now)
+  return past.reduce((sum, { count }) => sum + count, 0) / seconds
+}
 
-  /**
-   * Returns the average number of events per second over the last ten whole seconds. During the first ten
-   * seconds, it uses the time since this object was created.
-   */
-  perSecond(): number {
-    this.#advance()
-    const current = this.#counts[this.#second % this.#counts.length] as number
-    const past = this.#counts.reduce((sum, count) => sum + count, 0) - current
-    const seconds = Math.min(WINDOW_SECONDS, this.#second - Math.floor(this.#startedMs / 1000))
-    return seconds === 0 ? current : past / seconds
-  }
-
-  #advance(): void {
-    const second = Math.floor(this.#clock.monotonic() / 1000)
-    const steps = Math.min(second - this.#second, this.#counts.length)
-    for (let i = 0; i < steps; i++) this.#counts[(second - i) % this.#counts.length] = 0
-    this.#second = second
-  }
+function currentSecond(clock: Clock): number {
+  return Math.floor(clock.monotonic() / 1000)
 }

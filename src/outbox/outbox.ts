@@ -9,9 +9,9 @@ import type { Sql } from '../store/sql.ts'
 import { execute, query, runSteps, type Steps, wait } from '../store/steps.ts'
 import type { Store } from '../store/store.ts'
 import type { AnyTransaction, Flush, SyncTransaction, Transaction } from '../store/transaction.ts'
-import { Announcer } from './announcements.ts'
+import { type Announcements, announceCommit, createAnnouncements } from './announcements.ts'
 import { createRow } from './create-row.ts'
-import { Rate } from './figures.ts'
+import { addToRate, createOutboxTotals, type OutboxTotals, ratePerSecond } from './figures.ts'
 import { type OutboundMessage, type OutboxRow, type PayloadOf, prepareMessage } from './message.ts'
 import { type OutboxOptions, type ResolvedOutboxOptions, resolveOutboxOptions } from './outbox-options.ts'
 import {
@@ -138,19 +138,15 @@ class StoreOutbox implements Outbox {
   readonly name: string
   readonly #store: Store
   readonly #options: ResolvedOutboxOptions
-  readonly #published: Rate
-  readonly #relayed: Rate
-  readonly #retries: Rate
-  readonly #announcer: Announcer | undefined
+  readonly #totals: OutboxTotals
+  readonly #announcements: Announcements | undefined
 
   constructor(store: Store, options: ResolvedOutboxOptions) {
     this.#store = store
     this.#options = options
     this.name = options.name
-    this.#published = new Rate(store.clock)
-    this.#relayed = new Rate(store.clock)
-    this.#retries = new Rate(store.clock)
-    this.#announcer = options.notify ? new Announcer(store, options.name, options.log) : undefined
+    this.#totals = createOutboxTotals(store.clock)
+    this.#announcements = options.notify ? createAnnouncements(store, options.name, options.log) : undefined
   }
 
   publish(tx: AnyTransaction, message: OutboundMessage): Promise<Published> {
@@ -214,10 +210,7 @@ class StoreOutbox implements Outbox {
   }
 
   relay(options: RelayOptions): Relay {
-    return new OutboxRelay(this.#store, this.#options, options, {
-      relayed: this.#relayed,
-      retries: this.#retries,
-    })
+    return new OutboxRelay(this.#store, this.#options, options, this.#totals)
   }
 
   async figures(): Promise<OutboxFigures> {
@@ -236,11 +229,11 @@ class StoreOutbox implements Outbox {
           parked: Number(ready?.parked),
           later: Number(delayed?.later),
           deadLetters: Number(dead?.dead),
-          published: this.#published.total,
-          publishedPerSecond: this.#published.perSecond(),
-          relayed: this.#relayed.total,
-          relayedPerSecond: this.#relayed.perSecond(),
-          retries: this.#retries.total,
+          published: this.#totals.published.total,
+          publishedPerSecond: ratePerSecond(this.#totals.published, store.clock),
+          relayed: this.#totals.relayed.total,
+          relayedPerSecond: ratePerSecond(this.#totals.relayed, store.clock),
+          retries: this.#totals.retries,
         }
       },
       { readOnly: true },
@@ -279,14 +272,14 @@ class StoreOutbox implements Outbox {
     const count = rows.length
     const partitions = rows.some((row) => row.delayMs > 0) ? undefined : rows.map((row) => row.partition)
     wakeAfter(tx, () => {
-      this.#published.add(count)
+      addToRate(this.#totals.published, count, this.#store.clock)
       this.#wake(partitions)
     })
   }
 
   #wake(partitions: readonly number[] | undefined): void {
     const held = wakeRelays(this.#store, this.name, partitions)
-    if (!held) this.#announcer?.announce(partitions)
+    if (!held && this.#announcements) announceCommit(this.#store, this.#announcements, partitions)
   }
 
   #assertOwn(tx: { readonly store: Store }): void {

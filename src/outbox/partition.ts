@@ -3,42 +3,21 @@ import type { HeldLease } from '../lease/index.ts'
 import type { Activity, Life } from '../worker/background.ts'
 import type { LeasedPart } from '../worker/run-partitions.ts'
 import type { OutboxRowIdentity } from './relay-statements.ts'
-import { UnansweredPublishes } from './unanswered-publishes.ts'
+import type { BatchLimit } from './unanswered-publishes.ts'
 
 /**
  * The state of publishing one kind of message from a partition. Each partition has two routes: one for new
  * messages and one for retries. A route publishes one batch at a time.
  */
-export class Route {
+export interface Route extends BatchLimit {
   readonly publishing: Activity
   readonly storing: Activity
-  readonly replies = new UnansweredPublishes()
   /** True while a batch is being published or its failures are being recorded. */
-  isBusy = false
+  isBusy: boolean
   /** The end of the pause after a failure, on the monotonic clock. */
-  pausedUntilMs = 0
-  #calls = new AbortController()
-
-  constructor(life: Life) {
-    this.publishing = life.activity('publish to the broker')
-    this.storing = life.activity('access parked messages')
-  }
-
-  /** Resets the failure state. Called when the route has no more messages to publish. */
-  clear(): void {
-    for (const activity of [this.publishing, this.storing]) if (activity.failures > 0) activity.ended()
-  }
-
-  /** The abort signal for the next call of `broker.publish`. */
-  get signal(): AbortSignal {
-    return this.#calls.signal
-  }
-
-  /** Aborts the running call of `broker.publish`. */
-  abandon(reason: unknown): void {
-    this.#calls.abort(reason)
-    this.#calls = new AbortController()
-  }
+  pausedUntilMs: number
+  /** Provides the signal for `broker.publish`. */
+  controller: AbortController
 }
 
 /**
@@ -76,8 +55,8 @@ export class RelayPartition implements LeasedPart {
     this.id = Number(lease.name)
     this.lease = lease
     this.signal = AbortSignal.any([lease.signal, life.aborting])
-    this.ready = new Route(life)
-    this.parked = new Route(life)
+    this.ready = createRoute(life)
+    this.parked = createRoute(life)
     this.signal.addEventListener('abort', () => this.#settle(), { once: true })
   }
 
@@ -116,10 +95,33 @@ export class RelayPartition implements LeasedPart {
     const isLost = this.signal.aborted
     if (isLost)
       for (const route of [this.ready, this.parked]) {
-        route.abandon(this.signal.reason)
-        route.clear()
+        abortPublish(route, this.signal.reason)
+        clearRouteFailures(route)
       }
     if (this.ready.isBusy || this.parked.isBusy) return
     if (isLost || (this.#isLeaving && this.deleting.size === 0)) this.#drained.resolve()
   }
+}
+
+function createRoute(life: Life): Route {
+  return {
+    publishing: life.activity('publish to the broker'),
+    storing: life.activity('access parked messages'),
+    isBusy: false,
+    pausedUntilMs: 0,
+    controller: new AbortController(),
+    batchMax: Number.POSITIVE_INFINITY,
+    suspects: new Map(),
+  }
+}
+
+/** Resets the failure state. Called when the route has no more messages to publish. */
+export function clearRouteFailures({ publishing, storing }: Route): void {
+  for (const activity of [publishing, storing]) if (activity.failures > 0) activity.ended()
+}
+
+/** Aborts the running call of `broker.publish`. */
+export function abortPublish(route: Route, reason: unknown): void {
+  route.controller.abort(reason)
+  route.controller = new AbortController()
 }

@@ -13,21 +13,28 @@ import {
   countedFailure,
   type PublishFailure,
   type Refusal,
-  reportFailure,
   uncountedFailure,
 } from './failures.ts'
+import { addToRate } from './figures.ts'
 import { park, readRetry, storeRetry } from './parking.ts'
-import type { RelayPartition, Route } from './partition.ts'
+import { abortPublish, type RelayPartition, type Route } from './partition.ts'
 import { type Chunk, LARGE_BYTES_MAX, largeBytes, withPayloads } from './reader.ts'
 import type { RelayContext } from './relay-context.ts'
 import { messageOfOutboxRow, type ReadyRow } from './relay-statements.ts'
 import { outboxSource } from './tables.ts'
+import { limitBatch, recordAnswered, recordUnanswered } from './unanswered-publishes.ts'
 
 /**
  * How long the relay keeps waiting for a reply after the broker's own timeout has passed. It then aborts the
  * batch. The next batch is half as large, so that a slow broker can still succeed.
  */
 const REPLY_MS = 30_000
+
+/**
+ * The minimum interval between warnings about refused messages. Without it, a missing queue would cause one
+ * warning per message.
+ */
+const LOG_AGAIN_MS = 30_000
 
 interface PublishAttempt {
   readonly stored: readonly ReadyRow[]
@@ -41,8 +48,15 @@ const NO_ATTEMPT: PublishAttempt = { stored: [], failures: [] }
  * depending on its result.
  */
 export class RelayPublisher {
+  /** The number of new messages that are being published or parked. */
+  inFlight = 0
+  /** Bytes of the large payloads that are being published. */
+  largeBytes = 0
+  /** Set if the broker or the broker's store is closed. The relay then fails with this error. */
+  closed: Error | undefined
   readonly #context: RelayContext
   readonly #deleter: Deleter
+  #nextWarningAtMs = 0
 
   constructor(context: RelayContext, deleter: Deleter) {
     this.#context = context
@@ -56,13 +70,14 @@ export class RelayPublisher {
   async send({ partition, rows }: Chunk): Promise<void> {
     const context = this.#context
     const large = rows.reduce((sum, row) => sum + largeBytes(row), 0)
-    context.inFlight += rows.length
-    context.largeBytes += large
+    this.inFlight += rows.length
+    this.largeBytes += large
     await this.#onRoute(partition, partition.ready, async () => {
       const free = rows.filter((row) => !row.is_behind)
       const attempt = await this.#attempt(partition, partition.ready, free)
       const { stored, failures } = attempt
       try {
+        this.inFlight -= stored.length // the deleter counts these messages from now on
         if (stored.length > 0) this.#deleter.add(partition, stored)
         if (stored.length === rows.length) return
         partition.dirty = true
@@ -71,8 +86,8 @@ export class RelayPublisher {
         const at = { name: context.outbox.name, partition: partition.id, signal: partition.signal }
         await this.#report(await park(context.store, at, { failures, behind }))
       } finally {
-        context.inFlight -= rows.length - stored.length
-        context.largeBytes -= large
+        this.inFlight -= rows.length - stored.length
+        this.largeBytes -= large
       }
     })
   }
@@ -110,7 +125,7 @@ export class RelayPublisher {
       if (route.storing.failures > 0) route.storing.succeeded()
     } catch (error) {
       if (partition.signal.aborted) return
-      context.lastError = error
+      context.recordError(error)
       route.pausedUntilMs = context.store.clock.monotonic() + route.storing.failed(error)
     } finally {
       partition.published(route)
@@ -118,10 +133,26 @@ export class RelayPublisher {
     }
   }
 
+  /** Logs and counts the failures. Ignores failures that did not count as an attempt. */
   async #report(failures: readonly PublishFailure[]): Promise<void> {
     await failpoint('outbox.relay.failures.recorded')
-    for (const failure of failures) reportFailure(this.#context, failure)
-    this.#context.nextDueAtMs = 0
+    const { counts, totals, life } = this.#context
+    for (const { row, error, fate, attempts } of failures) {
+      if (attempts === (row.attempts ?? 0)) continue
+      const fields = { topic: row.topic, id: row.message_id, attempts, error }
+      if (fate === 'dead-letter') {
+        counts.deadLetters++
+        life.log.error('a message has become a dead letter', fields)
+        continue
+      }
+      counts.retries++
+      totals.retries++
+      const nowMs = life.clock.monotonic()
+      if (nowMs < this.#nextWarningAtMs) continue
+      this.#nextWarningAtMs = nowMs + LOG_AGAIN_MS
+      life.log.warn('the broker refused a message; retrying', { ...fields, refusals: counts.retries })
+    }
+    this.#context.requestDueCheck()
   }
 
   /**
@@ -135,7 +166,7 @@ export class RelayPublisher {
   ): Promise<PublishAttempt> {
     if (given.length === 0) return NO_ATTEMPT
     const context = this.#context
-    const rows = route.replies.limit(given)
+    const rows = limitBatch(route, given)
     let results: readonly PublishResult[]
     try {
       results = await this.#publish(partition, route, rows)
@@ -144,17 +175,18 @@ export class RelayPublisher {
     } catch (error) {
       if (partition.signal.aborted) return NO_ATTEMPT
       if (isHoldfastError(error, 'BROKER_CLOSED') || isHoldfastError(error, 'STORE_CLOSED'))
-        context.closed = error
+        this.closed = error
       this.#pause(route, error, { partition: partition.id })
       if (isHoldfastError(error, 'STALE_FENCE')) await this.#raiseEpoch(partition, error.details.current)
       return NO_ATTEMPT
     }
     const { stored, refused, unknown } = classifyPublishResults(rows, results)
-    context.counts.addRelayed(stored.length)
+    context.counts.relayed += stored.length
+    addToRate(context.totals.relayed, stored.length, context.store.clock)
     if (partition.signal.aborted) return { stored, failures: [] }
     const failures = refused.map((refusal) => countedFailure(context, refusal))
     if (unknown === undefined) {
-      route.replies.answered(rows)
+      recordAnswered(route, rows)
       route.publishing.succeeded()
     } else failures.push(...this.#handleMissingReply(route, unknown, rows.length))
     return { stored, failures }
@@ -183,12 +215,13 @@ export class RelayPublisher {
     const batch: Message[] = rows.map(messageOfOutboxRow)
     const limitMs = REPLY_MS + (broker.timeoutMs ?? 0)
     const send = () => {
+      const publishing = broker.publish(batch, { signal: route.controller.signal, publisher })
       // A broker that ignores the signal must not delay `stop`.
-      const reply = orAbort(broker.publish(batch, { signal: route.signal, publisher }), route.signal)
+      const reply = orAbort(publishing, route.controller.signal)
       return within(store.clock, limitMs, reply, () => {
         const details = { broker: broker.name, reason: `no reply for ${limitMs} ms` }
         const error = new HoldfastError('BROKER_UNAVAILABLE', details, { outcome: 'unknown' })
-        route.abandon(error)
+        abortPublish(route, error)
         return error
       })
     }
@@ -222,7 +255,7 @@ export class RelayPublisher {
   /** Reports the error and delays the next batch on `route`. Returns the length of the delay. */
   #pause(route: Route, error: unknown, fields: LogFields): number {
     const waitMs = route.publishing.failed(error, fields)
-    this.#context.lastError = error
+    this.#context.recordError(error)
     route.pausedUntilMs = this.#context.store.clock.monotonic() + waitMs
     return waitMs
   }
@@ -230,7 +263,7 @@ export class RelayPublisher {
   /** Handles a message that got no reply. The cause may be the message itself or a broker outage. */
   #handleMissingReply(route: Route, unknown: Refusal, tried: number): PublishFailure[] {
     const { message_id: id, partition_no: partition } = unknown.row
-    const verdict = route.replies.unanswered({ id, tried, relayed: this.#context.counts.relayed })
+    const verdict = recordUnanswered(route, { id, tried, relayed: this.#context.counts.relayed })
     const waitMs = this.#pause(route, unknown.error, { partition, id, messages: tried })
     if (verdict === 'pause') return []
     // Delay this message for longer than the next batch, so that other messages are published first.

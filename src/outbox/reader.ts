@@ -1,13 +1,7 @@
 import { failpoint } from '../core/failpoint.ts'
-import type { RelayPartition } from './partition.ts'
+import { clearRouteFailures, type RelayPartition } from './partition.ts'
 import type { RelayContext } from './relay-context.ts'
-import {
-  identityOfRow,
-  type OutboxRowIdentity,
-  type ReadyRow,
-  readPayloads,
-  type readReady,
-} from './relay-statements.ts'
+import { identityOfRow, type OutboxRowIdentity, type ReadyRow, readPayloads } from './relay-statements.ts'
 import { OUTBOX_PARTITIONS } from './tables.ts'
 
 /**
@@ -35,7 +29,6 @@ export interface Chunk {
  */
 export class RelayReader {
   readonly #context: RelayContext
-  readonly #readReady: typeof readReady
   /**
    * The partition at which the next read begins. It changes with each read, so that all partitions are read.
    */
@@ -43,13 +36,12 @@ export class RelayReader {
   /** Identifies the database server process from which the latest row was read. */
   #serverRun: number | undefined
 
-  constructor(context: RelayContext, read: typeof readReady) {
+  constructor(context: RelayContext) {
     this.#context = context
-    this.#readReady = read
   }
 
   async read(): Promise<readonly Chunk[]> {
-    const { store, options, outbox, counts } = this.#context
+    const { store, options, outbox, counts, readReady } = this.#context
     const served = this.#choosePartitions(store.clock.monotonic())
     if (served.length === 0) return []
     // Clear the flag before the read, so that a commit during the read can set it again.
@@ -65,13 +57,13 @@ export class RelayReader {
           .flatMap(({ deleting }) => [...deleting])
           .filter((row) => row.server_run === this.#serverRun),
       }
-      const rows = await store.read<ReadyRow>(this.#readReady(store, request))
+      const rows = await store.read<ReadyRow>(readReady(store, request))
       this.#serverRun = rows[0]?.server_run ?? this.#serverRun
       await failpoint('outbox.relay.read')
       const chunks = groupByPartition(served, rows)
       if (rows.length >= options.batchSize) this.#markRest(served, rows)
       // Reset the failure state of empty partitions. An operator may have deleted the failing messages.
-      else for (const partition of served) if (!chunks.has(partition)) partition.ready.clear()
+      else for (const partition of served) if (!chunks.has(partition)) clearRouteFailures(partition.ready)
       if (rows.length === 0) counts.emptyReads++
       const found = rows.some(needsPayload) ? await this.#fetchLarge(served, chunks) : chunks
       const isAll = found === chunks && rows.length < options.batchSize
@@ -99,7 +91,7 @@ export class RelayReader {
     const { lastMovedId, dirty } = partition
     if (!isAll && dirty && !rows.some((row) => row.message_id === lastMovedId)) return
     partition.lastMovedId = undefined
-    this.#context.nextDueAtMs = 0
+    this.#context.requestDueCheck()
   }
 
   /**

@@ -10,6 +10,9 @@
  *
  * `DueWork` concurrently retries parked messages and moves delayed messages to the outbox.
  *
+ * Each of these four components changes only its own fields, the counters for `figures()`, and the state of a
+ * partition (partition.ts). The loop reads their fields to choose its next step.
+ *
  * Invariants:
  * - A row is deleted only after the broker has stored the message. A crash can thus repeat a message, but
  *   cannot lose it.
@@ -21,25 +24,20 @@ import { type Deferred, deferred } from '../core/deferred.ts'
 import { HoldfastError, isPermanent } from '../core/errors.ts'
 import { PollInterval } from '../core/poll-interval.ts'
 import { Wakeup } from '../core/wakeup.ts'
-import type { HeldLease } from '../lease/index.ts'
-import { listLeases } from '../lease/index.ts'
+import { type HeldLease, listLeases } from '../lease/index.ts'
 import type { NotificationListener } from '../store/listener.ts'
-import type { Store } from '../store/store.ts'
-import type { Life } from '../worker/background.ts'
+import type { Activity, Life } from '../worker/background.ts'
 import { runPartitions } from '../worker/run-partitions.ts'
 import { runTogether } from '../worker/run-together.ts'
 import { listenForCommits } from './announcements.ts'
 import { Deleter } from './deleter.ts'
 import { DueWork } from './due-work.ts'
-import type { RelayCounts } from './figures.ts'
-import type { ResolvedOutboxOptions } from './outbox-options.ts'
 import { RelayPartition } from './partition.ts'
-import { DUE_POLL_MS, PROBE_FROM_MS, readIntervalMs, relayPollBounds } from './polling.ts'
+import { PROBE_FROM_MS, readIntervalMs, relayPollBounds } from './polling.ts'
 import { RelayPublisher } from './publisher.ts'
 import { type Chunk, LARGE_BYTES_MAX, RelayReader } from './reader.ts'
-import type { RelayContext } from './relay-context.ts'
-import type { ResolvedRelayOptions } from './relay-options.ts'
-import { type OutboxProbe, probeOutbox, type readReady } from './relay-statements.ts'
+import type { RelayContext, RelaySetup } from './relay-context.ts'
+import { type OutboxProbe, probeOutbox } from './relay-statements.ts'
 import { nextRelayStep, type RelayState } from './relay-step.ts'
 import { OUTBOX_PARTITIONS, outboxSource } from './tables.ts'
 import { addRelay, type LocalRelay } from './wake.ts'
@@ -59,19 +57,11 @@ const OWN_IDS_MAX = 4_000
 /** Interval at which `drainOnce` checks if all partitions have a holder. */
 const HOLDERS_EVERY_MS = 50
 
-export interface RelayLoopOptions {
-  readonly store: Store
-  readonly outbox: ResolvedOutboxOptions
-  readonly options: ResolvedRelayOptions
-  readonly counts: RelayCounts
-  /** The name under which this relay holds leases. Must be unique. */
-  readonly owner: string
-  readonly readReady: typeof readReady
-}
-
 export class RelayLoop implements LocalRelay {
+  readonly partitions = new Map<number, RelayPartition>()
   readonly #context: RelayContext
-  readonly #owner: string
+  /** Reports the results of outbox reads to the log and to `health()`. */
+  readonly #reading: Activity
   readonly #reader: RelayReader
   readonly #publisher: RelayPublisher
   readonly #deleter: Deleter
@@ -86,28 +76,28 @@ export class RelayLoop implements LocalRelay {
   #nextReadAtMs = 0
   /** Settles when the relay is idle. Undefined if no caller is waiting. */
   #idle: Deferred<void> | undefined
+  /** The last error of the store or the broker since `drainOnce` was called. */
+  #lastError: unknown
   /** Ids of messages that this process published recently. */
   readonly #ownIds = new Set<string>()
 
-  constructor(life: Life, { owner, readReady, ...given }: RelayLoopOptions) {
-    const { store, outbox, options } = given
+  constructor(life: Life, setup: RelaySetup) {
+    const { store, outbox, options } = setup
     this.#context = {
-      ...given,
+      ...setup,
       life,
+      partitions: this.partitions,
       wakeup: new Wakeup(),
-      partitions: new Map(),
-      access: life.activity('access the outbox'),
-      inFlight: 0,
-      largeBytes: 0,
-      nextRefusalLogAtMs: 0,
-      nextDueAtMs: 0,
-      lastError: undefined,
+      requestDueCheck: () => this.#due.requestCheck(),
+      recordError: (error) => {
+        this.#lastError = error
+      },
     }
-    this.#owner = owner
+    this.#reading = life.activity('access the outbox')
     this.#deleter = new Deleter(this.#context)
     this.#publisher = new RelayPublisher(this.#context, this.#deleter)
     this.#due = new DueWork(this.#context, this.#publisher)
-    this.#reader = new RelayReader(this.#context, readReady)
+    this.#reader = new RelayReader(this.#context)
     if (options.listen !== undefined)
       this.#listener = listenForCommits(store, {
         name: outbox.name,
@@ -120,12 +110,8 @@ export class RelayLoop implements LocalRelay {
       })
   }
 
-  get partitions(): ReadonlyMap<number, RelayPartition> {
-    return this.#context.partitions
-  }
-
   get inFlight(): number {
-    return this.#context.inFlight
+    return this.#publisher.inFlight + this.#deleter.inFlight
   }
 
   /**
@@ -133,13 +119,13 @@ export class RelayLoop implements LocalRelay {
    * @throws errors that a retry cannot fix
    */
   async run(): Promise<void> {
-    const { store, outbox, life, options } = this.#context
+    const { store, outbox, life, options, owner } = this.#context
     const leave = addRelay(store, outbox.name, this)
     this.#listener?.start()
     const leases = {
       scope: outboxSource(outbox.name),
       names: Array.from({ length: OUTBOX_PARTITIONS }, (_, id) => String(id)),
-      owner: this.#owner,
+      owner,
       ttlMs: options.ttlMs,
       // Check for free partitions at each lease renewal, so that one transaction does both.
       lookEveryMs: options.ttlMs / 2,
@@ -160,7 +146,7 @@ export class RelayLoop implements LocalRelay {
     } finally {
       leave()
       await this.#listener?.stop()
-      await Promise.race([Promise.all([this.#due.running, this.#deleter.settled()]), aborted(life.aborting)])
+      await Promise.race([Promise.all([this.#due.running, this.#deleter.running]), aborted(life.aborting)])
       this.#endDrain(failure)
     }
   }
@@ -180,8 +166,7 @@ export class RelayLoop implements LocalRelay {
   async pollUntilIdle(): Promise<void> {
     await this.#untilAllHeld()
     const { partitions, wakeup } = this.#context
-    this.#context.lastError = undefined
-    this.#context.nextDueAtMs = 0
+    this.#lastError = undefined
     this.#resumeAtMs = 0
     this.#due.startDrain()
     this.#markAll() // a poll that is running now may have missed the caller's commits
@@ -204,7 +189,7 @@ export class RelayLoop implements LocalRelay {
    */
   wake(ids: readonly number[] | undefined): boolean {
     const { partitions, wakeup } = this.#context
-    if (ids === undefined) this.#context.nextDueAtMs = 0
+    if (ids === undefined) this.#due.requestCheck()
     let held = 0
     for (const id of ids ?? partitions.keys()) {
       const partition = partitions.get(id)
@@ -217,14 +202,14 @@ export class RelayLoop implements LocalRelay {
   }
 
   #open(lease: HeldLease): RelayPartition {
-    const { partitions, life, wakeup } = this.#context
+    const { life, wakeup } = this.#context
     const partition = new RelayPartition(lease, life)
-    partitions.set(partition.id, partition)
+    this.partitions.set(partition.id, partition)
     lease.signal.addEventListener('abort', () => {
-      if (partitions.get(partition.id) === partition) partitions.delete(partition.id)
+      if (this.partitions.get(partition.id) === partition) this.partitions.delete(partition.id)
       wakeup.notify()
     })
-    this.#context.nextDueAtMs = 0
+    this.#due.requestCheck()
     this.#gained.notify()
     wakeup.notify()
     return partition
@@ -261,8 +246,8 @@ export class RelayLoop implements LocalRelay {
   }
 
   async #step(stopping: AbortSignal): Promise<void> {
-    const { life, partitions, options, wakeup, closed } = this.#context
-    if (closed !== undefined) throw closed
+    const { life, partitions, options, wakeup } = this.#context
+    if (this.#publisher.closed !== undefined) throw this.#publisher.closed
     const nowMs = life.clock.monotonic()
     const state = this.#state(stopping.aborted, nowMs)
     const step = nextRelayStep(state, nowMs)
@@ -288,12 +273,12 @@ export class RelayLoop implements LocalRelay {
         // has failed, end it even though unread messages may remain.
         if (
           this.#idle !== undefined &&
-          this.#context.inFlight === 0 &&
+          this.inFlight === 0 &&
           this.#due.isIdle &&
           ![...partitions.values()].some(({ ready }) => ready.isBusy) &&
           (state.readable === 0 || nowMs < state.resumeAtMs)
         )
-          this.#endDrain(this.#context.lastError)
+          this.#endDrain(this.#lastError)
         await wakeup.wait(Math.min(step.untilMs - nowMs, WAIT_MAX_MS), stopping)
     }
   }
@@ -307,7 +292,7 @@ export class RelayLoop implements LocalRelay {
   }
 
   #state(isStopping: boolean, nowMs: number): RelayState {
-    const { partitions, options, inFlight, largeBytes, nextDueAtMs } = this.#context
+    const { partitions, options } = this.#context
     let readable = 0
     let nextResumeAtMs = Number.POSITIVE_INFINITY
     for (const partition of partitions.values()) {
@@ -318,30 +303,30 @@ export class RelayLoop implements LocalRelay {
     const batchesMax = options.inFlight - 1
     return {
       isStopping,
-      inFlight,
+      inFlight: this.inFlight,
       inFlightMax: options.batchSize * batchesMax,
-      largeBytes,
+      largeBytes: this.#publisher.largeBytes,
       largeBytesMax: LARGE_BYTES_MAX * batchesMax,
       readable,
       resumeAtMs: this.#resumeAtMs,
       nextReadAtMs: this.#nextReadAtMs,
       nextPollAtMs: partitions.size === 0 ? Number.POSITIVE_INFINITY : this.#pollInterval.nextAtMs,
-      nextDueAtMs: partitions.size === 0 || this.#due.running ? Number.POSITIVE_INFINITY : nextDueAtMs,
+      nextDueAtMs: partitions.size === 0 || this.#due.running ? Number.POSITIVE_INFINITY : this.#due.nextAtMs,
       nextResumeAtMs,
     }
   }
 
   /** Runs a step that needs the store. If the store is unavailable, the relay pauses and then continues. */
   async #access<T>(step: () => Promise<T>): Promise<T | undefined> {
-    const { life, access } = this.#context
+    const { life } = this.#context
     try {
       const result = await orAbort(step(), life.aborting)
-      access.succeeded()
+      this.#reading.succeeded()
       return result
     } catch (error) {
       if (isPermanent(error) || life.aborting.aborted) throw error
-      this.#context.lastError = error
-      this.#resumeAtMs = life.clock.monotonic() + access.failed(error)
+      this.#lastError = error
+      this.#resumeAtMs = life.clock.monotonic() + this.#reading.failed(error)
       return undefined
     }
   }
@@ -349,7 +334,7 @@ export class RelayLoop implements LocalRelay {
   /** Marks all partitions as needing a read (`dirty`). Returns the partitions that were already marked. */
   #markAll(): ReadonlySet<RelayPartition> {
     const before = new Set<RelayPartition>()
-    for (const partition of this.#context.partitions.values()) {
+    for (const partition of this.partitions.values()) {
       if (partition.dirty) before.add(partition)
       partition.dirty = true
     }
@@ -372,21 +357,11 @@ export class RelayLoop implements LocalRelay {
    * message is due.
    */
   async #probe(): Promise<boolean> {
-    const context = this.#context
-    const { store, outbox, counts, partitions } = context
-    // This query also checks for due messages, so postpone the separate check until after the next poll. Do
-    // so before the query. A message that is parked during the query moves `nextDueAtMs` to an earlier time,
-    // and a later assignment would overwrite that time.
-    if (this.#due.isIdle)
-      context.nextDueAtMs = store.clock.monotonic() + 2 * this.#pollInterval.pauseMs + DUE_POLL_MS
+    const { store, outbox, counts, partitions } = this.#context
+    this.#due.beforeProbe(this.#pollInterval.pauseMs)
     counts.reads++
     const [seen] = await store.read<OutboxProbe>(probeOutbox(store, outbox.name, [...partitions.keys()]))
-    for (const waitMs of [seen?.delayed_ms, seen?.parked_ms]) {
-      if (waitMs == null) continue
-      const dueAtMs = store.clock.monotonic() + Number(waitMs)
-      context.nextDueAtMs = Math.min(context.nextDueAtMs, dueAtMs)
-    }
-    if (Number(seen?.parked_max_ms) > this.#due.waitMaxMs) context.nextDueAtMs = 0
+    this.#due.afterProbe(seen)
     const isReady = Number(seen?.ready) === 1
     if (!isReady) counts.emptyReads++
     return isReady

@@ -10,9 +10,10 @@ import type { Store } from '../store/store.ts'
 import { type Background, background, type Life } from '../worker/background.ts'
 import type { Health } from '../worker/health.ts'
 import { notifyOf } from './announcements.ts'
-import { RelayCounts, type RelayFigures, type RelayRates } from './figures.ts'
+import { type OutboxTotals, type RelayFigures, ratePerSecond } from './figures.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
-import { RELAY_DRAIN_MS, RelayLoop, type RelayLoopOptions } from './relay-loop.ts'
+import type { RelaySetup } from './relay-context.ts'
+import { RELAY_DRAIN_MS, RelayLoop } from './relay-loop.ts'
 import { type RelayOptions, resolveRelayOptions } from './relay-options.ts'
 import { readReady } from './relay-statements.ts'
 import { deadLetterTables, outboxTables } from './tables.ts'
@@ -42,7 +43,7 @@ const TABLES = [outboxTables, deadLetterTables, leaseTables]
 const CHECK_TABLES = { readOnly: true, isolation: 'read-committed', timeoutMs: 5_000 } as const
 
 export class OutboxRelay implements Relay {
-  readonly #options: RelayLoopOptions
+  readonly #setup: RelaySetup
   readonly #worker: Background
   #loop: RelayLoop | undefined
   /**
@@ -57,19 +58,14 @@ export class OutboxRelay implements Relay {
     store: Store,
     outbox: ResolvedOutboxOptions,
     given: RelayOptions,
-    rates: RelayRates,
+    totals: OutboxTotals,
     read: typeof readReady = readReady,
   ) {
     const options = resolveRelayOptions(given)
     if (options.listen !== undefined) notifyOf(store, 'relay({ listen })')
-    this.#options = {
-      store,
-      outbox,
-      options,
-      counts: new RelayCounts(rates),
-      owner: uniqueOwner(options.owner),
-      readReady: read,
-    }
+    const counts = { relayed: 0, retries: 0, deadLetters: 0, reads: 0, emptyReads: 0 }
+    const owner = uniqueOwner(options.owner)
+    this.#setup = { store, outbox, options, owner, counts, totals, readReady: read }
     const { autostart, manual, signal } = options
     this.#worker = this.#background(
       // A manual relay listens to the signal only during a drain.
@@ -87,7 +83,7 @@ export class OutboxRelay implements Relay {
   }
 
   start(): void {
-    if (!this.#options.options.manual) this.#worker.start()
+    if (!this.#setup.options.manual) this.#worker.start()
   }
 
   health(): Health {
@@ -97,7 +93,7 @@ export class OutboxRelay implements Relay {
   async drainOnce(given: DrainOptions = {}): Promise<number> {
     const { signal } = resolveOptions('relay.drainOnce', DrainOptions, given)
     throwIfAborted(signal)
-    const { counts, options } = this.#options
+    const { counts, options } = this.#setup
     const before = counts.relayed
     if (options.manual) {
       const drain = this.#drained.then(() => this.#drainManually(signal))
@@ -108,13 +104,13 @@ export class OutboxRelay implements Relay {
   }
 
   figures(): RelayFigures {
-    const { owner, counts } = this.#options
-    const { relayed, relayedPerSecond, retries, deadLetters, reads, emptyReads } = counts
+    const { store, owner, counts, totals } = this.#setup
+    const { relayed, retries, deadLetters, reads, emptyReads } = counts
     return {
       owner,
       partitions: this.#loop?.partitions.size ?? 0,
       relayed,
-      relayedPerSecond,
+      relayedPerSecond: ratePerSecond(totals.relayed, store.clock),
       retries,
       deadLetters,
       inFlight: this.#loop?.inFlight ?? 0,
@@ -136,7 +132,7 @@ export class OutboxRelay implements Relay {
     more: { readonly autostart: boolean; readonly signal: AbortSignal | undefined },
     run: (life: Life) => Promise<void>,
   ): Background {
-    const { store, outbox, options } = this.#options
+    const { store, outbox, options } = this.#setup
     const { log } = options
     return background(
       {
@@ -153,7 +149,7 @@ export class OutboxRelay implements Relay {
   }
 
   async #run(life: Life, onLoop?: (loop: RelayLoop) => void): Promise<void> {
-    const { store } = this.#options
+    const { store } = this.#setup
     await store.transaction(
       async (tx) => {
         for (const set of TABLES) await requireRevision(tx, set)
@@ -161,7 +157,7 @@ export class OutboxRelay implements Relay {
       { ...CHECK_TABLES, signal: life.stopping },
     )
     if (life.stopping.aborted) return
-    this.#loop = new RelayLoop(life, this.#options)
+    this.#loop = new RelayLoop(life, this.#setup)
     onLoop?.(this.#loop)
     await this.#loop.run()
   }
@@ -175,7 +171,7 @@ export class OutboxRelay implements Relay {
 
   /** Starts a temporary worker that acquires all free partitions, and stops it when it is idle. */
   async #drainManually(given: AbortSignal | undefined): Promise<void> {
-    const signal = anySignal(given, this.#options.options.signal)
+    const signal = anySignal(given, this.#setup.options.signal)
     throwIfAborted(signal)
     if (this.health().state === 'stopped') throw new HoldfastError('RELAY_STOPPED', undefined)
     const idle = deferred<void>()

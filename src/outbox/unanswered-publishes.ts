@@ -1,28 +1,4 @@
 /**
- * How often a message must get no reply, in a batch of its own, before its attempts start to count towards
- * `attemptsMax`.
- */
-const SUSPECT_AFTER = 3
-
-/** The maximum number of messages that are remembered as possible causes of missing replies. */
-const SUSPECTS_MAX = 100
-
-interface Suspect {
-  missedReplies: number
-  /** How many messages the relay had published in total when this message last got no reply. */
-  relayed: number
-}
-
-interface UnansweredPublish {
-  /** The id of the first message in the batch that got no reply. */
-  readonly id: string
-  /** The number of messages in the batch. */
-  readonly tried: number
-  /** The number of messages that the relay has published so far, in all partitions. */
-  readonly relayed: number
-}
-
-/**
  * Decides whether a missing reply is the fault of one message or of the broker. A message that always breaks
  * the connection must become a dead letter, but an outage must not create dead letters.
  *
@@ -34,41 +10,70 @@ interface UnansweredPublish {
  *
  * Uses no clock and no I/O.
  */
-export class UnansweredPublishes {
-  #batchMax = Number.POSITIVE_INFINITY
-  readonly #suspects = new Map<string, Suspect>()
 
-  /** Returns the first messages of `rows` that may be published together. */
-  limit<T extends { readonly message_id: string }>(rows: readonly T[]): readonly T[] {
-    if (this.#suspects.size === 0) return rows.length > this.#batchMax ? rows.slice(0, this.#batchMax) : rows
-    const suspect = rows.findIndex((row) => this.#suspects.has(row.message_id))
-    const together = suspect < 0 ? rows.length : Math.max(1, suspect)
-    return rows.slice(0, Math.min(together, this.#batchMax))
-  }
+/**
+ * How often a message must get no reply, in a batch of its own, before its attempts start to count towards
+ * `attemptsMax`.
+ */
+const SUSPECT_AFTER = 3
 
-  /** Records that the broker has stored or refused every message of a batch. Doubles the batch limit. */
-  answered(rows: readonly { readonly message_id: string }[]): void {
-    this.#batchMax = this.#batchMax > 10_000 ? Number.POSITIVE_INFINITY : this.#batchMax * 2
-    if (this.#suspects.size > 0) for (const row of rows) this.#suspects.delete(row.message_id)
-  }
+/** The maximum number of messages that are remembered as possible causes of missing replies. */
+const SUSPECTS_MAX = 100
 
-  /**
-   * Records a missing reply and returns the next action:
-   * - `pause`: retry with a smaller batch.
-   * - `avoid`: postpone this message and publish other messages first.
-   * - `count`: the message is at fault, so the attempt counts.
-   */
-  unanswered({ id, tried, relayed }: UnansweredPublish): 'pause' | 'avoid' | 'count' {
-    this.#batchMax = Math.max(1, Math.floor(tried / 2))
-    if (tried > 1) return 'pause'
-    const suspect = this.#suspects.get(id) ?? { missedReplies: 0, relayed }
-    const isBrokerAvailable = relayed > suspect.relayed
-    suspect.missedReplies++
-    suspect.relayed = relayed
-    this.#suspects.delete(id)
-    this.#suspects.set(id, suspect)
-    const [oldest] = this.#suspects.keys()
-    if (this.#suspects.size > SUSPECTS_MAX) this.#suspects.delete(oldest as string)
-    return isBrokerAvailable && suspect.missedReplies >= SUSPECT_AFTER ? 'count' : 'avoid'
-  }
+/** Limits the batches of a route after missing replies. */
+export interface BatchLimit {
+  batchMax: number
+  readonly suspects: Map<string, Suspect>
+}
+
+interface Suspect {
+  missedReplies: number
+  /** How many messages the relay had published in total when this message last got no reply. */
+  relayed: number
+}
+
+type Identified = { readonly message_id: string }
+
+interface UnansweredPublish {
+  /** The id of the first message in the batch that got no reply. */
+  readonly id: string
+  /** The number of messages in the batch. */
+  readonly tried: number
+  /** The number of messages that the relay has published so far, in all partitions. */
+  readonly relayed: number
+}
+
+/** Returns the first messages of `rows` that may be published together. */
+export function limitBatch<T extends Identified>(limit: BatchLimit, rows: readonly T[]): readonly T[] {
+  if (limit.suspects.size === 0) return rows.length > limit.batchMax ? rows.slice(0, limit.batchMax) : rows
+  const suspect = rows.findIndex((row) => limit.suspects.has(row.message_id))
+  const together = suspect < 0 ? rows.length : Math.max(1, suspect)
+  return rows.slice(0, Math.min(together, limit.batchMax))
+}
+
+/** Records that the broker has stored or refused every message of a batch. Doubles the batch limit. */
+export function recordAnswered(limit: BatchLimit, rows: readonly Identified[]): void {
+  limit.batchMax = limit.batchMax > 10_000 ? Number.POSITIVE_INFINITY : limit.batchMax * 2
+  if (limit.suspects.size > 0) for (const row of rows) limit.suspects.delete(row.message_id)
+}
+
+/**
+ * Records a missing reply and returns the next action:
+ * - `pause`: retry with a smaller batch.
+ * - `avoid`: postpone this message and publish other messages first.
+ * - `count`: the message is at fault, so the attempt counts.
+ */
+export function recordUnanswered(limit: BatchLimit, publish: UnansweredPublish): 'pause' | 'avoid' | 'count' {
+  const { id, tried, relayed } = publish
+  limit.batchMax = Math.max(1, Math.floor(tried / 2))
+  if (tried > 1) return 'pause'
+  const suspect = limit.suspects.get(id) ?? { missedReplies: 0, relayed }
+  const isBrokerAvailable = relayed > suspect.relayed
+  suspect.missedReplies++
+  suspect.relayed = relayed
+  limit.suspects.delete(id)
+  limit.suspects.set(id, suspect)
+  const [oldest] = limit.suspects.keys()
+  if (limit.suspects.size > SUSPECTS_MAX) limit.suspects.delete(oldest as string)
+  return isBrokerAvailable && suspect.missedReplies >= SUSPECT_AFTER ? 'count' : 'avoid'
 }

@@ -7,7 +7,7 @@ import { directBroker } from 'holdfast/broker'
 import { createOutbox, type Relay } from 'holdfast/outbox'
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { Rate } from '../../src/outbox/figures.ts'
+import { createOutboxTotals } from '../../src/outbox/figures.ts'
 import { resolveOutboxOptions } from '../../src/outbox/outbox-options.ts'
 import { RelayPartition } from '../../src/outbox/partition.ts'
 import { OutboxRelay } from '../../src/outbox/relay.ts'
@@ -39,8 +39,8 @@ function relayWith(
   }: { batchSize?: number; handle?: (payload: string) => unknown } = {},
 ): Relay {
   const broker = directBroker({ handle: ({ payload }) => handle(JSON.parse(payload)) })
-  const rates = { relayed: new Rate(store.clock), retries: new Rate(store.clock) }
-  return new OutboxRelay(store, resolveOutboxOptions({}), { broker, batchSize, manual: true }, rates, read)
+  const totals = createOutboxTotals(store.clock)
+  return new OutboxRelay(store, resolveOutboxOptions({}), { broker, batchSize, manual: true }, totals, read)
 }
 
 const publish = (key: string, payload: string) =>
