@@ -1,5 +1,5 @@
 import type { HeldLease } from '../lease/held-lease.ts'
-import { KeptLeases, type KeptLeasesOptions } from '../lease/keep-leases.ts'
+import { KeptLeases, type KeptLeasesOptions } from '../lease/keeper-loop.ts'
 import type { Store } from '../store/store.ts'
 import type { Life } from './background.ts'
 

@@ -1,0 +1,365 @@
+/**
+ * Holds a fair share of named leases and renews them.
+ *
+ * A keeper is a member of a scope. It also holds a lease under its own name in `SCOPE/members`, so that the
+ * members can see each other. In each round the keeper renews its leases if that is due, and reads all
+ * members and holders. `planRebalance` then decides which leases to acquire and which to hand over.
+ *
+ * Within one keeper, each lease has these states:
+ * - Held: the store has confirmed the lease, and `onGained` has announced it to the application.
+ * - Leaving: `onDrain` runs before a handover or a stop. The lease is still renewed.
+ * - Ended: the lease was released, taken over, or not renewed in time. `onLost` is called.
+ *
+ * Invariant: `onGained` is called at most once for each epoch. Suppose that the reply to a renewal arrives
+ * too late. The lease has then ended in this process, but the store still lists it, and old work may still
+ * run under its epoch. The keeper therefore releases the lease and acquires it again with the next epoch. If
+ * the store has lost writes, the keeper first raises the stored epoch to the last epoch that it passed to
+ * `onGained`.
+ */
+
+import { aborted } from '../core/abort.ts'
+import { isPermanent } from '../core/errors.ts'
+import { failpoint } from '../core/failpoint.ts'
+import { sql } from '../store/sql.ts'
+import type { Store } from '../store/store.ts'
+import type { OwnTransaction } from '../store/transaction.ts'
+import type { Life } from '../worker/background.ts'
+import { acquireAll } from './acquire.ts'
+import { type HeldLease, KeptLease } from './held-lease.ts'
+import { type Lease, toLease } from './lease.ts'
+import { limitDeadlines } from './limit-deadlines.ts'
+import { raiseEpoch } from './raise-epoch.ts'
+import { planRebalance, type RebalancePlan } from './rebalance.ts'
+import { releaseLease, releaseOwned } from './release.ts'
+import { type LeaseRow, readLeases, renewOwned } from './renew.ts'
+import { Tenures } from './tenure.ts'
+
+export interface LeaseCallbacks {
+  /**
+   * Called for each lease that this keeper acquires. Start the work here, but do not wait for it to finish.
+   */
+  readonly onGained: (held: HeldLease) => void
+  /**
+   * Called before a lease is released for a handover or by `stop`. Accept no new work, and resolve when the
+   * work in flight has ended. The lease is renewed until then, for at most `drainMs`.
+   */
+  readonly onDrain?: ((held: HeldLease) => void | Promise<void>) | undefined
+  /** Called once per gained lease, when it is released, taken over, or not renewed in time. */
+  readonly onLost?: ((held: HeldLease) => void) | undefined
+}
+
+export interface KeptLeasesOptions extends LeaseCallbacks {
+  readonly scope: string
+  readonly names: readonly string[]
+  /** The name of the owner. It is stored exactly as given, so the caller must make it unique. */
+  readonly owner: string
+  readonly ttlMs: number
+  readonly renewEveryMs?: number | undefined
+  readonly lookEveryMs?: number | undefined
+  readonly share?: boolean | undefined
+  readonly drainMs: number
+}
+
+/** The loop behind `keepLeases`. Other workers run it directly, with their own `Life`. */
+export class KeptLeases {
+  readonly #life: Life
+  readonly #store: Store
+  readonly #options: KeptLeasesOptions & { readonly renewEveryMs: number; readonly lookEveryMs: number }
+  readonly #membersScope: string
+  readonly #leases = new Map<string, KeptLease>()
+  readonly #tenures: Tenures<KeptLease>
+  readonly #leaving = new Map<string, Promise<void>>()
+  /** The last epoch that was passed to `onGained`, by lease name. */
+  readonly #announced = new Map<string, bigint>()
+  /** Aborted during shutdown, after the work in flight has ended. This stops the renewals. */
+  readonly #ended = new AbortController()
+  #renewAtMs = 0
+  #renewals = 0
+
+  constructor(life: Life, store: Store, options: KeptLeasesOptions) {
+    const ttlMs = Math.floor(options.ttlMs)
+    const { renewEveryMs = Math.floor(ttlMs / 3) } = options
+    const { lookEveryMs = Math.min(1_000, renewEveryMs) } = options
+    this.#life = life
+    this.#store = store
+    this.#tenures = new Tenures(life.clock)
+    this.#options = { ...options, ttlMs, renewEveryMs, lookEveryMs }
+    this.#membersScope = `${options.scope}/members`
+  }
+
+  get held(): readonly HeldLease[] {
+    return [...this.#leases.values()].filter((lease) => lease.isHeld())
+  }
+
+  /**
+   * Runs until the worker stops, then drains and releases all leases. @throws errors that a retry cannot fix
+   */
+  async run(): Promise<void> {
+    const { stopping } = this.#life
+    let failure: { readonly error: unknown } | undefined
+    const renewing = this.#runRounds().catch((error: unknown) => {
+      failure = { error }
+    })
+    await Promise.race([renewing, aborted(stopping)])
+    if (failure === undefined) await this.#leave()
+    this.#ended.abort()
+    await renewing
+    for (const lease of this.#tenures.clear()) lease.end('its keeper has stopped', failure?.error)
+    await this.#release([this.#options.scope, this.#membersScope])
+    if (failure !== undefined) throw failure.error
+  }
+
+  async #runRounds(): Promise<void> {
+    const { lookEveryMs, renewEveryMs } = this.#options
+    const { clock } = this.#life
+    const { signal } = this.#ended
+    const activity = this.#life.activity('renew leases', {
+      baseMs: Math.min(50, renewEveryMs),
+      capMs: lookEveryMs,
+    })
+    while (!signal.aborted) {
+      let waitMs: number
+      try {
+        const { waiting } = await this.#round()
+        activity.succeeded()
+        this.#life.started()
+        // Poll sooner if another member is about to release a lease. The jitter spreads the members' polls.
+        waitMs = (waiting ? Math.min(lookEveryMs, 100) : lookEveryMs) * (0.9 + 0.2 * clock.random())
+        waitMs = Math.min(waitMs, this.#renewAtMs - clock.monotonic())
+      } catch (error) {
+        if (signal.aborted) return
+        if (isPermanent(error)) throw error
+        for (const lease of this.#leases.values()) lease.renewalFailed(error)
+        waitMs = activity.failed(error)
+      }
+      await clock.sleep(Math.max(1, waitMs), signal).catch(() => {})
+    }
+  }
+
+  get #isStopping(): boolean {
+    return this.#life.stopping.aborted
+  }
+
+  /**
+   * Reads the current keepers and lease holders, and renews this keeper's leases if a renewal is due. Then
+   * acquires and releases leases as `planRebalance` decides.
+   */
+  async #round(): Promise<{ waiting: boolean }> {
+    const { names, owner, share = true, scope } = this.#options
+    const seen = await this.#poll(this.#life.clock.monotonic() >= this.#renewAtMs)
+    const unclaimed = this.#reconcile(seen)
+    if (this.#isStopping) return { waiting: false }
+    for (const lease of unclaimed.filter((lease) => this.#announced.get(lease.name) === lease.epoch)) {
+      await releaseLease(this.#store, lease, this.#requestLimits())
+      seen.holders.delete(lease.name)
+    }
+    if (share && !seen.members.has(owner)) {
+      await this.#acquire(this.#membersScope, [owner])
+      seen.members.add(owner)
+    }
+    const step: RebalancePlan = share
+      ? planRebalance({
+          me: owner,
+          members: [...seen.members],
+          names,
+          holders: seen.holders,
+          leaving: new Set(this.#leaving.keys()),
+        })
+      : { acquire: names.filter((name) => !seen.holders.has(name)), release: [], waiting: false }
+    const granted = unclaimed.filter((lease) => seen.holders.has(lease.name)).map((lease) => lease.name)
+    const wanted = [...step.acquire, ...granted]
+    const gained = wanted.length > 0 ? await this.#acquire(scope, wanted) : []
+    await failpoint('lease.keeper.acquired')
+    const before = this.#leases.size
+    for (const lease of gained) {
+      const announced = this.#announced.get(lease.name) ?? 0n
+      if (lease.epoch > announced) this.#gain(lease)
+      else await raiseEpoch(this.#store, lease, announced, this.#requestLimits())
+    }
+    for (const name of step.release) this.#drainAndRelease(name)
+    if (this.#leases.size !== before) this.#life.log.debug('leases gained', { held: this.#leases.size })
+    return { waiting: step.waiting || gained.length < wanted.length }
+  }
+
+  async #poll(renew: boolean): Promise<LeasePollResult> {
+    const { scope, owner, ttlMs, names, renewEveryMs } = this.#options
+    const { clock } = this.#life
+    const { dialect } = this.#store
+    const scopes = [scope, this.#membersScope]
+    const sentAtMs = clock.monotonic()
+    let readAtMs = sentAtMs
+    const work = async (tx: OwnTransaction): Promise<LeaseRow[]> => {
+      if (renew) {
+        await renewOwned(tx, { scopes, owner, ttlMs })
+        if (this.#renewals % 100 === 0) await this.#deleteOldMembers(tx)
+      }
+      readAtMs = clock.monotonic()
+      const running = sql`${dialect.isOneOf(sql.ident('scope'), 'text', scopes)} and until_ms > ${dialect.nowMs}`
+      const rows = await readLeases(tx, running, names.length + MEMBERS_MAX)
+      if (renew) await this.#limitDeadlines(tx, rows)
+      return rows
+    }
+    const rows = await this.#store.transaction(work, {
+      isolation: 'read-committed',
+      readOnly: !renew,
+      urgent: true,
+      ...this.#requestLimits(),
+    })
+    if (renew) {
+      this.#renewals += 1
+      this.#renewAtMs = sentAtMs + renewEveryMs
+    }
+    // Compute the deadlines from the time of the last renewal. A read without a renewal must not extend them,
+    // because the stored expiry time may have been written by a clock that was ahead.
+    const renewedAtMs = this.#renewAtMs - renewEveryMs
+    const mine = rows.filter((row) => row.scope === scope && row.owner === owner)
+    return {
+      mine: mine.map((row) => toLease(row, { ttlMs, sentAtMs: renewedAtMs, readAtMs })),
+      holders: new Map(rows.filter((row) => row.scope === scope).map((row) => [row.name, row.owner])),
+      members: new Set(rows.filter((row) => row.scope === this.#membersScope).map((row) => row.name)),
+    }
+  }
+
+  async #limitDeadlines(tx: OwnTransaction, rows: readonly LeaseRow[]): Promise<void> {
+    const ahead = rows.filter((row) => Number(row.left_ms) > Number(row.ttl_ms))
+    for (const scope of new Set(ahead.map((row) => row.scope))) {
+      const names = ahead.filter((row) => row.scope === scope).map((row) => row.name)
+      await limitDeadlines(tx, scope, names)
+    }
+  }
+
+  /**
+   * Deletes the membership leases of keepers that ended long ago. Their names are never used again, so the
+   * rows are no longer needed.
+   */
+  async #deleteOldMembers(tx: OwnTransaction): Promise<void> {
+    const ageMs = Math.max(10 * this.#options.ttlMs, 600_000)
+    await tx.execute(
+      sql`delete from ${this.#store.table('lease')} where scope = ${this.#membersScope} and until_ms < ${this.#store.dialect.nowMs} - ${ageMs}`,
+    )
+  }
+
+  /**
+   * Extends or ends each held lease to match the store. Returns the leases that the store lists for this
+   * owner, but that this keeper does not hold.
+   */
+  #reconcile({ mine }: LeasePollResult): Lease[] {
+    const stored = new Map(mine.map((lease) => [lease.name, lease]))
+    for (const held of [...this.#leases.values()]) {
+      const lease = stored.get(held.name)
+      if (lease?.epoch === held.epoch) held.renewed(lease)
+      else held.end('it has expired at the store, or another owner has taken it over')
+    }
+    return mine.filter(({ name }) => !this.#leases.has(name) && !this.#leaving.has(name))
+  }
+
+  #acquire(scope: string, names: readonly string[]): Promise<Lease[]> {
+    const { owner, ttlMs } = this.#options
+    return acquireAll(this.#store, { scope, names, owner, ttlMs, skipLocked: true, ...this.#requestLimits() })
+  }
+
+  #gain(lease: Lease): void {
+    if (this.#isStopping || this.#leases.has(lease.name)) return
+    const { onGained, onLost } = this.#options
+    const held = new KeptLease(lease, this.#tenures)
+    this.#announced.set(lease.name, lease.epoch)
+    // If the reply arrived after the lease's deadline, the next round releases the lease and retries.
+    if (!this.#tenures.watch(held)) return
+    this.#leases.set(lease.name, held)
+    held.signal.addEventListener(
+      'abort',
+      () => {
+        this.#leases.delete(lease.name)
+        this.#call('onLost', () => onLost?.(held))
+      },
+      { once: true },
+    )
+    this.#call('onGained', () => onGained(held))
+  }
+
+  /** Waits for the work under one lease to end, and then releases the lease. Renewals continue until then. */
+  #drainAndRelease(name: string): void {
+    const held = this.#leases.get(name)
+    if (held === undefined || this.#leaving.has(name)) return
+    const leave = async (): Promise<void> => {
+      await this.#drain(held)
+      await failpoint('lease.keeper.drained')
+      held.end('it was released')
+      // If the release fails, the next round finds the leftover lease and releases it.
+      await releaseLease(this.#store, held, this.#requestLimits()).catch((error: unknown) => {
+        if (!this.#isStopping)
+          this.#life.log.warn('could not release a lease; it expires by itself', { lease: name, error })
+      })
+      this.#leaving.delete(name)
+    }
+    this.#leaving.set(name, leave())
+  }
+
+  async #drain(held: KeptLease): Promise<void> {
+    const { onDrain, drainMs } = this.#options
+    const { aborting, clock, log } = this.#life
+    if (onDrain === undefined || drainMs === 0 || aborting.aborted) return
+    const drained = new AbortController()
+    // If the worker is stopping, no timer is needed here. The worker fires `aborting` at its own time limit.
+    const late = this.#isStopping ? undefined : clock.sleep(drainMs, drained.signal).catch(() => {})
+    try {
+      const ends = [
+        Promise.resolve(onDrain(held)),
+        aborted(held.signal, drained.signal),
+        aborted(aborting, drained.signal),
+      ]
+      await Promise.race(late === undefined ? ends : [...ends, late])
+    } catch (error) {
+      log.error('onDrain threw an error', { lease: held.name, error })
+    } finally {
+      drained.abort()
+    }
+  }
+
+  /**
+   * Drains and releases all leases. Removes this keeper from the list of members first, so that the other
+   * keepers acquire each released lease immediately.
+   */
+  async #leave(): Promise<void> {
+    if (this.#options.share !== false) await this.#release([this.#membersScope])
+    for (const name of [...this.#leases.keys()]) this.#drainAndRelease(name)
+    await Promise.all(this.#leaving.values())
+  }
+
+  async #release(scopes: readonly string[]): Promise<void> {
+    const { owner, renewEveryMs } = this.#options
+    await this.#store
+      .transaction((tx) => releaseOwned(tx, { scopes, owner }), {
+        isolation: 'read-committed',
+        timeoutMs: renewEveryMs,
+        urgent: true,
+      })
+      .catch((error: unknown) => {
+        if (!isPermanent(error))
+          this.#life.log.warn('could not release leases; they expire by themselves', { error })
+      })
+  }
+
+  /** Runs an application callback and logs its errors, so that they cannot interrupt a state change. */
+  #call(what: string, callback: () => unknown): void {
+    const report = (error: unknown): void => this.#life.log.error(`${what} threw an error`, { error })
+    try {
+      const result = callback()
+      if (result instanceof Promise) result.catch(report)
+    } catch (error) {
+      report(error)
+    }
+  }
+
+  #requestLimits(): { timeoutMs: number; signal: AbortSignal } {
+    return { timeoutMs: this.#options.renewEveryMs, signal: this.#ended.signal }
+  }
+}
+
+interface LeasePollResult {
+  readonly mine: readonly Lease[]
+  readonly holders: Map<string, string>
+  readonly members: Set<string>
+}
+
+const MEMBERS_MAX = 10_000
