@@ -197,24 +197,24 @@ function importantSteps(
 
 /** Formats a step with at most two lines for the statement and one for its result. */
 function shortLines(step: Step, column: number): string[] {
-  const [waited, answer] = [waitText(step), answerText(step)]
   const statement = wrapText(oneLine(shortStatement(statementText(step))), column)
   const lines =
     statement.length < STEP_LINES
       ? statement
       : [statement[0] as string, cut(statement.slice(1).join(' '), column)]
-  const rest =
-    `${waited === undefined ? '' : `[${waited}] `}${answer === undefined ? '' : `-> ${answer}`}`.trim()
+  const rest = waitAndAnswer(step).trim()
   if (rest === '') return lines
   const last = `${lines.at(-1)} ${oneLine(rest)}`
   return last.length <= column ? [...lines.slice(0, -1), last] : [...lines, cut(oneLine(rest), column)]
 }
 
 function describe(step: Step): string {
+  return oneLine(`${statementText(step)}${waitAndAnswer(step)}`)
+}
+
+function waitAndAnswer(step: Step): string {
   const [waited, answer] = [waitText(step), answerText(step)]
-  return oneLine(
-    `${statementText(step)}${waited === undefined ? '' : ` [${waited}]`}${answer === undefined ? '' : ` -> ${answer}`}`,
-  )
+  return `${waited === undefined ? '' : ` [${waited}]`}${answer === undefined ? '' : ` -> ${answer}`}`
 }
 
 function wrapText(text: string, width: number): string[] {

@@ -39,7 +39,6 @@ const POLL_MS = 1
 interface Active {
   readonly of: PermutationStep
   readonly connection: SpecConnection
-  readonly sentAtMs: number
   /** For each `notices` marker, the total number of notices that the other session must reach. */
   readonly noticesWanted: ReadonlyMap<Blocker, number>
   cancelled: boolean
@@ -118,7 +117,7 @@ class PermutationRunner {
       const { noticesRead } = this.#run.sessions[blocker.step.session] as SpecConnection
       noticesWanted.set(blocker, noticesRead + blocker.count)
     }
-    return { of, connection, sentAtMs: systemClock.monotonic(), noticesWanted, cancelled: false }
+    return { of, connection, noticesWanted, cancelled: false }
   }
 
   /** Reports a new step as completed or waiting. Returns true if it has completed. */
