@@ -5,7 +5,8 @@
  * that is never restored, and 6, 2, 2 could be the effect of a cache. So we experiment: a duration grows if
  * the run is slowed down, and shrinks again at normal speed.
  */
-import { learnNoise, Noise, type Snapshot, wordsIn } from './noise.ts'
+import { learnNoise } from './learn-noise.ts'
+import { Noise, type Snapshot, wordsIn } from './noise.ts'
 
 /** Matches a small number with an optional unit. Timestamps and generated ids have more digits. */
 const AMOUNT = /^\d{1,4}(\.\d+)?\p{L}{0,2}$/u

@@ -3,7 +3,7 @@
  *
  * The search has five phases:
  * 1. Run every serial order (one task after another). These runs define the correct outcomes and show which
- *    values vary by chance or with time (`noise.ts`).
+ *    values vary by chance or with time (`learn-noise.ts`).
  * 2. Run the schedules that look most likely to fail (`suggest-preemptions.ts`).
  * 3. Search systematically, fewest preemptions first, with random schedules in between
  *    (`preemption-search.ts`). A preemption is a switch away from a task that could have continued.

@@ -3,24 +3,20 @@
  *
  * Two runs of the same serial order differ only in random numbers, clocks and generated ids. Every place
  * where they differ is therefore *noisy*. A place is a column, a field of a returned value, or one word of a
- * text. The search learns these places from the serial orders and never guesses them from names.
+ * text. `learn-noise.ts` learns these places from the serial orders and never guesses them from names.
  *
  * Ignoring noisy values would hide races, so they are normalized instead:
  * - A timestamp becomes an offset from the run (`now + 1 d`). A subscription that was extended twice still
  *   differs from one that was extended once.
  * - A random value or an id gets a name that depends on where it occurs. Two equal ids stay equal.
  * - Only measurements, such as durations, are ignored.
- *
- * A value that changes by the same amount in every run is not noise. It is leftover state that `setup` does
- * not reset.
  */
 
-import { plural } from '../core/plural.ts'
 import { isMarked, mark, nameMarks } from './generated-value-names.ts'
 import type { CreatedIds } from './id-places.ts'
 import type { RunOutcome, SnapshotRow } from './outcome.ts'
-import { distanceText, isSameDistance, type Period } from './timestamps.ts'
-import { fieldPath, jsonWithin, type Leaf, mapLeaves } from './value-tree.ts'
+import { distanceText, type Period } from './timestamps.ts'
+import { type Leaf, mapLeaves } from './value-tree.ts'
 
 /**
  * The rows and task results after one run. Generated ids are marked, but timestamps and random values are not
@@ -37,11 +33,11 @@ export interface Snapshot {
 }
 
 /** `time` is a timestamp, `chance` is a random value, and `measured` is a measurement that is ignored. */
-type Kind = 'time' | 'chance' | 'measured'
+export type NoiseKind = 'time' | 'chance' | 'measured'
 
 /** The fields of `Noise` that are sent to worker processes. */
 export interface NoiseData {
-  readonly kinds: ReadonlyMap<string, Kind>
+  readonly kinds: ReadonlyMap<string, NoiseKind>
   readonly constants: ReadonlySet<string>
 }
 
@@ -50,7 +46,7 @@ export interface NoiseData {
  * field, the number of words in its value, and the index of the word that varies.
  */
 export class Noise implements NoiseData {
-  readonly kinds: Map<string, Kind>
+  readonly kinds: Map<string, NoiseKind>
   /**
    * Words that were equal in two runs although other values of the same column or field vary. An example is a
    * fixed date. These words are compared literally.
@@ -72,7 +68,7 @@ export class Noise implements NoiseData {
    * Records that the value at this path and word varies. Returns false if it was already recorded with this
    * kind.
    */
-  learn(path: string, word: string, kind: Kind): boolean {
+  learn(path: string, word: string, kind: NoiseKind): boolean {
     const key = `${path}\n${word}`
     if (this.kinds.get(key) === kind) return false
     this.kinds.set(key, kind)
@@ -90,10 +86,10 @@ export class Noise implements NoiseData {
  * Matches one word. A word is a marked generated value, a timestamp, a time of day, a prefix such as `INV-`
  * in `INV-1767225600000`, or a sequence of letters, digits and hyphens with an optional fraction.
  */
-const WORD =
+export const WORD =
   /\uE000[^\uE001]*\uE001|\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:\s?(?:Z|[+-]\d\d(?::?\d\d)?)(?!\d))?)?(?![\w-])|\d\d:\d\d:\d\d(?:\.\d+)?|\p{L}+[_-](?=\d{13}\b)|[\p{L}\p{N}_-]+(?:\.\d+)?/gu
 /** Used instead of a word's position if the whole text varies between runs. */
-const WHOLE = 'all'
+export const WHOLE_TEXT = 'all'
 /**
  * If a random value has at least this length, its copies in other columns and fields are normalized too.
  * Shorter values could be equal by accident.
@@ -102,25 +98,28 @@ const DISTINCTIVE_LENGTH = 6
 
 /** Returns the outcome of a run, with timestamps, random values and measurements normalized. */
 export function outcomeOf(snapshot: Snapshot, noise: Noise): RunOutcome {
-  const { rows, values, errors } = comparable(snapshot, noise)
+  const { rows, values, errors } = normalizeSnapshot(snapshot, noise)
   return { rows: [...rows].sort().join('\n'), values, errors }
 }
 
-interface Comparable {
+interface NormalizedSnapshot {
   /** One line per row, in the order of the snapshot. */
   readonly rows: readonly string[]
   readonly values: readonly (string | undefined)[]
   readonly errors: readonly (string | undefined)[]
 }
 
-function comparable({ rows, returned, errors, period }: Snapshot, noise: Noise): Comparable {
+export function normalizeSnapshot(
+  { rows, returned, errors, period }: Snapshot,
+  noise: Noise,
+): NormalizedSnapshot {
   const randomWords = new Set<string>()
   const normalize = (leaf: Leaf, path: string): unknown =>
     normalizeLeaf(leaf, path, noise, period, randomWords)
   let trees = [
     ...rows.map(({ t, r }) => mapLeaves(r, t, normalize)),
-    ...returned.map((one, task) => one && mapLeaves(one.value, returnedBy(task), normalize)),
-    ...errors.map((error, task) => error && normalize(error, errorOf(task))),
+    ...returned.map((one, task) => one && mapLeaves(one.value, taskResultPath(task), normalize)),
+    ...errors.map((error, task) => error && normalize(error, taskErrorPath(task))),
   ]
   // Also mark the copies of random values that appear in other places.
   if (randomWords.size > 0)
@@ -140,8 +139,8 @@ function comparable({ rows, returned, errors, period }: Snapshot, noise: Noise):
   }
 }
 
-const returnedBy = (task: number): string => `returned by task ${task}`
-const errorOf = (task: number): string => `error of task ${task}`
+export const taskResultPath = (task: number): string => `returned by task ${task}`
+export const taskErrorPath = (task: number): string => `error of task ${task}`
 
 function normalizeLeaf(
   leaf: Leaf,
@@ -161,7 +160,7 @@ function normalizeLeaf(
     if (word.length >= DISTINCTIVE_LENGTH) randomWords.add(word)
     return mark(word)
   }
-  if (noise.kinds.has(`${path}\n${WHOLE}`)) return replace(text, WHOLE)
+  if (noise.kinds.has(`${path}\n${WHOLE_TEXT}`)) return replace(text, WHOLE_TEXT)
   const count = text.match(WORD)?.length ?? 0
   let at = 0
   const changed = text.replace(WORD, (word) => replace(word, `${count}.${at++}`))
@@ -174,86 +173,6 @@ function marked(leaf: Leaf, randomWords: ReadonlySet<string>): unknown {
   return leaf.replace(WORD, (word) => (randomWords.has(word) ? mark(word) : word))
 }
 
-/** One word that differed between two runs. */
-interface WordDifference {
-  readonly path: string
-  readonly word: string
-  readonly kind: Kind
-  readonly one: string
-  readonly other: string
-}
-
-interface LearnedNoise {
-  readonly differences: readonly WordDifference[]
-  /** Describes a difference that is not noise, for example `account.balance is 97, then 94`. */
-  readonly unexplained: string | undefined
-}
-
-/** The maximum number of times that `learnNoise` compares two runs. */
-const ROUNDS = 6
-
-/** Compares two runs of the same serial order and adds the places where they differ to `noise`. */
-export function learnNoise(
-  noise: Noise,
-  one: Snapshot,
-  other: Snapshot,
-  names: readonly string[],
-): LearnedNoise {
-  const found = new Map<string, WordDifference>()
-  for (let round = 0; round < ROUNDS; round += 1) {
-    if (round > 0) noteConstants(noise, one, other)
-    const compared = compare(noise, one, other, names)
-    if (compared === undefined) return { differences: [...found.values()], unexplained: undefined }
-    if (typeof compared === 'string') return { differences: [...found.values()], unexplained: compared }
-    let learned = false
-    const known = new Map(noise.kinds)
-    // If a row differs, `compare` also lists its timestamps, even if they are already known to vary. Handle
-    // those known differences only if there are no new ones.
-    const fresh = compared.filter(({ path, word }) => !known.has(`${path}\n${word}`))
-    for (const difference of fresh.length > 0 ? fresh : compared) {
-      const { path, word } = difference
-      if (known.get(`${path}\n${word}`) === 'measured') continue
-      // The word was recorded as constant, but it varies after all. This happens with a Unix time, for
-      // example, if the earlier runs were in the same second.
-      if (
-        [difference.one, difference.other].some((text) => noise.constants.delete(`${path}\n${word}\n${text}`))
-      ) {
-        learned = true
-        continue
-      }
-      // If a known timestamp still differs after normalization, treat it as a random value.
-      const kind = known.has(`${path}\n${word}`) ? 'chance' : difference.kind
-      learned = noise.learn(path, word, kind) || learned
-      found.set(`${path}\n${word}`, { ...difference, kind })
-    }
-    if (!learned)
-      return { differences: [...found.values()], unexplained: describeDifference(compared, names) }
-  }
-  return {
-    differences: [...found.values()],
-    unexplained: 'the runs could not be compared, because too many varying values depend on each other',
-  }
-}
-
-/** For the columns and fields that are known to vary, records the words that are equal in both runs. */
-function noteConstants(noise: Noise, one: Snapshot, other: Snapshot): void {
-  const [before, after] = [one, other].map((run) => {
-    const words = new Set<string>()
-    const note = (leaf: Leaf, path: string): Leaf => {
-      if (!noise.at(path) || leaf === null || leaf === undefined) return leaf
-      const found = String(leaf).match(WORD) ?? []
-      const places = found.map((word, at) => [`${found.length}.${at}`, word] as const)
-      for (const [place, word] of [[WHOLE, String(leaf)] as const, ...places])
-        if (distanceText(word, run.period) !== 'now') words.add(`${path}\n${place}\n${word}`)
-      return leaf
-    }
-    for (const { t, r } of run.rows) mapLeaves(r, t, note)
-    for (const [task, value] of run.returned.entries()) mapLeaves(value?.value, returnedBy(task), note)
-    return words
-  })
-  for (const key of before ?? []) if (after?.has(key)) noise.constants.add(key)
-}
-
 /** Returns each word in the rows and results of a run, with a key that identifies its path and position. */
 export function wordsIn({ rows, returned, errors }: Snapshot): [key: string, word: string][] {
   const words: [string, string][] = []
@@ -263,17 +182,9 @@ export function wordsIn({ rows, returned, errors }: Snapshot): [key: string, wor
     return leaf
   }
   for (const { t, r } of rows) mapLeaves(r, t, note)
-  for (const [task, one] of returned.entries()) mapLeaves(one?.value, returnedBy(task), note)
-  for (const [task, error] of errors.entries()) note(error, errorOf(task))
+  for (const [task, one] of returned.entries()) mapLeaves(one?.value, taskResultPath(task), note)
+  for (const [task, error] of errors.entries()) note(error, taskErrorPath(task))
   return words
-}
-
-/** Describes the first difference for a message, preferring one that is not a timestamp. */
-export function describeDifference(differences: readonly WordDifference[], names: readonly string[]): string {
-  const first = differences.find(({ kind }) => kind !== 'time') ?? differences[0]
-  return first === undefined
-    ? 'the same values appear in different places'
-    : `${placeText(first.path, names)} is ${first.one}, then ${first.other}`
 }
 
 /** Returns a readable name for a path. */
@@ -284,169 +195,4 @@ export function placeText(path: string, names: readonly string[]): string {
   return what === 'error of'
     ? `the error of ${name}`
     : `the result of ${name}${rest === '' ? '' : ` (${rest.replace(/^\./, '')})`}`
-}
-
-/**
- * Returns the words that differ between two runs, or undefined if the runs are equal. Returns a description
- * instead if they differ in structure, such as the number of rows.
- */
-function compare(
-  noise: Noise,
-  one: Snapshot,
-  other: Snapshot,
-  names: readonly string[],
-): readonly WordDifference[] | string | undefined {
-  const [a, b] = [comparable(one, noise), comparable(other, noise)]
-  const pairs: (readonly [path: string, one: unknown, other: unknown])[] = []
-  const [left, right] = [without(one.rows, a.rows, b.rows), without(other.rows, b.rows, a.rows)]
-  for (const table of new Set([...left, ...right].map(({ t }) => t))) {
-    const [ours, theirs] = [left, right].map((rows) => rows.filter(({ t }) => t === table)) as [
-      SnapshotRow[],
-      SnapshotRow[],
-    ]
-    if (ours.length !== theirs.length) {
-      const [before, after] = [one, other].map(({ rows }) => rows.filter(({ t }) => t === table).length)
-      return `${placeText(table, names)} has ${plural(before ?? 0, 'row')}, then ${plural(after ?? 0, 'row')}`
-    }
-    for (const row of ours) {
-      const [counterpart] = theirs.sort((x, y) => likeness(y, row) - likeness(x, row))
-      theirs.shift()
-      pairs.push([table, row.r, counterpart?.r])
-    }
-  }
-  for (const task of names.keys()) {
-    if (a.values[task] === b.values[task] && a.errors[task] === b.errors[task]) continue
-    const [was, is] = [one, other].map((run) => run.errors[task])
-    if ((was === undefined) !== (is === undefined)) {
-      const [before, after] = [was, is].map((error) =>
-        error === undefined ? 'succeeds' : `fails (${error})`,
-      )
-      return `${names[task]} ${before}, then ${after}`
-    }
-    if (was === undefined)
-      pairs.push([returnedBy(task), one.returned[task]?.value, other.returned[task]?.value])
-    else pairs.push([errorOf(task), was, is])
-  }
-  if (pairs.length === 0) return undefined
-  const differences: WordDifference[] = []
-  for (const [path, was, is] of pairs) {
-    const shape = differ(was, is, path, (place, x, y) =>
-      differences.push(...wordsOf(place, x, y, one, other)),
-    )
-    if (shape !== undefined)
-      return `${placeText(shape, names)} changes its structure: ${JSON.stringify(was)}, then ${JSON.stringify(is)}`
-  }
-  return differences
-}
-
-/** Returns the rows that remain after removing one matching row for each line in `others`. */
-function without(
-  rows: readonly SnapshotRow[],
-  lines: readonly string[],
-  others: readonly string[],
-): SnapshotRow[] {
-  const counts = new Map<string, number>()
-  for (const line of others) counts.set(line, (counts.get(line) ?? 0) + 1)
-  return rows.filter((_, at) => {
-    const left = counts.get(lines[at] as string) ?? 0
-    counts.set(lines[at] as string, left - 1)
-    return left <= 0
-  })
-}
-
-function likeness(a: SnapshotRow, b: SnapshotRow): number {
-  return Object.keys(a.r).filter((column) => JSON.stringify(a.r[column]) === JSON.stringify(b.r[column]))
-    .length
-}
-
-/**
- * Calls `onDifference` for each primitive value that differs. If the two values have different structures,
- * returns the path of the first structural difference.
- */
-function differ(
-  one: unknown,
-  other: unknown,
-  path: string,
-  onDifference: (path: string, one: string, other: string) => void,
-): string | undefined {
-  const [a, b] = [one, other].map((value) =>
-    typeof value === 'string' ? (jsonWithin(value) ?? value) : value,
-  )
-  if (typeof a !== 'object' || typeof b !== 'object' || a === null || b === null) {
-    if (a === b) return undefined
-    if (a === null || b === null || a === undefined || b === undefined) return path
-    if (typeof a === 'object' || typeof b === 'object' || typeof a === 'boolean' || typeof b === 'boolean')
-      return path
-    onDifference(path, String(a), String(b))
-    return undefined
-  }
-  const [names, others] = [Object.keys(a), Object.keys(b)]
-  if (names.length !== others.length || Array.isArray(a) !== Array.isArray(b)) return path
-  for (const [at, name] of names.entries()) {
-    const counterpart = others[at] as string
-    if (name !== counterpart && !(isMarked(name) && isMarked(counterpart)))
-      onDifference(`${path} keys`, name, counterpart)
-    const place = Array.isArray(a) ? `${path}[]` : fieldPath(path, name)
-    const shape = differ(
-      (a as SnapshotRow['r'])[name],
-      (b as SnapshotRow['r'])[counterpart],
-      place,
-      onDifference,
-    )
-    if (shape !== undefined) return shape
-  }
-  return undefined
-}
-
-function wordsOf(path: string, one: string, other: string, at: Snapshot, then: Snapshot): WordDifference[] {
-  const kindOf = (a: string, b: string): Kind =>
-    isSameDistance(a, at.period, b, then.period) ? 'time' : 'chance'
-  const [words, others] = [one.match(WORD) ?? [], other.match(WORD) ?? []]
-  const isAligned = words.length === others.length && one.replace(WORD, '') === other.replace(WORD, '')
-  if (!isAligned) return [{ path, word: WHOLE, kind: 'chance', one, other }]
-  return words.flatMap((word, index) => {
-    const counterpart = others[index] as string
-    if (word === counterpart || (isMarked(word) && isMarked(counterpart))) return []
-    return [
-      {
-        path,
-        word: `${words.length}.${index}`,
-        kind: kindOf(word, counterpart),
-        one: word,
-        other: counterpart,
-      },
-    ]
-  })
-}
-
-/**
- * Looks for leftover state in the first three runs of one serial order. `first` compares runs 1 and 2, and
- * `second` compares runs 2 and 3. Runs 1 and 2 use the same random numbers, so their differences come from
- * the database, the clock or leftover state.
- *
- * Returns a description of a value that `setup` does not reset, if there is one. Adds small numbers that vary
- * irregularly to `noise` as measurements.
- */
-export function findLeftoverState(
-  noise: Noise,
-  first: readonly WordDifference[],
-  second: readonly WordDifference[],
-  names: readonly string[],
-): string | undefined {
-  for (const { path, word, kind, one, other } of first) {
-    const next = second.find((difference) => difference.path === path && difference.word === word)
-    if (kind === 'time' || next === undefined) continue
-    const samples = [one, other, next.other]
-    const [a, b, c] = samples.map(Number) as [number, number, number]
-    const isNumber = samples.every((text) => /^-?\d+(\.\d+)?$/.test(text))
-    // Ignore a counter inside a longer text, because it is part of a name such as `request 17`.
-    if (isNumber && word !== '1.0') continue
-    const isTrace = isNumber ? b - a === c - b : new Set(samples).size < samples.length
-    if (isTrace) return `${placeText(path, names)} is ${samples.join(', then ')}`
-    // An integer with four or more digits may be a confirmation code. Keep comparing it, because the code
-    // that was sent must equal the stored code.
-    const isCode = samples.some((text) => /^\d{4,}$/.test(text))
-    if (isNumber && !isCode && Math.abs(a) < 1e6) noise.learn(path, word, 'measured')
-  }
-  return undefined
 }

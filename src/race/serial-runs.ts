@@ -1,13 +1,7 @@
 /** Compares repeated runs of the serial orders, to learn which values vary with time or randomness. */
 import { HoldfastError } from '../core/errors.ts'
-import {
-  describeDifference,
-  findLeftoverState,
-  learnNoise,
-  Noise,
-  outcomeOf,
-  type Snapshot,
-} from './noise.ts'
+import { describeDifference, findLeftoverState, learnNoise } from './learn-noise.ts'
+import { Noise, outcomeOf, type Snapshot } from './noise.ts'
 import { sameOutcome } from './outcome.ts'
 import type { ComparisonBaseline } from './work-unit.ts'
 

@@ -1,5 +1,6 @@
 import { messageOf } from '../../core/thrown.ts'
-import { learnNoise, Noise } from '../noise.ts'
+import { learnNoise } from '../learn-noise.ts'
+import { Noise } from '../noise.ts'
 import type { Race, RaceOptions } from '../race.ts'
 import type { RaceReport } from '../report.ts'
 import type { SerialOutcome } from '../work-unit.ts'
