@@ -23,7 +23,7 @@ import { LEVEL_RULES, type Level, type LevelRules } from './levels.ts'
 import { readersOfOpenKeys } from './open-readers.ts'
 import { type OrderSearchResult, searchOrder } from './order-search.ts'
 import { type DirectViolation, type Reads, resolveReads } from './reads.ts'
-import { orderVersions, type Versions } from './versions.ts'
+import { orderVersions } from './versions.ts'
 
 /** An anomaly with the numbers of its transactions and, if it is a cycle, its steps. */
 export interface TransactionAnomaly {
@@ -80,7 +80,7 @@ export function checkIsolationLevel(h: TransactionHistory, options: IsolationOpt
   const keyNodesFrom = h.transactions + instants
   const nodes = keyNodesFrom + openKeyEdges({ reads, versions, readersOf }, edges, keyNodesFrom)
   const graph = { edges, nodes, keyNodesFrom, snapshot: rules.method === 'snapshot' }
-  const check: LevelCheck = { history: h, reads, versions, rules, graph, anomalies }
+  const check: LevelCheck = { history: h, reads, rules, graph, anomalies }
 
   let reason: string | undefined
   if (byAxiom) reason = checkAxiom(check, sessionOrder)
@@ -104,7 +104,6 @@ export function usesSessionOrder(h: TransactionHistory, { level, sessionOrder }:
 interface LevelCheck {
   readonly history: TransactionHistory
   readonly reads: Reads
-  readonly versions: Versions
   readonly rules: LevelRules
   readonly graph: DependencyGraph
   /** The anomalies found so far. The functions below append to this list. */

@@ -113,10 +113,6 @@ export class PairTable {
     return this.#slots[this.#slot(key, token)] as number
   }
 
-  key(id: number): number {
-    return this.#keys[id] as number
-  }
-
   token(id: number): number {
     return this.#tokens[id] as number
   }

@@ -3,6 +3,7 @@ import { malformedHistory } from '../../errors.ts'
 import { decodeUtf8 } from '../../formats/utf8.ts'
 import { FAIL, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'
 import type { Datum } from '../intern.ts'
+import { contentLines } from './content-lines.ts'
 
 /**
  * Parses a dbcop history in any of its formats:
@@ -200,11 +201,7 @@ function fail(problem: string): never {
 
 function parseNotation(text: string): TransactionHistory {
   const sessions: DbcopTransaction[][] = [[]]
-  let number = 0
-  for (const raw of text.split('\n')) {
-    number++
-    const line = raw.trim()
-    if (line === '' || line.startsWith('//') || line.startsWith('#')) continue
+  for (const { line, number } of contentLines(text.split('\n'))) {
     if (/^-+$/.test(line)) {
       sessions.push([])
       continue

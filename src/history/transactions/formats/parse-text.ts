@@ -1,6 +1,7 @@
 import { checkArguments, isText } from '../../../core/arguments.ts'
 import { malformedHistory } from '../../errors.ts'
 import { FAIL, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'
+import { contentLines } from './content-lines.ts'
 
 /**
  * Parses a text history in one of two notations.
@@ -17,24 +18,21 @@ import { FAIL, OK, type TransactionHistory, TransactionHistoryBuilder } from '..
  */
 export function parseText(text: string): TransactionHistory {
   checkArguments('parseText', isText('text', text))
-  for (const line of text.split('\n', 1000)) {
+  const lines = text.split('\n')
+  for (const line of lines.slice(0, 1000)) {
     const trimmed = line.trim()
-    if (/^[rw]\s*\(/i.test(trimmed)) return parsePlume(text)
+    if (/^[rw]\s*\(/i.test(trimmed)) return parsePlume(lines)
     if (/^([rw]\s|-|=)/i.test(trimmed)) break
   }
-  return parseBlocks(text)
+  return parseBlocks(lines)
 }
 
-function parseBlocks(text: string): TransactionHistory {
+function parseBlocks(lines: readonly string[]): TransactionHistory {
   const builder = new TransactionHistoryBuilder()
   let session = 0
-  let number = 0
   let open = false
   let operations = 0
-  for (const raw of text.split('\n')) {
-    number++
-    const line = raw.trim()
-    if (line === '' || line.startsWith('#') || line.startsWith('//')) continue
+  for (const { line, number } of contentLines(lines)) {
     if (/^-+$/.test(line)) {
       open = false
       continue
@@ -60,11 +58,11 @@ function parseBlocks(text: string): TransactionHistory {
     else builder.read(datum(key), isNil(value) ? null : datum(value))
     operations++
   }
-  if (operations === 0) throw malformedHistory(number, 'the history contains no operations')
+  if (operations === 0) throw malformedHistory(lines.length, 'the history contains no operations')
   return builder.finish({ definition: 'axiomatic', unit: 'the transaction at line' })
 }
 
-function parsePlume(text: string): TransactionHistory {
+function parsePlume(lines: readonly string[]): TransactionHistory {
   interface Transaction {
     readonly session: string
     readonly line: number
@@ -74,11 +72,7 @@ function parsePlume(text: string): TransactionHistory {
   const transactions = new Map<string, Transaction>()
   const rolledBack: { key: string; value: string; line: number }[] = []
   const written = new Set<string>()
-  let number = 0
-  for (const raw of text.split('\n')) {
-    number++
-    const line = raw.trim()
-    if (line === '' || line.startsWith('#') || line.startsWith('//')) continue
+  for (const { line, number } of contentLines(lines)) {
     const match = /^([rwRW])\s*\(\s*([^,()]+?)\s*,\s*([^,()]+?)\s*,\s*(-?\d+)\s*,\s*(-?\d+)\s*\)\s*;?$/.exec(
       line,
     )
@@ -105,7 +99,8 @@ function parsePlume(text: string): TransactionHistory {
     }
     transaction.ops.push({ write, key, value })
   }
-  if (transactions.size === 0) throw malformedHistory(number, 'the history contains no committed operations')
+  if (transactions.size === 0)
+    throw malformedHistory(lines.length, 'the history contains no committed operations')
   const builder = new TransactionHistoryBuilder()
   for (const list of sessions.values()) {
     for (const { session, line, ops } of list) {
