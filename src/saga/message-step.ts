@@ -6,7 +6,7 @@ import { HoldfastError } from '../core/errors.ts'
 import { resolveOptions, storedName } from '../core/option-schemas.ts'
 import type { OutboundMessage, Outbox } from '../outbox/index.ts'
 import { callIn } from '../store/call-in.ts'
-import type { AnyTransaction, Transaction } from '../store/transaction.ts'
+import type { AnyTransaction } from '../store/transaction.ts'
 import type { PositionedCall } from './calls/branch-position.ts'
 import type { MessageCall } from './context.ts'
 import { parseIdentity } from './rows.ts'
@@ -66,31 +66,22 @@ export function replyToSaga(
   message: Pick<Message, 'headers'>,
   reply: { readonly topic: string; readonly payload: unknown },
 ): Promise<void> {
-  return callIn(tx, { subject: 'replyToSaga', store: 'dialect' }, () =>
-    publishReply(tx, outbox, message, reply),
-  )
-}
-
-async function publishReply(
-  tx: AnyTransaction,
-  outbox: Outbox,
-  message: Pick<Message, 'headers'>,
-  reply: { readonly topic: string; readonly payload: unknown },
-): Promise<void> {
-  checkArguments(
-    'replyToSaga',
-    hasMethods('outbox', outbox, 'an outbox from createOutbox()', 'publish'),
-    isObject('message', message),
-    isObject('reply', reply),
-  )
-  resolveOptions('replyToSaga', ReplySchema, reply)
-  checkArguments('replyToSaga', isObject('message.headers', message.headers))
-  const { saga, step } = readSagaHeaders('replyToSaga', message.headers)
-  await outbox.publish(tx, {
-    topic: reply.topic,
-    key: shortened(saga),
-    payload: reply.payload,
-    headers: { [MESSAGE_HEADERS.saga]: saga, [MESSAGE_HEADERS.step]: step },
+  return callIn(tx, { subject: 'replyToSaga', store: 'dialect' }, async () => {
+    checkArguments(
+      'replyToSaga',
+      hasMethods('outbox', outbox, 'an outbox from createOutbox()', 'publish'),
+      isObject('message', message),
+      isObject('reply', reply),
+    )
+    resolveOptions('replyToSaga', ReplySchema, reply)
+    checkArguments('replyToSaga', isObject('message.headers', message.headers))
+    const { saga, step } = readSagaHeaders('replyToSaga', message.headers)
+    await outbox.publish(tx, {
+      topic: reply.topic,
+      key: shortened(saga),
+      payload: reply.payload,
+      headers: { [MESSAGE_HEADERS.saga]: saga, [MESSAGE_HEADERS.step]: step },
+    })
   })
 }
 
@@ -102,27 +93,22 @@ export function deliverReply(
   tx: AnyTransaction,
   message: Pick<Message, 'headers' | 'id'> & { readonly payload: unknown },
 ): Promise<boolean> {
-  return callIn(tx, { subject: 'deliverReply', store: 'tables' }, (open) => insertReply(open, message))
-}
-
-async function insertReply(
-  tx: Transaction,
-  message: Pick<Message, 'headers' | 'id'> & { readonly payload: unknown },
-): Promise<boolean> {
-  checkArguments('deliverReply', isObject('message', message))
-  checkArguments(
-    'deliverReply',
-    isObject('message.headers', message.headers),
-    isName('message.id', message.id, 1_000),
-  )
-  const { saga, step } = readSagaHeaders('deliverReply', message.headers)
-  const identity = parseIdentity(saga)
-  return insertSignal(tx, {
-    sagaId: identity?.id ?? saga,
-    ...(identity !== undefined && { incarnation: identity.incarnation }),
-    name: `reply:${step}`,
-    id: message.id,
-    payload: encodeSagaValue('a reply', message.payload),
+  return callIn(tx, { subject: 'deliverReply', store: 'tables' }, async (open) => {
+    checkArguments('deliverReply', isObject('message', message))
+    checkArguments(
+      'deliverReply',
+      isObject('message.headers', message.headers),
+      isName('message.id', message.id, 1_000),
+    )
+    const { saga, step } = readSagaHeaders('deliverReply', message.headers)
+    const identity = parseIdentity(saga)
+    return insertSignal(open, {
+      sagaId: identity?.id ?? saga,
+      ...(identity !== undefined && { incarnation: identity.incarnation }),
+      name: `reply:${step}`,
+      id: message.id,
+      payload: encodeSagaValue('a reply', message.payload),
+    })
   })
 }
 
