@@ -150,7 +150,7 @@ export async function listDecisions(
   limits: LogRequestLimits = {},
 ): Promise<DecisionRow[]> {
   const { dialect } = store
-  const chosen = ids === undefined ? sql`` : sql` and ${dialect.isOneOf(sql.ident('id'), 'text', ids)}`
+  const chosen = ids === undefined ? sql`` : sql` and ${hasId(store, ids)}`
   const open = finished ? sql`` : sql` and finished_at_ms is null`
   type Found = {
     id: string
@@ -181,34 +181,18 @@ export async function listDecisions(
 export async function markFinished(
   store: Store,
   ids: readonly string[],
-  limits: LogRequestLimits = {},
+  limits: LogRequestLimits,
 ): Promise<void> {
   if (ids.length === 0) return
-  const { dialect } = store
-  await store.transaction(
-    (tx) =>
-      tx.execute(
-        sql`update ${store.table('two_phase')} set finished_at_ms = ${dialect.nowMs}
-      where finished_at_ms is null and ${dialect.isOneOf(sql.ident('id'), 'text', ids)}`,
-      ),
-    definedLimits(limits),
-  )
+  const statement = sql`update ${store.table('two_phase')} set finished_at_ms = ${store.dialect.nowMs}
+      where finished_at_ms is null and ${hasId(store, ids)}`
+  await store.transaction((tx) => tx.execute(statement), definedLimits(limits))
 }
 
-export async function deleteDecisions(
-  store: Store,
-  ids: readonly string[],
-  limits: LogRequestLimits = {},
-): Promise<void> {
+export async function deleteDecisions(store: Store, ids: readonly string[]): Promise<void> {
   if (ids.length === 0) return
-  const { dialect } = store
-  await store.transaction(
-    (tx) =>
-      tx.execute(
-        sql`delete from ${store.table('two_phase')} where ${dialect.isOneOf(sql.ident('id'), 'text', ids)}`,
-      ),
-    definedLimits(limits),
-  )
+  const statement = sql`delete from ${store.table('two_phase')} where ${hasId(store, ids)}`
+  await store.transaction((tx) => tx.execute(statement))
 }
 
 /**
@@ -229,6 +213,10 @@ export async function pruneDecisions(
       ),
     definedLimits(limits),
   )
+}
+
+function hasId({ dialect }: Store, ids: readonly string[]): Sql {
+  return dialect.isOneOf(sql.ident('id'), 'text', ids)
 }
 
 /** Returns only the limits that are set, as options for `store.transaction`. */
