@@ -12,11 +12,8 @@ describe('locksAddress', () => {
       { kind: 'redis', url: 'redis://127.0.0.1:6379/2', label: 'Redis at 127.0.0.1:6379' },
     ],
     ['rediss://:pw@a', { kind: 'redis', url: 'rediss://:pw@a', label: 'Redis at a' }],
-    ['etcd://a', { kind: 'etcd', hosts: ['a:2379'], login: undefined, path: '', label: 'etcd at a:2379' }],
-    [
-      'ETCD://a:1,b:2/',
-      { kind: 'etcd', hosts: ['a:1', 'b:2'], login: undefined, path: '', label: 'etcd at a:1,b:2' },
-    ],
+    ['etcd://a', { kind: 'etcd', hosts: ['a:2379'], login: undefined, path: '' }],
+    ['ETCD://a:1,b:2/', { kind: 'etcd', hosts: ['a:1', 'b:2'], login: undefined, path: '' }],
     [
       'etcd://root:p%40:s@[::1]:2379',
       {
@@ -24,7 +21,6 @@ describe('locksAddress', () => {
         hosts: ['[::1]:2379'],
         login: { username: 'root', password: 'p@:s' },
         path: '',
-        label: 'etcd at [::1]:2379',
       },
     ],
     [
@@ -34,7 +30,6 @@ describe('locksAddress', () => {
         hosts: ['a:2181', 'b:2182'],
         login: undefined,
         path: '/app',
-        label: 'ZooKeeper at a:2181,b:2182',
       },
     ],
   ])('%s', (locks, address) => {

@@ -31,7 +31,6 @@ export interface Ensemble {
   readonly login: { readonly username: string; readonly password: string } | undefined
   /** The path after the hosts, without a trailing slash. May be empty. */
   readonly path: string
-  readonly label: string
 }
 
 const DEFAULT_PORTS = { etcd: 2379, zookeeper: 2181 } as const
@@ -81,12 +80,10 @@ function ensemble(kind: 'etcd' | 'zookeeper', rest: string, named: string): Ense
   const [, login, list = '', path = ''] = /^(?:([^@/]*)@)?([^/@]+)((?:\/[^?#]*)?)$/.exec(rest) ?? []
   const hosts = list.split(',').map((host) => withPort(host, DEFAULT_PORTS[kind]))
   if (hosts.some((host) => host === undefined)) throw unreadable(named, form)
-  const name = kind === 'etcd' ? 'etcd' : 'ZooKeeper'
   return {
     hosts: hosts as string[],
     login: login === undefined ? undefined : loginOf(login, named, form),
     path: path.replace(/\/+$/, ''),
-    label: `${name} at ${hosts.join(',')}`,
   }
 }
 
