@@ -4,26 +4,14 @@ import type { Delivery, Message } from '../../src/broker/index.ts'
 import { type StoreQueueOptions, storeQueue } from '../../src/broker/store-queue/index.ts'
 import { silentLog } from '../../src/core/log.ts'
 import type { Store } from '../../src/store/index.ts'
-import { tempFolder } from '../support/files.ts'
 import { keepState } from '../support/go-back.ts'
-import { freshDatabase } from '../support/postgres.ts'
 import { until } from '../support/wait.ts'
+import { queueDatabases } from './store-queue-databases.ts'
 import { migrateQueue, openStore } from './store-queue-stores.ts'
 
 const { signal } = new AbortController()
 
-const kinds = {
-  SQLite: async () => {
-    const folder = tempFolder('queue')
-    return { url: `sqlite:${folder.file('queue.db')}`, remove: async () => folder.remove() }
-  },
-  PostgreSQL: async () => {
-    const database = await freshDatabase()
-    return { url: database.url, remove: () => database.drop() }
-  },
-}
-
-describe.each(Object.entries(kinds))('store queue on %s after a restore', (_kind, make) => {
+describe.each(Object.entries(queueDatabases))('store queue on %s after a restore', (_kind, make) => {
   let url: string
   const cleanups: (() => Promise<unknown>)[] = []
 

@@ -10,25 +10,13 @@ import { fenceTables } from '../../src/fence/index.ts'
 import { migrate } from '../../src/store/migrations.ts'
 import { sql } from '../../src/store/sql.ts'
 import type { Store } from '../../src/store/store.ts'
-import { tempFolder } from '../support/files.ts'
-import { freshDatabase } from '../support/postgres.ts'
 import { until } from '../support/wait.ts'
+import { queueDatabases } from './store-queue-databases.ts'
 import { openStore } from './store-queue-stores.ts'
 
 const signal = new AbortController().signal
 
-const kinds = {
-  SQLite: async () => {
-    const folder = tempFolder('queue')
-    return { url: `sqlite:${folder.file('queue.db')}`, remove: async () => folder.remove() }
-  },
-  PostgreSQL: async () => {
-    const database = await freshDatabase()
-    return { url: database.url, remove: () => database.drop() }
-  },
-}
-
-describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
+describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) => {
   let store: Store
   const cleanups: (() => Promise<unknown>)[] = []
 

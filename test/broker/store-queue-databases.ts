@@ -1,0 +1,14 @@
+import { tempFolder } from '../support/files.ts'
+import { freshDatabase } from '../support/postgres.ts'
+
+/** Each function creates an empty database for one test. */
+export const queueDatabases = {
+  SQLite: async () => {
+    const folder = tempFolder('queue')
+    return { url: `sqlite:${folder.file('queue.db')}`, remove: async () => folder.remove() }
+  },
+  PostgreSQL: async () => {
+    const database = await freshDatabase()
+    return { url: database.url, remove: () => database.drop() }
+  },
+}
