@@ -1,5 +1,6 @@
+import { inTransaction } from '../lib/in-transaction.ts'
 import { openPool } from '../lib/server.ts'
-import { inTransaction, type OutboxSystem } from './system.ts'
+import type { OutboxSystem } from './system.ts'
 
 const CLAIM = 500
 const POLL_MS = 2
@@ -20,20 +21,18 @@ export const control: OutboxSystem = {
         )
       },
       publish: (messages) =>
-        inTransaction(
-          () => pool.connect(),
-          (client) =>
-            messages.length === 1
-              ? client.query({
-                  name: 'one',
-                  text: 'insert into control (key, payload) values ($1, $2)',
-                  values: [messages[0]?.key, JSON.stringify(messages[0]?.payload)],
-                })
-              : client.query({
-                  name: 'many',
-                  text: 'insert into control (key, payload) select * from unnest($1::text[], $2::text[])',
-                  values: [messages.map((m) => m.key), messages.map((m) => JSON.stringify(m.payload))],
-                }),
+        inTransaction(pool, (client) =>
+          messages.length === 1
+            ? client.query({
+                name: 'one',
+                text: 'insert into control (key, payload) values ($1, $2)',
+                values: [messages[0]?.key, JSON.stringify(messages[0]?.payload)],
+              })
+            : client.query({
+                name: 'many',
+                text: 'insert into control (key, payload) select * from unnest($1::text[], $2::text[])',
+                values: [messages.map((m) => m.key), messages.map((m) => JSON.stringify(m.payload))],
+              }),
         ),
       async consume(handler) {
         let running = true

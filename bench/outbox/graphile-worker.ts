@@ -1,6 +1,7 @@
 import { Logger, makeWorkerUtils, run } from 'graphile-worker'
+import { inTransaction } from '../lib/in-transaction.ts'
 import { openPool } from '../lib/server.ts'
-import { type BenchPayload, inTransaction, type OutboxSystem } from './system.ts'
+import type { BenchPayload, OutboxSystem } from './system.ts'
 
 /** graphile-worker in its fastest configuration: a local queue of 500 jobs with batched completion. */
 export const graphileWorker: OutboxSystem = {
@@ -16,22 +17,20 @@ export const graphileWorker: OutboxSystem = {
         await utils.release()
       },
       publish: (messages) =>
-        inTransaction(
-          () => pool.connect(),
-          (client) =>
-            messages.length === 1
-              ? client.query({
-                  name: 'one',
-                  text: "select graphile_worker.add_job('bench', $1::json)",
-                  values: [JSON.stringify(messages[0]?.payload)],
-                })
-              : client.query({
-                  name: 'many',
-                  text: `select graphile_worker.add_jobs(array(
+        inTransaction(pool, (client) =>
+          messages.length === 1
+            ? client.query({
+                name: 'one',
+                text: "select graphile_worker.add_job('bench', $1::json)",
+                values: [JSON.stringify(messages[0]?.payload)],
+              })
+            : client.query({
+                name: 'many',
+                text: `select graphile_worker.add_jobs(array(
                     select row('bench', p, null, null, null, null, null, null)::graphile_worker.job_spec
                     from unnest($1::json[]) as p))`,
-                  values: [messages.map((m) => JSON.stringify(m.payload))],
-                }),
+                values: [messages.map((m) => JSON.stringify(m.payload))],
+              }),
         ),
       async consume(handler) {
         const runner = await run({

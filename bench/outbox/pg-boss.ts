@@ -1,6 +1,7 @@
 import { PgBoss } from 'pg-boss'
+import { inTransaction } from '../lib/in-transaction.ts'
 import { openPool } from '../lib/server.ts'
-import { type BenchPayload, inTransaction, type OutboxSystem } from './system.ts'
+import type { BenchPayload, OutboxSystem } from './system.ts'
 
 const QUEUE = 'bench'
 
@@ -19,19 +20,16 @@ const pgBoss = (name: string, notify: boolean): OutboxSystem => ({
     return {
       setup: () => boss.createQueue(QUEUE, { notify }),
       publish: (messages) =>
-        inTransaction(
-          () => pool.connect(),
-          async (client) => {
-            const db = { executeSql: (text: string, values?: unknown[]) => client.query(text, values) }
-            if (messages.length === 1) await boss.send(QUEUE, messages[0]?.payload ?? null, { db })
-            else
-              await boss.insert(
-                QUEUE,
-                messages.map((m) => ({ data: m.payload })),
-                { db },
-              )
-          },
-        ),
+        inTransaction(pool, async (client) => {
+          const db = { executeSql: (text: string, values?: unknown[]) => client.query(text, values) }
+          if (messages.length === 1) await boss.send(QUEUE, messages[0]?.payload ?? null, { db })
+          else
+            await boss.insert(
+              QUEUE,
+              messages.map((m) => ({ data: m.payload })),
+              { db },
+            )
+        }),
       async consume(handler) {
         await boss.work<BenchPayload>(
           QUEUE,

@@ -6,8 +6,9 @@ import {
   initializePollingMessageListener,
   type PollingListenerConfig,
 } from 'pg-transactional-outbox'
+import { inTransaction } from '../lib/in-transaction.ts'
 import { openPool } from '../lib/server.ts'
-import { type BenchPayload, inTransaction, type OutboxSystem } from './system.ts'
+import type { BenchPayload, OutboxSystem } from './system.ts'
 
 const SETUP = {
   outboxOrInbox: 'outbox',
@@ -46,24 +47,21 @@ export const pgTransactionalOutbox: OutboxSystem = {
         await pool.query(DatabaseSetup.setupPollingIndexes(setup))
       },
       publish: (messages) =>
-        inTransaction(
-          () => pool.connect(),
-          async (client) => {
-            for (const { key, payload } of messages) {
-              await store(
-                {
-                  id: randomUUID(),
-                  aggregateType: 'bench',
-                  aggregateId: key,
-                  messageType: 'bench',
-                  concurrency: 'parallel',
-                  payload,
-                },
-                client,
-              )
-            }
-          },
-        ),
+        inTransaction(pool, async (client) => {
+          for (const { key, payload } of messages) {
+            await store(
+              {
+                id: randomUUID(),
+                aggregateType: 'bench',
+                aggregateId: key,
+                messageType: 'bench',
+                concurrency: 'parallel',
+                payload,
+              },
+              client,
+            )
+          }
+        }),
       async consume(handler) {
         const [shutdown] = initializePollingMessageListener(
           config,

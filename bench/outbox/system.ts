@@ -1,5 +1,3 @@
-import type { PoolClient } from 'pg'
-
 /** A system under test. It publishes messages in a transaction and calls a handler after the commit. */
 export interface OutboxSystem {
   readonly name: string
@@ -26,19 +24,4 @@ export interface BenchMessage {
 export interface BenchPayload {
   readonly n: number
   readonly sentAt: number
-}
-
-/** Runs `work` between BEGIN and COMMIT on one pooled client, as users of the compared libraries do. */
-export async function inTransaction(
-  connect: () => Promise<PoolClient>,
-  work: (client: PoolClient) => Promise<unknown>,
-): Promise<void> {
-  const client = await connect()
-  try {
-    await client.query('begin')
-    await work(client)
-    await client.query('commit')
-  } finally {
-    client.release()
-  }
 }

@@ -7,6 +7,7 @@ import { postgres } from 'holdfast/postgres'
 import { sqlite } from 'holdfast/sqlite'
 import type pg from 'pg'
 import { perSecond } from '../lib/clients.ts'
+import { inTransaction } from '../lib/in-transaction.ts'
 import { atMost, median, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import type { Bench } from '../main.ts'
@@ -121,25 +122,18 @@ async function interleaved(
 
 function postgresWays(pool: pg.Pool, store: Store): Way[] {
   const insert = { name: 'insert', text: 'insert into t (v) values ($1)', values: ['x'] }
-  const raw = async (work: (client: pg.PoolClient) => Promise<unknown>): Promise<void> => {
-    const client = await pool.connect()
-    try {
-      await client.query('begin')
-      await work(client)
-      await client.query('commit')
-    } finally {
-      client.release()
-    }
-  }
   return [
-    ['raw pg', () => raw((client) => client.query(insert))],
+    ['raw pg', () => inTransaction(pool, (client) => client.query(insert))],
     [
       'store.transaction',
       () => store.transaction((tx) => tx.execute(sql`insert into t (v) values (${'x'})`)),
     ],
     [
       'store.join',
-      () => raw((client) => store.join(client, (tx) => tx.execute(sql`insert into t (v) values (${'x'})`))),
+      () =>
+        inTransaction(pool, (client) =>
+          store.join(client, (tx) => tx.execute(sql`insert into t (v) values (${'x'})`)),
+        ),
     ],
   ]
 }
