@@ -81,7 +81,7 @@ const storeErrors = {
   STORE_BUSY: {
     outcome: 'not-applied',
     message: (d: { readonly heldBy: 'another process' | 'another transaction'; readonly waitMs?: number }) =>
-      `${d.heldBy} holds the SQLite file${d.waitMs === undefined ? '' : ` and did not release it within ${d.waitMs} ms`}`,
+      `${d.heldBy} has locked the SQLite file${d.waitMs === undefined ? '' : ` and did not release the lock within ${d.waitMs} ms`}`,
     cause: 'Another writer kept the SQLite file locked for longer than `busyWaitMs`.',
     remedy: '`store.transaction` retries automatically. Make transactions shorter.',
   },
@@ -257,7 +257,7 @@ const ownershipErrors = {
       readonly presented: bigint
       readonly current: bigint | undefined
     }) =>
-      `${d.subject}: epoch ${d.presented} is stale, ${d.current === undefined ? 'the lease does not exist' : `the current one is ${d.current}`}`,
+      `${d.subject}: epoch ${d.presented} is stale, because ${d.current === undefined ? 'the lease does not exist' : `the current epoch is ${d.current}`}`,
     cause: 'The lease or the effect has a newer epoch (`current`), so another holder has taken over.',
     remedy: 'Do not catch the error inside the transaction, so that the transaction rolls back.',
   },
@@ -270,10 +270,12 @@ const ownershipErrors = {
       readonly redisKey?: string
     }) => {
       const problem =
-        d.presented === d.current ? 'belongs to another holder' : `is stale; ${d.current} has been accepted`
+        d.presented === d.current
+          ? 'belongs to another holder'
+          : `is stale, because the resource has accepted the newer token ${d.current}`
       const remedy =
         d.redisKey === undefined ? 'see "holdfast fences reset"' : `delete the Redis key "${d.redisKey}"`
-      return `fencing token ${d.presented} of "${d.resource}" ${problem} (if new holders are refused too, ${remedy})`
+      return `fencing token ${d.presented} of "${d.resource}" ${problem} (if new lock holders also get this error, ${remedy})`
     },
     cause: 'The resource has accepted a newer token, or the same token from another holder.',
     remedy:

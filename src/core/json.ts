@@ -34,16 +34,16 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
         if (!v.isWellFormed()) reject(path, 'text contains an unpaired surrogate')
         return v
       case 'number':
-        if (!Number.isFinite(v)) reject(path, `${v} has no JSON form`)
+        if (!Number.isFinite(v)) reject(path, `${v} cannot be encoded as JSON`)
         return v
       case 'boolean':
         return v
       case 'object':
         return v === null ? null : checkObject(v, path)
       case 'bigint':
-        return reject(path, 'a bigint has no JSON form; send it as a string')
+        return reject(path, 'a bigint cannot be encoded as JSON; send it as a string')
       default:
-        return reject(path, `${typeof v} has no JSON form`)
+        return reject(path, `${typeof v} cannot be encoded as JSON`)
     }
   }
 
@@ -51,23 +51,25 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
     if (ancestors.has(v)) reject(path, 'the value contains itself')
     ancestors.add(v)
     try {
-      if (v instanceof Date && Number.isNaN(v.getTime())) reject(path, 'an invalid date has no JSON form')
+      if (v instanceof Date && Number.isNaN(v.getTime()))
+        reject(path, 'an invalid date cannot be encoded as JSON')
       if (typeof (v as { toJSON?: unknown }).toJSON === 'function') {
         return check((v as { toJSON: () => unknown }).toJSON(), path)
       }
       if (Object.getOwnPropertySymbols(v).length > 0)
-        reject(path, 'a property with a symbol key has no JSON form')
+        reject(path, 'a property with a symbol key cannot be encoded as JSON')
       if (Array.isArray(v)) {
-        if (Object.keys(v).length > v.length) reject(path, 'a named property of an array has no JSON form')
+        if (Object.keys(v).length > v.length)
+          reject(path, 'a named property of an array cannot be encoded as JSON')
         for (let i = 0; i < v.length; i++) {
-          if (v[i] === undefined) reject(`${path}[${i}]`, 'undefined has no JSON form')
+          if (v[i] === undefined) reject(`${path}[${i}]`, 'undefined cannot be encoded as JSON')
           check(v[i], `${path}[${i}]`)
         }
         return v
       }
       const prototype = Object.getPrototypeOf(v)
       if (prototype !== null && Object.getPrototypeOf(prototype) !== null) {
-        reject(path, `an instance of ${prototype.constructor?.name ?? 'a class'} has no JSON form`)
+        reject(path, `an instance of ${prototype.constructor?.name ?? 'a class'} cannot be encoded as JSON`)
       }
       for (const [name, member] of Object.entries(v)) {
         const memberPath = /^[A-Za-z_$][\w$]*$/.test(name)

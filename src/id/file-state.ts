@@ -34,7 +34,8 @@ const SLOT_BYTES = 512
  */
 export function readCounterFile(path: string): bigint {
   const text = readOrEmpty(path)
-  if (text.length > DIGITS_MAX) throw invalidState(path, 'is too long for a number; is it the right file?')
+  if (text.length > DIGITS_MAX)
+    throw invalidState(path, 'is too long to be a number; check that the path is correct')
   const trimmed = text.trim()
   if (!/^[0-9]*$/.test(trimmed))
     throw invalidState(
@@ -42,7 +43,8 @@ export function readCounterFile(path: string): bigint {
       'does not hold a number; restore it, but do not empty it, because ids would repeat',
     )
   const next = BigInt(trimmed || 0)
-  if (next > SEQUENCE_MAX + 1n) throw invalidState(path, 'holds a number above 2^48; is it the right file?')
+  if (next > SEQUENCE_MAX + 1n)
+    throw invalidState(path, 'holds a number above 2^48; check that the path is correct')
   const known = readCounterRecord(path)
   if (next < known)
     throw invalidState(

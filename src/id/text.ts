@@ -182,7 +182,7 @@ export function readId(given: string, form?: ReadId['text']): ReadId {
   if ((plain === 13 || plain === 14) && !forms.includes('base62')) forms.push('crockford32')
   const candidates = form === undefined ? forms : [form]
   if (candidates.length > 1)
-    throw notAnId(`unambiguous, but these digits could be ${candidates.join(' or ')}; say which form to use`)
+    throw notAnId(`unambiguous, but these digits could be ${candidates.join(' or ')}; specify the encoding`)
   const [name] = candidates
   if (name === undefined)
     throw notAnId('decimal, 11 or 12 characters of base62, or 13 or 14 of Crockford base 32')

@@ -51,7 +51,7 @@ export class Lanes<Work, Owner> {
     return this.#sizes.has(owner)
   }
 
-  /** Appends an item to the queue (lane) of its key. An item without a key gets a queue of its own. */
+  /** Appends an item to the queue (lane) of its key. An item without a key gets a separate queue. */
   push(owner: Owner, key: string | null, work: Work): void {
     if (!this.isOpen(owner)) return
     this.#resize(owner, 1)

@@ -62,7 +62,7 @@ export class ConsumerPartition implements LeasedPart {
     this.ended = this.#run()
   }
 
-  /** The current subscription, or undefined while there is none. */
+  /** The current subscription, or undefined while not subscribed. */
   get source(): MessageSource | undefined {
     return this.#source
   }
@@ -181,7 +181,7 @@ export class ConsumerPartition implements LeasedPart {
           .transaction((tx) => closeSession(tx, session), { timeoutMs: CLOSE_MS, urgent: true })
           .catch((error: unknown) => {
             life.log.warn(
-              'could not record that this consumer left a partition; the next one will assume a crash',
+              'could not record that this consumer left a partition; the next consumer will assume a crash',
               {
                 topic,
                 partition,

@@ -143,7 +143,7 @@ export function judgeTopics(topics: readonly Topic[]): Unattended[] {
           advice:
             read === undefined
               ? 'start a consumer of this topic, or stop publishing it'
-              : `the group "${read.groups[0]}" reads the topic "${read.topic}": correct the name that is misspelled`,
+              : `the group "${read.groups[0]}" reads the topic "${read.topic}": check which of the two topic names is misspelled`,
           oldestAgeMs: waitingAgeMs(topic),
         },
       ]
@@ -158,7 +158,7 @@ export function judgeTopics(topics: readonly Topic[]): Unattended[] {
       advice:
         published === undefined
           ? 'this is normal before the first message; otherwise check that the publisher uses the same topic name'
-          : `there are messages in the topic "${published.topic}": correct the name that is misspelled`,
+          : `there are messages in the topic "${published.topic}": check which of the two topic names is misspelled`,
       oldestAgeMs: undefined,
     }))
   })

@@ -206,7 +206,7 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
     const verdict = decideStepCall(call, inserted, found)
     if (verdict.kind === 'again')
       throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
-        cause: new Error('a row of the step was pruned during the call'),
+        cause: new Error('the stored record of the step was pruned during the call'),
       })
     return { verdict, inserted }
   }
@@ -236,7 +236,7 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
     }
   }
 
-  /** Stores the refusal and rethrows it. If a duplicate has succeeded meanwhile, returns its result. */
+  /** Stores the refusal and rethrows it. If a concurrent duplicate has succeeded, returns its result. */
   async function storeRefusal<Result>(
     call: StepCall,
     error: HoldfastError<'STEP_REFUSED'>,

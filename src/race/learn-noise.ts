@@ -82,7 +82,7 @@ export function learnNoise(
   }
   return {
     differences: [...found.values()],
-    unexplained: 'the runs could not be compared, because too many varying values depend on each other',
+    unexplained: 'cannot compare the runs, because too many varying values depend on each other',
   }
 }
 

@@ -14,7 +14,7 @@ export function poolOf({ name, definition: { store } }: Race): PoolLike & { read
     throw new HoldfastError('CONFIG_INVALID', {
       subject: `race "${name}"`,
       problems: [
-        'store must be a pg.Pool, postgres(pool), a SQLite handle, sqlite({ open }) or sqlite:PATH: other stores cannot be explored',
+        'store must be a pg.Pool, postgres(pool), a SQLite handle, sqlite({ open }) or sqlite:PATH: the search does not support other stores',
       ],
     })
   }
@@ -38,7 +38,7 @@ export async function openControl(
   } catch (cause) {
     throw new HoldfastError(
       'STORE_UNAVAILABLE',
-      { reason: 'the database of the race could not be reached' },
+      { reason: 'PostgreSQL could not be reached' },
       { outcome: 'not-applied', cause },
     )
   }

@@ -70,7 +70,7 @@ export function decodeReplicaMessage(json: unknown): ReplicaMessage {
         ack: message.ack === undefined ? undefined : readTextField(message, 'ack'),
       }
     default:
-      throw malformed('$.kind', 'must be change, ack or pulse')
+      throw malformed('$.kind', 'must be "change", "ack" or "pulse"')
   }
 }
 

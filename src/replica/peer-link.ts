@@ -91,7 +91,7 @@ export function decodeQuestion(json: unknown): PeerQuestion {
       if (!isWhole(question.atMs)) throw malformed('$.atMs', 'must be a whole number')
       break
     default:
-      throw malformed('$.ask', 'must be sums, vectors, states or pulled')
+      throw malformed('$.ask', 'must be "sums", "vectors", "states" or "pulled"')
   }
   return question as unknown as PeerQuestion
 }

@@ -88,7 +88,7 @@ async function finish(run: SagaRun, ended: Settled): Promise<void> {
   if (ended.kind === 'returned') await run.quiet()
   if (run.hasOtherCalls && !run.cancellation.pivotPassed) {
     run.cancellation.abortCalls(
-      new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: 'its code has ended' }),
+      new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: 'the saga function has ended' }),
     )
     await nextTurn() // the aborted calls become active again
   }

@@ -51,7 +51,9 @@ function refuseDates(subject: string, value: object, path: string, depth: number
   if (value instanceof Date) {
     throw new HoldfastError('PAYLOAD_INVALID', {
       subject,
-      issues: [{ path, message: 'a Date has no JSON form; convert it with toISOString() or getTime()' }],
+      issues: [
+        { path, message: 'a Date cannot be encoded as JSON; convert it with toISOString() or getTime()' },
+      ],
     })
   }
   if (depth > 200) return

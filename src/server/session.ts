@@ -55,7 +55,7 @@ export class ThriftSession {
    */
   async answer(frame: Buffer, signal: AbortSignal): Promise<Buffer> {
     const request = decodeThriftMessage(frame)
-    if (request.kind !== KIND.call) throw malformedFrame('it is not a call')
+    if (request.kind !== KIND.call) throw malformedFrame('its message type is not CALL')
     if (request.name === authenticate.name) {
       const { token = '' } = request.body(authenticate.args)
       const expected = this.#service.settings.token

@@ -220,7 +220,7 @@ export abstract class Scope implements TransactionBase {
         throw new HoldfastError('TRANSACTION_ABORTED', undefined, { cause: this.#doom })
       case 'nested':
         throw new HoldfastError('TRANSACTION_STATE', {
-          reason: 'a nested transaction is open; use its own `tx`, one nested transaction at a time',
+          reason: 'a nested transaction is open; use the `tx` of the nested transaction until it has ended',
         })
     }
   }

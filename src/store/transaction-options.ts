@@ -39,7 +39,7 @@ const Options = v.pipe(
   } satisfies EntriesOf<TransactionOptions>),
   v.check(
     ({ readOnly, witness }) => !(readOnly && witness),
-    'witness needs a transaction that can write, but readOnly is set',
+    'the option witness needs a transaction that can write, but readOnly is set',
   ),
 )
 

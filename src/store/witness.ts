@@ -69,7 +69,7 @@ export async function resolveWitness(
     if (row === undefined)
       throw new HoldfastError(
         'STORE_UNAVAILABLE',
-        { reason: 'the witness row was removed while it was read' },
+        { reason: 'the witness row was deleted while it was being read' },
         { outcome: 'unknown' },
       )
     return row.decision

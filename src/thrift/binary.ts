@@ -91,7 +91,7 @@ class Reader {
 
   length(): number {
     const length = this.bytes.readUInt32BE(this.take(4))
-    if (length > this.leftBytes) throw malformedFrame('a length exceeds the frame')
+    if (length > this.leftBytes) throw malformedFrame('a length field is larger than the rest of the frame')
     return length
   }
 
@@ -151,7 +151,7 @@ export function listType<T>(member: Type<T>): Type<T[]> {
   return {
     id: ID.list,
     read(reader) {
-      if (reader.byte() !== member.id) throw malformedFrame('a list has the wrong type')
+      if (reader.byte() !== member.id) throw malformedFrame('the elements of a list have the wrong type')
       return Array.from({ length: reader.length() }, () => member.read(reader))
     },
     write(values, out) {

@@ -121,7 +121,8 @@ export async function runTwoPhase<Result>(
   ): Promise<PreparedWork<void>> {
     const gid = formatGid({ log: identity.id, id, participant: member.name })
     const { prepared } = member.store
-    if (prepared === undefined) throw new TypeError(`${member.name} cannot prepare`)
+    if (prepared === undefined)
+      throw new TypeError(`participant "${member.name}" does not support prepared transactions`)
     return prepared.prepare(
       gid,
       async (tx) => {

@@ -113,7 +113,7 @@ export function invalidColumn(
   reason: string,
   options?: ErrorOptions,
 ): HoldfastError<'CONFIG_INVALID'> {
-  const problems = [`"${column}" of "${table}" cannot carry versions: ${reason}`]
+  const problems = [`"${column}" of "${table}" cannot be used as a version column: ${reason}`]
   return new HoldfastError('CONFIG_INVALID', { subject: 'version', problems }, options)
 }
 

@@ -145,7 +145,9 @@ function* update(
     const version = stored && toVersion(at, stored.version)
     if (stored?.matches) return version
     if (isOvertaken && (yield* compare(tx, at, keyAfter(key, changes), versionAnd(isOvertaken)))?.matches) {
-      const cause = new Error(`a trigger of "${table}" stored now(), which is not later than the version`)
+      const cause = new Error(
+        `a trigger of "${table}" set the version to now(), which is not later than the previous version`,
+      )
       throw new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause })
     }
     throw invalidColumn(at, "the update did not store a greater version; check the table's triggers")
@@ -199,7 +201,8 @@ function checkUpdate({ column, kind }: VersionColumn, key: Key, expected: Versio
   const got = typeof expected
   checkArguments(
     'updateVersioned',
-    got === wanted || `expected must be a ${wanted} for a ${kind}, as readVersioned returns it, got ${got}`,
+    got === wanted ||
+      `expected must be a ${wanted} for a ${kind} column (use the version from readVersioned), got ${got}`,
     Object.keys(changes).length > 0 || 'changes is empty',
     !Object.hasOwn(changes, column) || `changes must not contain the version column "${column}"`,
     !Object.hasOwn(key, column) || `key must not contain the version column "${column}"`,

@@ -100,7 +100,7 @@ export function background(options: BackgroundOptions, run: (life: Life) => Prom
 }
 
 /**
- * A part that has methods of its own can extend this class. Its constructor must pass `autostart: false` and
+ * A part that has additional methods can extend this class. Its constructor must pass `autostart: false` and
  * call `start` last, because `run` would otherwise begin before the fields of the subclass exist.
  */
 export class BackgroundPart implements Background {
@@ -201,7 +201,8 @@ export class BackgroundPart implements Background {
         failures = 0
         failing.delete(activity)
         update()
-        if (![...failing.values()].includes(name) && limiter.recovered()) log.info(`can ${name} again`)
+        if (![...failing.values()].includes(name) && limiter.recovered())
+          log.info(`recovered: now able to ${name}`)
       },
       failed(error, fields) {
         failures++

@@ -68,10 +68,10 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
   }
 
   it.each([
-    ['fewer than', 20],
-    ['as many as', 30],
-    ['more than', 50],
-  ])('delivers all new messages if they are %s the lost messages', async (_title, count) => {
+    ['smaller than', 20],
+    ['equal to', 30],
+    ['larger than', 50],
+  ])('delivers all new messages if their number is %s the number lost', async (_title, count) => {
     const [publisher, consumer] = [open(), open()]
     const seen = new Set<string>()
     const losses = consume(consumer, (delivery) => {

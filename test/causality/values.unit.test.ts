@@ -163,7 +163,7 @@ describe('decode refuses', () => {
     ['a key without a dot', set, { context: [], entries: [['"x"', []]] }],
     ['an element with a wrong key', set, { context: [['a', 1]], entries: [['"x"', [['a', 1, 'y']]]] }],
     ['a count of 0', growCounter, [['a', 0]]],
-    ['a counter without downs', upDownCounter, { ups: [] }],
+    ['a counter without its decrements', upDownCounter, { ups: [] }],
     ['a malformed stamp', lastWriterWins(), { stamp: 'now', value: 1 }],
   ])('%s', (_, kind, json) => {
     expect(() => (kind as typeof register).decode(json)).toThrow(

@@ -202,7 +202,7 @@ it('reports a missing or invalid database file in one sentence', async () => {
   const { code, err } = await holdfast(['doctor', '--store', `sqlite:${folder.file('nowhere/x.db')}`])
   expect([code, err]).toEqual([2, expect.stringMatching(/^holdfast: there is no file .*\n$/)])
   const text = folder.file('text.db')
-  writeFileSync(text, 'this is no database, whatever its name says. '.repeat(40))
+  writeFileSync(text, 'this is not a database, whatever its name says. '.repeat(40))
   const damaged = await holdfast(['status', '--store', `sqlite:${text}`])
   expect([damaged.code, damaged.err]).toEqual([
     2,
@@ -228,7 +228,7 @@ it('reports the specific cause of an invalid path or an unknown database', async
   const { code, err } = await holdfast(['migrate', '--store', url.href])
   expect([code, err]).toEqual([
     2,
-    expect.stringMatching(/^holdfast: PostgreSQL has no database .* not exist\)\n$/),
+    expect.stringMatching(/^holdfast: PostgreSQL does not have the requested database .* not exist\)\n$/),
   ])
 })
 

@@ -109,7 +109,7 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
   it('list shows the total if --limit omits dead letters', async () => {
     const { out } = await run('dead-letters list --limit 1')
     expect(out).toMatch(
-      /order\.placed .*2 h .*Error: the broker refused it because of placed\n\n1 of 4: --limit shows more\n$/,
+      /order\.placed .*2 h .*Error: the broker refused it because of placed\n\nshowing 1 of 4; raise --limit to see more\n$/,
     )
   })
 

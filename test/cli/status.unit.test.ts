@@ -90,7 +90,7 @@ default        1               4.0 s
 
 prepared transactions: 2, the oldest for 61 s
 
-sagas: 7 in flight, 1 stuck, the oldest is 90 s old, a step takes 4 ms (95 %: 20 ms)
+sagas: 7 in flight, 1 stuck, the oldest is 90 s old, a step takes 4 ms (95th percentile: 20 ms)
 
 stuck saga   id        age   reason
 place-order  order-17  90 s  undo of step "pay": no
@@ -145,9 +145,9 @@ WARNING: sagas that are due but not running: 1; check that a runner knows these 
   it.each([
     ['a topic that a group reads', [topic('order.placed', 3, 'billing')], []],
     ['a topic without messages and groups', [topic('order.placed', 0)], []],
-    ['a first consumer', [topic('order.placed', 0, 'billing')], ['empty-topic note']],
+    ['an empty topic with one group', [topic('order.placed', 0, 'billing')], ['empty-topic note']],
     [
-      'each group of an empty topic',
+      'an empty topic with two groups',
       [topic('order.placed', 0, 'billing', 'mail')],
       ['empty-topic note', 'empty-topic note'],
     ],

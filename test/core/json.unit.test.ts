@@ -17,8 +17,8 @@ describe('encodeJson', () => {
   circular.self = circular
   it.each([
     ['an invalid date', { due: new Date(Number.NaN) }, '$.due'],
-    ['a member named by a symbol', { a: { [Symbol('b')]: 1 } }, '$.a'],
-    ['a named member of an array', { rows: Object.assign([1], { total: 1 }) }, '$.rows'],
+    ['a property with a symbol key', { a: { [Symbol('b')]: 1 } }, '$.a'],
+    ['a named property of an array', { rows: Object.assign([1], { total: 1 }) }, '$.rows'],
     ['undefined in an array', [1, undefined], '$[1]'],
     ['a bigint', { id: 1n }, '$.id'],
     ['NaN', Number.NaN, '$'],

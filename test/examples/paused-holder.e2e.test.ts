@@ -13,7 +13,7 @@ it('rejects the stale write of a paused holder only if the write is fenced', asy
   expect(await new Promise((resolve) => child.once('close', resolve))).toBe(0)
   const [alice, bob] = [...out.matchAll(/the lock, token (\d+)/g)].slice(-2).map((match) => match[1])
   expect(out).toContain(
-    `alice was refused: STALE_FENCE, fencing token ${alice} of "report" is stale; ${bob} has been accepted (if new holders are refused too, see "holdfast fences reset")`,
+    `alice was refused: STALE_FENCE, fencing token ${alice} of "report" is stale, because the resource has accepted the newer token ${bob} (if new lock holders also get this error, see "holdfast fences reset")`,
   )
   expect(out).toContain('last writer without fencing: alice; with fencing: bob')
 })

@@ -132,7 +132,7 @@ describe('the state file', () => {
         [suffix, 'before'],
         [suffix, 'after'],
       ]),
-    )('at FILE%s %s the first id, leaves the target unchanged', async (suffix, when) => {
+    )('does not write through a link created at FILE%s %s the first id', async (suffix, when) => {
       const ids = generator(1)
       if (when === 'after') await ids.next()
       const target = folder.file('target')

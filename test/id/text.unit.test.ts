@@ -102,7 +102,7 @@ describe('readId', () => {
     expect(readId('0000000000000').text).toBe('crockford32')
   })
   it('refuses digits that are valid in two encodings', () => {
-    expect(() => readId('12345678901')).toThrow(/say which/)
+    expect(() => readId('12345678901')).toThrow(/specify the encoding/)
     expect(readId('12345678901', 'decimal').id).toBe(12345678901n)
     for (const bad of ['', 'ORD_', '_1', 'ORD_ORD_1', 'hello', '1'.repeat(21), '{}'])
       expect(() => readId(bad)).toThrow(invalid)

@@ -22,7 +22,7 @@ const send = (broker: Broker, messages: readonly Message[]) =>
 const reasons = async (store: Store): Promise<string[]> =>
   (await store.query<{ reason: string }>('select reason from holdfast_dead_letter')).map((row) => row.reason)
 
-describe.each(stores)('a consumer that meets unusual failures on $name', ({ open }) => {
+describe.each(stores)('a consumer with unusual failures on $name', ({ open }) => {
   it('turns malformed messages of other producers into dead letters, and continues', async () => {
     await using opened = await open()
     await using broker = memoryBroker({ partitions: 1 })

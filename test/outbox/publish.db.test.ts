@@ -108,7 +108,7 @@ describe.each(storeKinds)('publish on %s', (kind) => {
     ['a cyclic payload', { payload: cyclic }, 'PAYLOAD_INVALID', /contains itself/],
     ['a NUL in the payload', { payload: { a: ['b\0'] } }, 'PAYLOAD_INVALID', /\$\.a\[0\].*NUL/],
     ['a bigint in the payload', { payload: { a: 1n } }, 'PAYLOAD_INVALID', /\$\.a: a bigint/],
-    ['no payload', { payload: undefined }, 'PAYLOAD_INVALID', /undefined has no JSON form/],
+    ['no payload', { payload: undefined }, 'PAYLOAD_INVALID', /undefined cannot be encoded as JSON/],
     ['a NUL in the topic', { topic: 'a\0' }, 'CONFIG_INVALID', /topic must not contain a NUL/],
     ['an empty topic', { topic: '' }, 'CONFIG_INVALID', /topic must be a non-empty string/],
     ['an empty key', { key: '' }, 'CONFIG_INVALID', /key must be a non-empty string/],

@@ -213,7 +213,7 @@ describe('a relay on postgres', () => {
   })
 
   it.each(['holdfast_revision', 'holdfast_lease'])(
-    'logs that %s is locked, and starts after that',
+    'logs that %s is locked, and starts once it is unlocked',
     async (table) => {
       const client = new pg.Client({ connectionString: opened.at })
       await client.connect()

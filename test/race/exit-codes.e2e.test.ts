@@ -119,14 +119,14 @@ const endings: Record<string, Ending> = {
     code: 64,
     error: 'CONFIG_INVALID',
   },
-  'a module that spins': {
+  'a module with an endless loop': {
     file: 'for (;;);',
     args: ['--spin-seconds', '1'],
     code: null,
     error: 'RACE_SPINNING',
     says: /the file, `setup` or `invariant` has blocked the event loop for 1000 ms/,
   },
-  'a task that spins': {
+  'a task with an endless loop': {
     file: withdraw('\nfor (;;);'),
     args: ['--spin-seconds', '1'],
     code: null,
@@ -140,7 +140,7 @@ const endings: Record<string, Ending> = {
     error: 'RACE_SPINNING',
     says: /task alice has blocked the event loop/,
   },
-  'a task that spins in a worker of the search': {
+  'a task with an endless loop in a worker of the search': {
     file: withdraw('\nfor (;;) await null'),
     args: ['--spin-seconds', '1', '--workers', '1'],
     code: 2,

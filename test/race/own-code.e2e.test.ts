@@ -137,7 +137,7 @@ const guarantees: Record<string, Guarantee> = {
     },
     breaks: 'not serializable',
   },
-  'a lower token does not write after a higher one': {
+  'a fence rejects a lower token after it has accepted a higher token': {
     tasks: (store) => {
       const write = (token: bigint, holder: string) => () =>
         store.transaction(async (tx) => {
@@ -194,7 +194,7 @@ const guarantees: Record<string, Guarantee> = {
     without: FOR_UPDATE,
     breaks: 'lost update',
   },
-  'a message that is parked while its lane becomes empty has a lane': {
+  'a newly parked message keeps its lane row although a concurrent retry empties the lane': {
     tasks: (store) => ({
       park: () => park(store, AT, { failures: [], behind: [READY] }),
       retry: () => storeRetry(store, AT, { lanes: ['key/k'], stored: [PARKED], failures: [] }),

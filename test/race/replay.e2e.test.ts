@@ -52,7 +52,7 @@ const cases: readonly {
   readonly waits: number
 }[] = [
   {
-    name: 'a lost update, whose writer waits',
+    name: 'a lost update in which one writer waits for a lock',
     replay: 'r1:a2b3aba',
     tasks: { alice: withdraw(30, ''), bob: withdraw(50, '') },
     why: /any serial order/,

@@ -84,7 +84,7 @@ describe('refusals', () => {
   it.each([
     ['a serialization failure', error({ code: '40001' }), true],
     ['NOWAIT', error({ code: '55P03' }), true],
-    ['a unique key', error({ code: '23505' }), true],
+    ['a unique key violation', error({ code: '23505' }), true],
     ['a refusal that a library wraps', error({ cause: error({ code: '40001' }) }), true],
     ['a refusal that TypeORM wraps', error({ driverError: error({ code: '23505' }) }), true],
     ['a version conflict of Holdfast', error({ code: 'VERSION_CONFLICT', outcome: 'not-applied' }), true],

@@ -32,7 +32,7 @@ describe('a SELECT to which FOR UPDATE can be added', () => {
     ['select 1 from a; select 2 from b', 'it contains several statements'],
     ['with x as (select 1) select 1 from x', 'it is not a SELECT'],
     ['update a set b = 1', 'it is not a SELECT'],
-  ])('not %s', (text, why) => {
+  ])('rejects "%s" because %s', (text, why) => {
     expect(whyNotPlain(text)).toBe(why)
   })
 })
@@ -80,7 +80,7 @@ describe('candidate columns for a unique key', () => {
     expect(comparedColumns(where)).toEqual(columns)
   })
 
-  it.each(['lower(email) = $1', 'n > 3', 'a = b', 'a = 1 or b = 2', ''])('not %s', (where) => {
+  it.each(['lower(email) = $1', 'n > 3', 'a = b', 'a = 1 or b = 2', ''])('rejects "%s"', (where) => {
     expect(comparedColumns(where)).toBeUndefined()
   })
 

@@ -55,13 +55,13 @@ const races: Record<string, RaceDefinition['tasks']> = {
   'a function checks and inserts in one statement': two(
     async () => void (await query(`select take_seat('x')`)),
   ),
-  'the last digit of a bigint in a partition': two(async (who) => {
+  'a lost update changes only the last digit of a bigint in a partitioned table': two(async (who) => {
     const { rows } = await query('select cents from purse where id = 1')
     await query('update purse set cents = $1 where id = 1', [
       String(BigInt(rows[0].cents) + BigInt(who.length)),
     ])
   }),
-  'the last digit of a number in JSON': two(async (who) => {
+  'a lost update changes only the last digit of a number in JSON': two(async (who) => {
     const { rows } = await query(`select data->>'points' as points from purse where id = 1`)
     const next = BigInt(rows[0].points) + (who === 'ann' ? 1n : 2n)
     await query(`update purse set data = jsonb_build_object('points', $1::numeric) where id = 1`, [

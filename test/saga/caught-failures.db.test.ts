@@ -142,7 +142,9 @@ describe.each(stores)('ids and names on $name', ({ open }) => {
     const parent = saga('parent', (s) => s.child('c', child, undefined))
     await using _runner = await startRunner(store, [other, child, parent])
     await other.run(store, undefined, { id: 'p/c' })
-    await expect(parent.run(store, undefined, { id: 'p' })).rejects.toThrow('has the id of the child')
+    await expect(parent.run(store, undefined, { id: 'p' })).rejects.toThrow(
+      'already uses the id of this child saga',
+    )
   })
 
   it('nested calls and step names with a reserved suffix are rejected', async () => {

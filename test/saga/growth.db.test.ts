@@ -18,7 +18,7 @@ describe.each(stores)('costs on $name', ({ open }) => {
   it.each([
     ['nothing', 4, async () => {}],
     ['a sleep', 5, (s: SagaContext) => s.sleep('a while', 300)],
-    ['an await of the code', 5, () => new Promise((resolve) => setTimeout(resolve, 300))],
+    ['a plain await', 5, () => new Promise((resolve) => setTimeout(resolve, 300))],
   ])('three steps with %s between them need %i commits', async (_, commits, between) => {
     await using opened = await open()
     const { store } = opened

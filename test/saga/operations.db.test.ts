@@ -39,7 +39,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     const shown = await cli('show', 'retry')
     expect(shown.out).toContain('Step "ship" failed: the gate is closed')
     expect(shown.out).toMatch(
-      /✓ {2}hold[\s\S]*▲ {2}pay \(pivot\) → 7[\s\S]*· {2}ship: begun; .*; 2 failed attempts, the last: the gate is closed/,
+      /✓ {2}hold[\s\S]*▲ {2}pay \(pivot\) → 7[\s\S]*· {2}ship: started; .*; 2 failed attempts, the last: the gate is closed/,
     )
     expect((await cli('list', '--state', 'stuck', '--json')).json().sagas.length).toBe(3)
     // If one id is invalid, the command fails before it changes any of the other sagas.
@@ -137,7 +137,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     })
     for (const [code, text] of [
       [renamed, '- journal: step "one"\n+ code:    step "uno"'],
-      [otherInput, 'with an input of hash'],
+      [otherInput, 'with input hash'],
       [shorter, '- journal: step "one"\n+ code:    no such call'],
     ] as const) {
       expect((await checkUpgrade(store, [code])).problems).toEqual([
@@ -305,7 +305,7 @@ it.each([
     '2026-05-02T03:00:00.000Z',
   ],
   [
-    'months of seconds were missed',
+    'one tick per second was missed for months',
     '* * * * * *',
     '2026-01-01T00:00:00Z',
     '2026-05-02T03:00:05Z',

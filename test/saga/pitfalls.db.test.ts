@@ -45,7 +45,7 @@ describe.each(stores)('pitfalls on $name', ({ open }) => {
       await s.step('a', () => new Date(), { undo: ({ result }) => void undone.push(result) })
     })
     await using _runner = await startRunner(store, [bad])
-    await expect(bad.run(store, undefined)).rejects.toThrow('a Date has no JSON form')
+    await expect(bad.run(store, undefined)).rejects.toThrow('a Date cannot be encoded as JSON')
     expect(undone).toEqual([undefined])
   })
 

@@ -56,7 +56,7 @@ describe.each(stores)('replays on $name', ({ open }) => {
     expect(await pay.run(store, undefined)).toContain('no reply')
   })
 
-  it.each(['renames its branch', 'moves it out of its branch'])(
+  it.each(['renames the branch of the step', 'moves the step out of its branch'])(
     'does not repeat a step if a deploy %s',
     async (change) => {
       await using opened = await open()
@@ -65,7 +65,7 @@ describe.each(stores)('replays on $name', ({ open }) => {
       const charge = (s: SagaContext) => s.step('charge', () => ++charges)
       const before = saga('pay', (s) => s.all('all', { card: (b) => charge(b).then(() => b.receive('go')) }))
       const after = saga('pay', (s): Promise<unknown> => {
-        if (change === 'renames its branch') return s.all('all', { visa: charge })
+        if (change === 'renames the branch of the step') return s.all('all', { visa: charge })
         return s.all('all', { card: async () => {} }).then(() => charge(s))
       })
       const old = await startRunner(store, [before])

@@ -49,7 +49,7 @@ async function serve(busy: (answer: Parameters<RequestListener>[1]) => void) {
 describe.concurrent('Retry-After', () => {
   it.each([
     ['seconds', 503, () => '1'],
-    ['seconds, and the status of too many requests', 429, () => '1'],
+    ['seconds, with status 429', 429, () => '1'],
     ['an HTTP date', 503, (nowMs: number) => new Date(nowMs + 2_000).toUTCString()],
   ])('delays the retry of a step: %s', async (what, status, retryAfter) => {
     await using participant = await serve((answer) => {

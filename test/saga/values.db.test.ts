@@ -11,7 +11,7 @@ cyclic.self = cyclic
 /** Invalid values, each with a pattern for the expected error message. */
 const BAD: readonly (readonly [what: string, value: unknown, pattern: RegExp])[] = [
   ['a bigint', 1n, /bigint/],
-  ['a Date inside', { at: [new Date(0)] }, /\$\.at\[0\].*Date/],
+  ['a nested Date', { at: [new Date(0)] }, /\$\.at\[0\].*Date/],
   ['a circular object', cyclic, /itself|cycl/i],
   ['undefined inside', { a: undefined, b: [undefined] }, /undefined/],
   ['a function', { f: () => 1 }, /function/],
@@ -61,7 +61,7 @@ describe.each(stores)('values on $name', ({ open }) => {
       for (const where of ['own', 'other'] as const) {
         // Like JSON, the barrier omits undefined properties.
         if (what === 'undefined inside') continue
-        if (where === 'other' && what === 'a Date inside') continue
+        if (where === 'other' && what === 'a nested Date') continue
         const id = `${what} ${where}`
         await expect(job.run(store, [i, where], { id }), id).rejects.toThrow(pattern)
         expect([...(await effectsOf(store, id)), ...(await effectsOf(other, id))], id).toEqual([])

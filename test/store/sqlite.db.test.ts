@@ -394,7 +394,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     await late.close()
     writeFileSync(
       folder.file('text'),
-      'this is no database, only some text that is long enough to be looked at',
+      'this is not a database, only some text that is long enough for SQLite to read',
     )
     const text = make({ open: () => openSqlite(folder.file('text'), driver) as never })
     expect(await text.query('select * from item').catch((e) => e)).toMatchObject({

@@ -46,11 +46,11 @@ describe('the ETag handler', () => {
 
   it.each([
     ['none', undefined, 428],
-    ['a stale one', '"0"', 412],
-    ['a weak one', 'W/"1"', 200],
-    ['a compressed one', '"1-gzip"', 200],
-    ['a stale compressed one', 'W/"0-gzip"', 412],
-    ['a list with the right one', '"0", "1"', 200],
+    ['a stale tag', '"0"', 412],
+    ['a weak tag', 'W/"1"', 200],
+    ['a tag with a compression suffix', '"1-gzip"', 200],
+    ['a stale tag with a compression suffix', 'W/"0-gzip"', 412],
+    ['a list with the current tag', '"0", "1"', 200],
     ['any', '*', 200],
     ['nonsense', '1', 400],
   ])('If-Match: %s', async (_name, header, status) => {

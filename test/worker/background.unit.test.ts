@@ -98,7 +98,7 @@ describe('a background part', () => {
     expect(lines.map(([level, message]) => [level, message])).toEqual([
       ['info', 'the relay has started'],
       ['warn', 'could not read the outbox; retrying'],
-      ['info', 'can read the outbox again'],
+      ['info', 'recovered: now able to read the outbox'],
     ])
     await part.stop()
   })
@@ -124,7 +124,7 @@ describe('a background part', () => {
     ])
     partitions[2]?.succeeded()
     expect(part.health().state).toBe('working')
-    expect(lines.at(-1)?.slice(0, 2)).toEqual(['info', 'can read a partition again'])
+    expect(lines.at(-1)?.slice(0, 2)).toEqual(['info', 'recovered: now able to read a partition'])
     await part.stop()
   })
 

@@ -193,7 +193,7 @@ function jsonOf(invocation: Invocation, name: string): unknown {
   try {
     return JSON.parse(text)
   } catch {
-    throw usageError(`--${name} must be JSON, such as 0 or "none" with its quotes, got ${text}`)
+    throw usageError(`--${name} must be JSON, got ${text}; write a string as '"text"'`)
   }
 }
 

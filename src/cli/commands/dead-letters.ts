@@ -208,7 +208,9 @@ function printList(letters: readonly DeadLetter[], total: number, nowMs: number)
     `${l.retryRequested ? '(to be retried) ' : ''}${truncateToLine(l.reason, REASON_MAX)}`,
   ])
   const table = alignColumns([['id', 'source', 'topic', 'key', 'age', 'attempts', 'reason'], ...rows])
-  return total > letters.length ? [...table, '', `${letters.length} of ${total}: --limit shows more`] : table
+  return total > letters.length
+    ? [...table, '', `showing ${letters.length} of ${total}; raise --limit to see more`]
+    : table
 }
 
 function printDetails(letter: DeadLetter, nowMs: number): string[] {

@@ -45,7 +45,7 @@ export const huntCommand: Command = {
     allow: {
       type: 'string',
       value: 'HOST:PORT,…',
-      summary: 'outside servers that repeated requests may use',
+      summary: 'outside servers that the application may call during the search',
     },
     junit: { type: 'string', value: 'OUT', summary: 'write the results as JUnit XML' },
     store: {

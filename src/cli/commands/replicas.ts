@@ -113,7 +113,7 @@ function printReplicaStatus(status: ReplicaStatus): string[] {
       ? `${replica}: the age of reads is unknown until this replica has pulled from every peer`
       : `${replica}: reads are at most ${printAge(staleMs)} old`,
     `${records} records, ${tombstones} tombstones, ${conflicts} conflicts, ${outbox.backlog} changes to send (oldest ${printAge(outbox.oldestAgeMs)})`,
-    ...alignColumns([['peer', 'last contact', 'we had all its changes', 'it had all of ours'], ...rows]),
+    ...alignColumns([['peer', 'last contact', 'caught up with peer', 'peer caught up'], ...rows]),
   ]
 }
 

@@ -219,7 +219,7 @@ function table({ name, unlogged, autovacuumOff, missingRights }: TableFacts): Do
     findings.push(
       problem(
         `rights-${name}`,
-        `this role may not ${missing.join(', ')} on ${name}`,
+        `this role is not allowed to ${missing.join(', ')} on ${name}`,
         `grant ${missing.join(', ')} on ${name} to the role (see docs/reference/rights.md)`,
       ),
     )

@@ -15,5 +15,7 @@ export function printFigures({ byState, inFlight, stuck, oldestAgeMs, stepMs }: 
 
 /** Formats the median and 95th percentile of step durations. Returns '' if no step was measured. */
 export function printStepMs(stepMs: SagaCounts['stepMs']): string {
-  return stepMs === undefined ? '' : `, a step takes ${printAge(stepMs.p50)} (95 %: ${printAge(stepMs.p95)})`
+  return stepMs === undefined
+    ? ''
+    : `, a step takes ${printAge(stepMs.p50)} (95th percentile: ${printAge(stepMs.p95)})`
 }

@@ -65,7 +65,7 @@ function describeCall(row: CallRow): string {
     return `${name} failed, and may have had its effect: ${error}${failures}`
   if (kind === 'sleep') return `${name} until ${new Date(dueAtMs ?? 0).toISOString()}`
   if (outcome === 'done') return `${name}${value}${failures}`
-  return `${name}: begun${outcome === 'failed' ? '; an earlier attempt may have had its effect' : ''}${failures}`
+  return `${name}: started${outcome === 'failed' ? '; an earlier attempt may have had its effect' : ''}${failures}`
 }
 
 function recordedReason(error: object | undefined): string {

@@ -74,7 +74,7 @@ export function chooseAcyclic(problem: Alternatives): Choice {
       }
     } else if (!solver.decide()) return { kind: 'chosen', first: solver.solution() }
     if ((steps & 63) === 0 && problem.expired()) {
-      const reason = `time was up after ${conflicts} conflicts in the search for a version order`
+      const reason = `the time limit was reached after ${conflicts} conflicts in the search for a version order`
       return { kind: 'unknown', reason }
     }
   }

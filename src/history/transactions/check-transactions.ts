@@ -58,7 +58,7 @@ export function checkTransactions(
       `the first argument must be operations or a parsed history, got ${show(input)}`,
   )
   if (model === 'bank') {
-    if (!isOperations(input)) throw new TypeError('the bank model takes operations')
+    if (!isOperations(input)) throw new TypeError('the bank model takes operations, not a parsed history')
     const conserved = checkBank(input, options)
     const { level } = options
     return conserved.verdict !== 'valid' || level === undefined

@@ -38,7 +38,10 @@ const PAIRS_MAX = 3_000_000
 const CLOSURE_BYTES_MAX = 1 << 28
 /** To explain a failure, the search remembers at most this many pairs of versions whose order it inferred. */
 const PRUNED_KEPT_MAX = 50_000
-const TIME_UP = { kind: 'unknown', reason: 'time was up while inferring the version order' } as const
+const TIME_UP = {
+  kind: 'unknown',
+  reason: 'the time limit was reached while inferring the version order',
+} as const
 
 export function searchOrder(input: PolygraphInput): OrderSearchResult {
   return new OrderSearch(input).run()

@@ -33,7 +33,7 @@ export function checkSets(h: TransactionHistory, options: IsolationOptions): Tra
   for (let t = 0; t < h.transactions; t++) {
     if (h.status[t] !== OK) continue
     if ((t & 255) === 0 && options.expired?.() === true)
-      return unknown('time was up while comparing reads with additions')
+      return unknown('the time limit was reached while comparing reads with additions')
     for (let op = h.first[t]!; op < h.first[t + 1]!; op++) if (h.kind[op] === READ_LIST) sets.addRead(t, op)
   }
 

@@ -159,7 +159,7 @@ export class BranchPosition {
     const { row } = call
     if (row === undefined || row.inputHash === hash) return true
     const describe = (given: string | null): string =>
-      `${call.kind} "${call.step}" with an input of hash ${given ?? 'none'}`
+      `${call.kind} "${call.step}" with input hash ${given ?? 'none'}`
     this.#changed(call, describe(row.inputHash), describe(hash))
     return false
   }

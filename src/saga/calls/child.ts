@@ -84,7 +84,7 @@ async function awaitEnd(branch: BranchPosition, childId: string, row: CallRow): 
     if (end === 'taken') {
       const error = new HoldfastError('SAGA_ID_TAKEN', {
         sagaId: childId,
-        reason: 'another saga has the id of the child',
+        reason: 'another saga already uses the id of this child saga',
       })
       return run.put(settledAs(branch, row, 'refused', error))
     }

@@ -31,7 +31,7 @@ const unprepared: ErrorFactory = (cause) =>
     'STATEMENT_FAILED',
     {
       sqlState: cause.code,
-      hint: 'a proxy does not keep prepared statements; use postgres(pool, { prepare: false })',
+      hint: 'the connection proxy does not keep prepared statements; use postgres(pool, { prepare: false })',
     },
     { cause },
   )
@@ -54,7 +54,7 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
   '57P02': unavailable('crashed and is restarting'),
   '57P03': unavailable('is starting up and does not accept connections yet'),
   '57P05': unavailable('ended the connection: idle for too long'),
-  '53300': unavailable('has no connection left; lower the size of the pools, or raise max_connections'),
+  '53300': unavailable('has no free connections; lower the size of the pools, or raise max_connections'),
   '53100': unavailable('ran out of disk space'),
   '53200': unavailable('ran out of memory'),
   '53': unavailable('ran out of disk, memory or another resource'),
@@ -63,7 +63,7 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
   '08P01': (error, phase) => unavailable(`or its proxy refused the request: ${error.message}`)(error, phase),
   '08': unavailable('lost the connection'),
   '28': unavailable('refused the login; check user, password and pg_hba.conf'),
-  '3D000': unavailable('has no database of that name'),
+  '3D000': unavailable('does not have the requested database'),
   '23505': constraint('unique'),
   '23503': constraint('foreign-key'),
   '23514': constraint('check'),

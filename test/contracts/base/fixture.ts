@@ -4,7 +4,7 @@ import { type Store, sql } from '../../../src/store/index.ts'
 
 export interface BaseUnderTest {
   readonly store: Store
-  /** A second store on the same database, with connections of its own. */
+  /** A second store on the same database, with separate connections. */
   readonly other: Store
   /** Opens another store on the same database, with this local clock. */
   withClock(clock: Clock): Store

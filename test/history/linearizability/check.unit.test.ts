@@ -136,8 +136,13 @@ const table: readonly Row[] = [
     '0>push:1 0= 0>push:2 0= 1>pop 1=2 1>pop 1=1 1>pop 1=null',
   ],
   ['an element disappears', 'set', 'invalid', '0>add:1 0= 1>read 1=[]'],
-  ['two reads see half each', 'set', 'invalid', '0>add:1 1>add:2 2>read 3>read 2=[1] 3=[2] 0= 1='],
-  ['removed and then seen', 'set', 'invalid', '0>add:1 0= 0>remove:1 0= 1>contains:1 1=true'],
+  [
+    'each of two reads sees only the element that the other misses',
+    'set',
+    'invalid',
+    '0>add:1 1>add:2 2>read 3>read 2=[1] 3=[2] 0= 1=',
+  ],
+  ['an element is seen after its removal', 'set', 'invalid', '0>add:1 0= 0>remove:1 0= 1>contains:1 1=true'],
   ['an increment is lost', 'counter', 'invalid', '0>increment 0= 1>increment 1= 2>read 2=1'],
   [
     'a counter beyond 2^53',
@@ -147,7 +152,7 @@ const table: readonly Row[] = [
   ],
   ['two holders', 'lock', 'invalid', '0>acquire 0= 1>acquire 1='],
   ['another process releases the lock', 'lock', 'invalid', '0>acquire 0= 1>release 1='],
-  ['released and acquired', 'lock', 'valid', '0>acquire 0= 0>release 1>acquire 1= 0='],
+  ['an acquire overlaps with the release', 'lock', 'valid', '0>acquire 0= 0>release 1>acquire 1= 0='],
   ['anyone may release a mutex', 'mutex', 'valid', '0>acquire 0= 1>release 1= 2>acquire 2='],
   ['a mutex is held twice', 'mutex', 'invalid', '0>acquire 0= 1>acquire 1='],
   ['a free mutex is released', 'mutex', 'invalid', '0>acquire 0= 0>release 0= 1>release 1='],
@@ -236,8 +241,12 @@ it.each([
   ['a value that nobody pushed', '0>pop 0=99', 'nobody pushed'],
   ['a value before its push', '0>pop 0=1 0>push:1 0=', 'before that value was pushed'],
   ['a value twice', '0>push:1 0= 0>pop 0=1 0>pop 0=1', 'popped twice'],
-  ['"empty" with a value inside', '0>push:1 0= 0>pop 0=null', 'was on the stack during the whole operation'],
-  ['a value from below another', '0>push:1 0= 0>push:2 0= 0>pop 0=1 0>pop 0=2', 'was still above it'],
+  [
+    '"empty" although it contained a value',
+    '0>push:1 0= 0>pop 0=null',
+    'was on the stack during the whole operation',
+  ],
+  ['a value that was not on top', '0>push:1 0= 0>push:2 0= 0>pop 0=1 0>pop 0=2', 'was still above it'],
 ])('finds without a full search that a stack returned %s', (_, what, message) => {
   const operations = pairOperations(history(`${many} ${manyEnded} ${what}`))
   const { verdict, anomalies } = checkLinearizable(operations, { model: 'stack', configurationsMax: 1_000 })

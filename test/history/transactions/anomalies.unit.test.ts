@@ -99,7 +99,7 @@ describe('insufficient information', () => {
     expect(checkIsolationLevel(history(lines), { level: 'serializable', expired: () => true })).toMatchObject(
       {
         verdict: 'unknown',
-        reason: expect.stringContaining('time was up'),
+        reason: expect.stringContaining('the time limit was reached'),
       },
     )
   })

@@ -37,7 +37,7 @@ describe('withdraw', () => {
     expect(finding?.remedy).toContain('BEGIN IMMEDIATE')
   })
 
-  it.each(['immediate', 'one statement', 'deferred', 'ids and pauses', 'an await that nothing sees'])(
+  it.each(['immediate', 'one statement', 'deferred', 'ids and pauses', 'an untracked await'])(
     '"%s" is clean in every schedule',
     (name) => {
       expect(reports.get(name)).toMatchObject({ ok: true, coverage: { exhaustive: true } })

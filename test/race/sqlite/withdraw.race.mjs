@@ -69,7 +69,7 @@ const all = [
     void Promise.reject(new Error(`gone: ${amount}`))
     return inTransaction('begin immediate', () => withdraw('acct', 1))
   }),
-  two('an await that nothing sees', async (amount) => {
+  two('an untracked await', async (amount) => {
     db.exec('begin immediate')
     await unseen()
     withdraw('acct', amount / 10)

@@ -10,7 +10,7 @@ from .errors import HoldfastError
 _MESSAGES = {
     "SERIALIZATION_FAILURE": "a concurrent transaction changed the same data; retry the transaction",
     "DEADLOCK": "deadlock with another transaction; retry the transaction",
-    "STORE_BUSY": "another transaction holds the SQLite file",
+    "STORE_BUSY": "another transaction has locked the SQLite file",
     "LOCK_TIMEOUT": "a lock was not granted within the lock timeout of the server",
     "TRANSACTION_TIMEOUT": "the database cancelled the statement because it exceeded a server timeout",
     "TRANSACTION_ABORTED": "an earlier statement failed and its error was caught; roll back",

@@ -46,7 +46,7 @@ def _issues(value: object, path: str) -> Iterator[tuple[str, str]]:
             yield path, "JavaScript rounds integers beyond 2^53 - 1; send it as a string"
     elif isinstance(value, float):
         if not math.isfinite(value):
-            yield path, f"{value} has no JSON form"
+            yield path, f"{value} cannot be encoded as JSON"
     elif isinstance(value, (list, tuple)):
         for index, item in enumerate(value):
             yield from _issues(item, f"{path}[{index}]")
@@ -60,4 +60,4 @@ def _issues(value: object, path: str) -> Iterator[tuple[str, str]]:
             yield from _issues(name, member_path)
             yield from _issues(member, member_path)
     elif value is not None:
-        yield path, f"an instance of {type(value).__name__} has no JSON form; convert it first"
+        yield path, f"an instance of {type(value).__name__} cannot be encoded as JSON; convert it first"

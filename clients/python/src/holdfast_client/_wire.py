@@ -69,7 +69,7 @@ class Memory:
 
     def read(self, size: int) -> bytes:
         if not 0 <= size <= len(self._frame) - self.offset:
-            raise ValueError("a length exceeds the frame")
+            raise ValueError("a length field is larger than the rest of the frame")
         if self.reads_left <= 0:
             raise ValueError("the message has too many values")
         self.reads_left -= 1

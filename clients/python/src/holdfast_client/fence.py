@@ -36,10 +36,11 @@ def check_fence(
     if accepted.changed == 1:
         return
     [(current,)] = db.run(f"select token from {table} where resource = ?", resource).rows
-    reason = "belongs to another holder" if current == token else f"is stale; {current} has been accepted"
+    stale = f"is stale, because the resource has accepted the newer token {current}"
+    reason = "belongs to another holder" if current == token else stale
     raise HoldfastError(
         "STALE_FENCE",
         f'fencing token {token} of "{resource}" {reason}'
-        ' (if new holders are refused too, see "holdfast fences reset")',
+        ' (if new lock holders also get this error, see "holdfast fences reset")',
         details={"resource": resource, "presented": token, "current": current},
     )

@@ -212,7 +212,7 @@ class Participant:
         [(current,)] = db.run(text, self._scope, call.saga).rows
         return HoldfastError(
             "STALE_EPOCH",
-            f"{_name_of(call)}: epoch {call.epoch} is stale, the current one is {current}",
+            f"{_name_of(call)}: epoch {call.epoch} is stale, because the current epoch is {current}",
             details={"subject": _name_of(call), "presented": call.epoch, "current": current},
         )
 

@@ -115,9 +115,9 @@ function parseBincode(bytes: Uint8Array): TransactionHistory {
         const write = flag('the kind of an event')
         const key = readUint64('a variable')
         const value = readUint64('a value')
-        if (flag('the success of an event')) events.push({ write, key, value })
+        if (flag('the success flag of an event')) events.push({ write, key, value })
       }
-      session.push({ events, committed: flag('the success of a transaction'), at: ++number })
+      session.push({ events, committed: flag('the success flag of a transaction'), at: ++number })
     }
     sessions.push(session)
   }
