@@ -1,0 +1,29 @@
+/** A row count. If `isCapped` is true, the real number may be higher, and the studio shows "10,000+". */
+export interface Count {
+  readonly value: number
+  readonly isCapped: boolean
+}
+
+export interface Paging {
+  /** The `next` value of the previous page. */
+  readonly after?: string
+  /** The page size. Default 50, at most 200. */
+  readonly limit?: number
+}
+
+export interface Page<Item> {
+  readonly items: readonly Item[]
+  readonly next: string | null
+  /** The number of matches on all pages together. */
+  readonly total: Count
+  /** A notice for the operator if only some rows were searched, otherwise null. */
+  readonly note: string | null
+  readonly nowMs: number
+}
+
+export interface Groups<Group> {
+  readonly groups: readonly Group[]
+  /** True if some groups were omitted. */
+  readonly hasMore: boolean
+  readonly total: Count
+}

@@ -1,0 +1,38 @@
+export interface LocksAndLeases {
+  /** The held locks, longest held first. */
+  readonly locks: readonly HeldLockView[] | null
+  /** Leases that have not expired. */
+  readonly leases: readonly LeaseView[] | null
+  /** True if either list was truncated to 1,000 entries. */
+  readonly hasMore: boolean
+}
+
+/** Selects lock holders. Without `name`, at most 10,000 held locks are searched. */
+export interface LockFilter {
+  readonly name?: string
+  readonly holder?: string
+  /** A case-sensitive substring of the lock name or the holder. */
+  readonly search?: string
+}
+
+export interface HeldLockView {
+  readonly name: string
+  readonly holders: readonly LockEntryView[]
+  readonly waiters: readonly LockEntryView[]
+}
+
+export interface LockEntryView {
+  readonly holder: string
+  readonly mode: 'exclusive' | 'shared' | 'semaphore'
+  readonly token: string
+  readonly ageMs: number | null
+  readonly leftMs: number | null
+}
+
+export interface LeaseView {
+  readonly scope: string
+  readonly name: string
+  readonly owner: string
+  readonly epoch: string
+  readonly leftMs: number
+}

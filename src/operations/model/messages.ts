@@ -1,0 +1,82 @@
+import type { Content } from './content.ts'
+import type { Count, Paging } from './lists.ts'
+
+export interface DeliveryOverview {
+  readonly outboxes: readonly OutboxView[] | null
+  readonly queueGroups: readonly QueueGroupView[] | null
+  readonly parked: readonly ParkedView[] | null
+  readonly nowMs: number
+}
+
+export interface OutboxView {
+  readonly name: string
+  readonly ready: Count
+  /** Messages that the broker refused, and later messages with the same key. */
+  readonly blocked: Count
+  /** The number of messages that the broker refused, without the messages that only wait behind them. */
+  readonly failing: number
+  readonly delayed: Count
+  /** The lag: the age of the oldest ready or blocked message. */
+  readonly oldestAgeMs: number
+}
+
+interface QueueGroupView {
+  readonly topic: string
+  readonly group: string
+  readonly backlog: number
+  readonly oldestAgeMs: number
+}
+
+export interface ParkedView {
+  /** The consumer group, as `inbox/<group>`. */
+  readonly source: string
+  readonly topic: string
+  readonly messages: Count
+  readonly oldestAgeMs: number
+}
+
+/**
+ * The reason why a message waits:
+ * - `ready`: it is in an outbox and waits for the relay.
+ * - `blocked`: the broker refused this message, or an earlier one with the same key.
+ * - `delayed`: it was published with a delay.
+ * - `queued`: it is in the store queue and waits for a consumer group.
+ * - `parked`: a consumer failed on this message, or on an earlier one with the same key.
+ */
+export type MessageState = 'ready' | 'blocked' | 'delayed' | 'queued' | 'parked'
+
+/** Selects waiting messages, oldest first. Covers only about 10,000 messages: see messages.ts. */
+export interface MessageQuery extends Paging {
+  readonly filter: {
+    readonly state: MessageState
+    readonly source?: string
+    readonly topic?: string
+    readonly key?: string
+    /** A substring of the message id, key, error or payload. */
+    readonly search?: string
+  }
+}
+
+export interface WaitingMessage {
+  /** An opaque id to pass to `Operations.message`. */
+  readonly id: string
+  readonly state: MessageState
+  /** `outbox/<name>` or `inbox/<group>`. */
+  readonly source: string
+  readonly topic: string
+  readonly key: string | null
+  readonly messageId: string
+  readonly sinceMs: number
+  /** The time of the next attempt, or the end of the delay. */
+  readonly dueAtMs: number | null
+  /** The number of failed attempts. */
+  readonly attempts: number
+  readonly error: string | null
+  /** One sentence that explains why the message waits. */
+  readonly why: string
+}
+
+export interface MessageDetails extends WaitingMessage {
+  readonly payload: Content
+  readonly headers: Content
+}

@@ -1,0 +1,53 @@
+import type { Letter, LetterGroup } from './dead-letters.ts'
+import type { Count, Groups } from './lists.ts'
+import type { HeldLockView } from './locks.ts'
+import type { DeliveryOverview, WaitingMessage } from './messages.ts'
+import type { SagaGroup, SagaSummary } from './sagas.ts'
+
+export interface Now extends DeliveryOverview {
+  readonly deadLetters: Groups<LetterGroup> | null
+  /** The counts of the sagas that have not ended. */
+  readonly sagas: Groups<SagaGroup> | null
+  /** The five locks that have been held longest. */
+  readonly locks: readonly HeldLockView[] | null
+  readonly twoPhase: {
+    /** The number of commit or abort decisions that at least one participant has not applied yet. */
+    readonly open: number
+    /** The number of prepared transactions in this database. */
+    readonly prepared: number
+    readonly oldestAgeMs: number
+  } | null
+  /** The number of conflicts between replicas in the last 24 hours. */
+  readonly conflicts: Count | null
+  readonly warnings: readonly Warning[]
+}
+
+/** Reports work that no process handles or, if `kind` is `unreadable`, tables that could not be read. */
+export interface Warning {
+  readonly kind:
+    | 'outbox'
+    | 'group'
+    | 'parked'
+    | 'topic'
+    | 'empty-topic'
+    | 'retry'
+    | 'two-phase'
+    | 'saga'
+    | 'unreadable'
+  /** A `note` describes a situation that may be intended. */
+  readonly level: 'note' | 'warning'
+  readonly subject: string
+  readonly found: string
+  readonly advice: string
+}
+
+/** Search results, at most 20 of each kind. Exact matches come before substring matches. */
+export interface FoundItems {
+  readonly sagas: readonly SagaSummary[]
+  readonly deadLetters: readonly Letter[]
+  readonly messages: readonly WaitingMessage[]
+  readonly locks: readonly HeldLockView[]
+  /** Messages for the operator that explain why the results may be incomplete. */
+  readonly notes: readonly string[]
+  readonly nowMs: number
+}

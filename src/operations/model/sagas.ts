@@ -1,0 +1,109 @@
+import type { SagaAction } from './actions.ts'
+import type { Content } from './content.ts'
+import type { Count } from './lists.ts'
+
+export type SagaStateName = 'running' | 'undoing' | 'stuck' | 'completed' | 'failed' | 'cancelled'
+
+/**
+ * The event for which an unfinished saga waits. The less obvious values are:
+ * - `operator`: the saga is stuck.
+ * - `retry`: a call has failed and will be retried.
+ * - `reply`: the saga has sent a message and waits for the reply.
+ * - `queue`: a concurrency or rate limit delays the saga.
+ * - `runner`: the saga is due, but no runner has loaded it.
+ * - `step`: a runner is executing the saga.
+ */
+export type SagaWait =
+  | 'operator'
+  | 'retry'
+  | 'timer'
+  | 'signal'
+  | 'reply'
+  | 'child'
+  | 'queue'
+  | 'runner'
+  | 'step'
+
+export interface SagaSelection {
+  readonly ids?: readonly string[]
+  readonly name?: string
+  readonly state?: SagaStateName
+  readonly waitsFor?: SagaWait
+  readonly olderThanMs?: number
+  /**
+   * A substring of the id, reason or input. Only the newest 10,000 rows that match the other fields are
+   * searched.
+   */
+  readonly search?: string
+}
+
+export interface SagaGroup {
+  readonly name: string
+  readonly state: SagaStateName
+  /** The event that these sagas wait for, or null if they have ended. */
+  readonly waitsFor: SagaWait | null
+  readonly count: Count
+  readonly oldestAgeMs: number
+}
+
+export interface SagaSummary {
+  readonly id: string
+  readonly name: string
+  readonly state: SagaStateName
+  readonly waitsFor: SagaWait | null
+  /** One sentence that explains the state of the saga. */
+  readonly why: string
+  readonly startedAtMs: number
+  readonly endedAtMs: number | null
+  readonly dueAtMs: number | null
+  readonly parentId: string | null
+  readonly cancelRequested: boolean
+}
+
+export interface SagaStory extends SagaSummary {
+  /** The actions that an operator can take in the saga's current state, most useful first. */
+  readonly actions: readonly SagaAction[]
+  /** The names of the signals for which the saga waits. */
+  readonly awaitedSignals: readonly string[]
+  readonly input: Content | null
+  readonly output: Content | null
+  /** The saga's last 500 calls (steps, sleeps and so on), oldest first. */
+  readonly timeline: readonly TimelineEntry[]
+  readonly hasEarlierCalls: boolean
+  /** The last 100 signals sent to the saga. */
+  readonly signals: readonly {
+    readonly name: string
+    readonly sentAtMs: number
+    readonly received: boolean
+    readonly payload: Content | null
+  }[]
+  readonly nowMs: number
+}
+
+export interface TimelineEntry {
+  /**
+   * The step's name, prefixed by the names of its enclosing branches, as in `book/flight/reserve`. Empty if
+   * `kind` is `compensate` or `confirm`.
+   */
+  readonly step: string
+  /**
+   * The kind of call, such as `step`, `transaction`, `sleep`, `receive`, `child`, `pivot` or `compensate`.
+   */
+  readonly kind: string
+  /**
+   * `failing`: the call or its undo is being retried, or is stuck.
+   * `refused`: the call failed without an effect.
+   * `failed`: the call failed, but may have taken effect.
+   */
+  readonly status: 'begun' | 'failing' | 'done' | 'refused' | 'failed' | 'compensated' | 'confirmed'
+  /** The number of failed attempts. */
+  readonly attempts: number
+  readonly error: string | null
+  readonly beganAtMs: number
+  readonly settledAtMs: number | null
+  /** When the call was compensated or confirmed. */
+  readonly finishedAtMs: number | null
+  readonly dueAtMs: number | null
+  readonly childId: string | null
+  readonly result: Content | null
+}
