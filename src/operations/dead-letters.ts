@@ -106,7 +106,7 @@ export async function scanLetters(
   }
 }
 
-function toLetter(row: SummaryRow): Letter {
+export function toLetter(row: SummaryRow): Letter {
   return { ...toSummary(row), cause: row.cause }
 }
 

@@ -1,11 +1,12 @@
 import { readReason } from '../saga/queries.ts'
-import { type CallRow, parseIdentity, STAGE } from '../saga/rows.ts'
+import { type CallRow, parseIdentity, STAGE, sagaIdentity } from '../saga/rows.ts'
 import type { CompensationCause, StuckReason } from '../saga/saga-run.ts'
 import { readReceived } from '../saga/signals.ts'
 import { sql } from '../store/index.ts'
 import { limited, toContent } from './content.ts'
 import type { ContentOrigin, SagaAction, SagaStory, SagaSummary, TimelineEntry } from './model.ts'
-import { type BoundedReader, numberOrNull } from './reader.ts'
+import { type BoundedReader, type Context, numberOrNull } from './reader.ts'
+import { type AwaitedReply, findSagaLetters } from './saga-letters.ts'
 import { summarizeSagas } from './sagas.ts'
 
 const CALLS_MAX = 500
@@ -25,7 +26,19 @@ interface Call
     >,
     Record<'due_at_ms' | 'began_at_ms' | 'settled_at_ms' | 'finished_at_ms', unknown> {}
 
-export async function readSagaStory(reader: BoundedReader, id: string): Promise<SagaStory | null> {
+export async function readSagaStory({ read }: Context, id: string): Promise<SagaStory | null> {
+  const found = await read('saga', (reader) => readJournal(reader, id))
+  if (found === null) return null
+  const { awaitedReplies, ...story } = found
+  if (awaitedReplies.length === 0) return { ...story, deadLetters: [] }
+  const letters = await read('dead-letter', (reader) => findSagaLetters(reader, id, awaitedReplies))
+  return { ...story, deadLetters: letters ?? [] }
+}
+
+async function readJournal(
+  reader: BoundedReader,
+  id: string,
+): Promise<(Omit<SagaStory, 'deadLetters'> & { awaitedReplies: AwaitedReply[] }) | null> {
   const [summary] = await summarizeSagas(reader, [id])
   const [row] = await readStoryRows(reader, id)
   if (summary === undefined || row === undefined) return null
@@ -41,8 +54,11 @@ export async function readSagaStory(reader: BoundedReader, id: string): Promise<
   const awaitedSignals = [...waits.matchAll(/signal "(.*?)"(?:, |$)/g)].map(([, name = '']) => name)
   return {
     ...summary,
-    actions: actionsOf(summary, row, stuck),
+    actions: actionsOf(summary, row, stuck, awaitedSignals),
     awaitedSignals,
+    awaitedReplies: (summary.state === 'running' ? calls : [])
+      .filter(({ kind, stage }) => kind === 'message' && Number(stage) === STAGE.begun)
+      .map(({ step, caller }) => ({ step, caller: caller ?? sagaIdentity(id, Number(row.incarnation)) })),
     input: content('input', row.input),
     output: content('output', row.output),
     timeline: calls
@@ -78,15 +94,17 @@ export async function readSagaStory(reader: BoundedReader, id: string): Promise<
 }
 
 function actionsOf(
-  { state, cancelRequested }: SagaSummary,
+  { state, waitsFor, cancelRequested }: SagaSummary,
   row: StoryRow,
   stuck: Partial<StuckReason>,
+  awaitedSignals: readonly string[],
 ): SagaAction[] {
   const applies: Record<SagaAction, boolean> = {
     'sagas.retry': state === 'stuck',
     'sagas.skip': stuck.position !== undefined,
     'sagas.compensate': state === 'stuck' && Number(row.compensations) === 0,
-    'sagas.signal': state === 'running',
+    // A signal cannot replace a reply, but a parallel branch may wait for a signal.
+    'sagas.signal': state === 'running' && (waitsFor !== 'reply' || awaitedSignals.length > 0),
     'sagas.cancel': state === 'running' && !cancelRequested && Number(row.pivots) === 0,
     'sagas.purge': state === 'completed' || state === 'failed' || state === 'cancelled',
   }

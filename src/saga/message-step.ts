@@ -45,6 +45,11 @@ export function stepMessage(
   }
 }
 
+/** Returns the key of a saga's commands, unless a step sets its own, and the keys of the replies. */
+export function sagaMessageKeys(sagaId: string, callers: readonly string[]): string[] {
+  return [...new Set([sagaId, ...callers])].map(shortened)
+}
+
 const NAME_MAX = 200
 
 /** Truncates a name to a length that brokers accept. A hash suffix keeps truncated names distinct. */

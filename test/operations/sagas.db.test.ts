@@ -1,12 +1,14 @@
+import { createInbox } from 'holdfast/inbox'
 import { createOutbox } from 'holdfast/outbox'
-import { deliverReply, saga, sagaOperations } from 'holdfast/saga'
+import { deliverReply, replyToSaga, saga, sagaOperations } from 'holdfast/saga'
+import { storeQueue } from 'holdfast/store-queue'
 import { describe, expect, it } from 'vitest'
 import { actOnAll } from '../../src/operations/actions.ts'
 import { createOperations } from '../../src/operations/index.ts'
 import { startRunner } from '../saga/stores.ts'
 import { freshStore, storeKinds } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
-import { ANN, exactly, finish, hideCard, run } from './scene.ts'
+import { ANN, exactly, finish, hideCard, putLetter, run } from './scene.ts'
 
 const HOUR_MS = 3_600_000
 const SECRET = { card: 'secret' }
@@ -94,6 +96,50 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     await handle.result()
     for (const shown of [await operations.saga('o'), await sagaOperations(store).show('o')])
       expect(shown?.signals.map(({ received }) => received)).toEqual([false, true, true])
+  })
+
+  it.each(['o', 'o'.repeat(200)])('report the dead command or reply of a waiting step (%#)', async (id) => {
+    await using opened = await freshStore(kind)
+    const { store } = opened
+    const operations = createOperations(store)
+    const outbox = createOutbox(store)
+    const inbox = createInbox(store)
+    const order = saga('order', async (s) => {
+      await s.message('notify', { outbox, topic: 'answers', payload: 1 })
+      await s.message('cook', { outbox, topic: 'dishes', payload: 1, reply: {} })
+    })
+    const broken = new Set(['dishes', 'answers'])
+    await using broker = storeQueue(store)
+    const options = { broker, group: 'shop', retry: { attemptsMax: 1 }, log: { warn() {}, error() {} } }
+    await using _kitchen = inbox.consumer({
+      ...options,
+      topic: 'dishes',
+      handler: (tx, message) =>
+        broken.has('dishes') ? fail() : replyToSaga(tx, outbox, message, { topic: 'answers', payload: 1 }),
+    })
+    await using _answers = inbox.consumer({
+      ...options,
+      topic: 'answers',
+      handler: (tx, message) => (broken.has('answers') ? fail() : deliverReply(tx, message)),
+    })
+    await using _relay = outbox.relay({ broker })
+    await using _runner = await startRunner(store, [order], { parkAfterMs: 50 })
+    const handle = await order.start(store, undefined, { id })
+    // This dead letter and that of "notify" have the saga's key, but the saga does not wait for them.
+    await putLetter(store, id)
+    await until(async () => (await operations.deadLetters())?.total.value === 3)
+    for (const [role, topic] of [
+      ['command', 'dishes'],
+      ['reply', 'answers'],
+    ] as const) {
+      await expect
+        .poll(() => operations.saga(id), { timeout: 20_000 })
+        .toMatchObject({ deadLetters: [{ role, topic, step: 'cook' }], actions: ['sagas.cancel'] })
+      broken.delete(topic)
+      await run(operations, { action: 'dead-letters.retry', filter: { topic } })
+    }
+    await handle.result()
+    expect((await operations.saga(id))?.deadLetters).toEqual([])
   })
 
   it('search the message of an error, but not its other JSON fields', async () => {

@@ -270,8 +270,16 @@ describe('actions', () => {
 
   it('retries the dead letter for which an order waits', async () => {
     const [id] = night.orders.withoutCourier
+    await open('sagas?waitsFor=reply')
+    await button('Cancel').waitFor()
+    expect(await button('Signal').count()).toBe(0)
     await findOrder(id)
-    await see('It waits for the reply to "courier"')
+    await page.getByRole('heading', { name: 'The command of step "courier" is a dead letter' }).waitFor()
+    await see('Blocked by a dead letter')
+    expect(await button('Signal').count()).toBe(0)
+    await follow('Show the dead letter')
+    await see('All with this reason')
+    await page.goBack()
     await button('Retry the message').click()
     await confirm('Retry 1 dead letter')
     await expectOrder(id, 'delivered')

@@ -1,5 +1,6 @@
 import type { SagaAction } from './actions.ts'
 import type { Content } from './content.ts'
+import type { Letter } from './dead-letters.ts'
 import type { Count } from './lists.ts'
 
 export type SagaStateName = 'running' | 'undoing' | 'stuck' | 'completed' | 'failed' | 'cancelled'
@@ -65,6 +66,8 @@ export interface SagaStory extends SagaSummary {
   readonly actions: readonly SagaAction[]
   /** The names of the signals for which the saga waits. */
   readonly awaitedSignals: readonly string[]
+  /** The commands and replies of waiting steps that are dead letters in this store. */
+  readonly deadLetters: readonly SagaLetter[]
   readonly input: Content | null
   readonly output: Content | null
   /** The saga's last 500 calls (steps, sleeps and so on), oldest first. */
@@ -78,6 +81,11 @@ export interface SagaStory extends SagaSummary {
     readonly payload: Content | null
   }[]
   readonly nowMs: number
+}
+
+export interface SagaLetter extends Letter {
+  readonly step: string
+  readonly role: 'command' | 'reply'
 }
 
 export interface TimelineEntry {

@@ -1,7 +1,7 @@
-import type { SagaStory } from '../../../operations/model.ts'
+import type { SagaLetter, SagaStory } from '../../../operations/model.ts'
 import { ActionButton, Remedies } from '../actions/actions.tsx'
 import { formatError } from '../format.ts'
-import { Breadcrumb, Facts, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
+import { Breadcrumb, Facts, Headline, Panel, Payload, Time, type Tone } from '../parts/basics.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
 import { href } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
@@ -29,13 +29,12 @@ export function SagaScreen({ id }: { id: string }) {
 }
 
 function Story({ saga }: { saga: SagaStory }) {
-  const { id, waitsFor, parentId, actions } = saga
-  const { title, tone } = statusOf(saga)
+  const { id, waitsFor, parentId, actions, deadLetters } = saga
   // Hide replies here, because the timeline already shows them as the results of their calls.
   const signals = saga.signals.filter(({ name }) => !name.startsWith('reply:'))
   return (
     <>
-      <Headline tone={tone} state={title} reason={saga.why}>
+      <Headline {...headlineOf(saga)}>
         <Facts
           facts={{
             Saga: saga.name,
@@ -53,7 +52,10 @@ function Story({ saga }: { saga: SagaStory }) {
           The saga retries by itself, and continues when the call succeeds. Check the service that it calls.
         </p>
       )}
-      {waitsFor === 'reply' && <MissingReply id={id} />}
+      {deadLetters.map((letter) => (
+        <FailedMessage key={letter.id} letter={letter} />
+      ))}
+      {waitsFor === 'reply' && deadLetters.length === 0 && <MissingReply id={id} />}
       {actions.length > 0 && (
         <Panel title="Actions">
           <Remedies id={id} actions={actions} signalName={saga.awaitedSignals[0]} />
@@ -89,6 +91,41 @@ function Story({ saga }: { saga: SagaStory }) {
   )
 }
 
+function headlineOf(saga: SagaStory): { tone: Tone; state: string; reason: string } {
+  const { title, tone } = statusOf(saga)
+  const letter = saga.deadLetters.find(({ retryRequested }) => !retryRequested)
+  if (letter === undefined) return { tone, state: title, reason: saga.why }
+  return {
+    tone: 'bad',
+    state: 'Blocked by a dead letter',
+    reason: `The ${letter.role} of step "${letter.step}" is a dead letter: ${formatError(letter.reason)}`,
+  }
+}
+
+function FailedMessage({ letter }: { letter: SagaLetter }) {
+  const { id, role, step, topic, source, retryRequested } = letter
+  return (
+    <div class={`notice ${retryRequested ? 'busy' : 'bad'}`}>
+      <p>
+        <b>
+          The {role} of “{step}” failed in {source}, on the topic “{topic}”.
+        </b>
+        <small>
+          {retryRequested
+            ? 'A retry is requested for the next poll.'
+            : 'Fix the cause, then retry the message.'}{' '}
+          <a href={href('dead-letters', { id })}>Show the dead letter</a>
+        </small>
+      </p>
+      {!retryRequested && (
+        <ActionButton isPrimary action="dead-letters.retry" filter={{ ids: [id] }}>
+          Retry the message
+        </ActionButton>
+      )}
+    </div>
+  )
+}
+
 /** Shows failed and waiting messages that mention the saga. They usually explain why a reply is missing. */
 function MissingReply({ id }: { id: string }) {
   const read = useRead('find', id, SEARCH_POLL_MS)
@@ -96,26 +133,6 @@ function MissingReply({ id }: { id: string }) {
     <Loaded read={read}>
       {({ deadLetters, messages }) => (
         <>
-          {deadLetters
-            .filter(({ key }) => key === id)
-            .map((letter) => (
-              <div key={letter.id} class={`notice ${letter.retryRequested ? 'busy' : 'bad'}`}>
-                <p>
-                  <b>A message of this saga on “{letter.topic}” has failed:</b> {formatError(letter.reason)}
-                  <small>
-                    {letter.retryRequested
-                      ? 'Its consumer retries it at the next poll.'
-                      : 'It is a dead letter, and is not handled until you retry it.'}{' '}
-                    <a href={href('dead-letters', { id: letter.id })}>Show the message</a>
-                  </small>
-                </p>
-                {!letter.retryRequested && (
-                  <ActionButton isPrimary action="dead-letters.retry" filter={{ ids: [letter.id] }}>
-                    Retry the message
-                  </ActionButton>
-                )}
-              </div>
-            ))}
           {messages.length > 0 && (
             <Panel title="Waiting messages that mention this id">
               <MessageTable messages={messages} />
@@ -127,7 +144,7 @@ function MissingReply({ id }: { id: string }) {
               the service that should reply.
             </p>
           )}
-          {deadLetters.some(({ key }) => key !== id) && (
+          {deadLetters.length > 0 && (
             <p class="notice warn">
               <a href={href('search', { text: id })}>Show the dead letters that mention this id</a>
             </p>

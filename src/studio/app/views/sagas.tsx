@@ -94,7 +94,9 @@ export function SagasScreen({ params }: { params: Params }) {
 
 function actionsFor(sagas: readonly SagaSummary[]): SagaAction[] {
   const shown = Object.entries(STATES).filter(([state]) => sagas.some((saga) => saga.state === state))
-  return [...new Set(shown.flatMap(([, { actions }]) => actions))]
+  const maySignal = sagas.some(({ state, waitsFor }) => state === 'running' && waitsFor !== 'reply')
+  const offered = new Set(shown.flatMap(([, { actions }]) => actions))
+  return [...offered].filter((action) => action !== 'sagas.signal' || maySignal)
 }
 
 export function SagaGroups({ groups, hasMore }: Groups<SagaGroup>) {

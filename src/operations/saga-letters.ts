@@ -1,0 +1,50 @@
+import { parseJsonOr } from '../core/json.ts'
+import { SUMMARY, type SummaryRow } from '../outbox/dead-letters.ts'
+import { MESSAGE_HEADERS, sagaMessageKeys } from '../saga/message-step.ts'
+import { sql } from '../store/index.ts'
+import { limited } from './content.ts'
+import { scanLetters, toLetter } from './dead-letters.ts'
+import type { SagaLetter } from './model.ts'
+import type { BoundedReader } from './reader.ts'
+import { type PositionedRow, readRows } from './scan.ts'
+
+const LETTERS_PER_KEY_MAX = 100
+const HEADERS_BYTES_MAX = 16_384
+
+export interface AwaitedReply {
+  readonly step: string
+  /** The identity under which the saga sent the command. */
+  readonly caller: string
+}
+
+/**
+ * Finds the dead letters that are the command or the reply of a waiting step. The index on the key selects
+ * the candidates. Their headers then exclude other steps, and earlier sagas with the same id. A command with
+ * its own `key` is not found, because the journal does not record that key.
+ */
+export async function findSagaLetters(
+  reader: BoundedReader,
+  sagaId: string,
+  awaited: readonly AwaitedReply[],
+): Promise<SagaLetter[]> {
+  const letters: SagaLetter[] = []
+  const callers = awaited.map(({ caller }) => caller)
+  for (const key of sagaMessageKeys(sagaId, callers)) {
+    const rows = await readRows<SummaryRow & PositionedRow & { headers: string | null }>(
+      reader,
+      await scanLetters(reader, { key }),
+      sql`${SUMMARY}, ${limited('headers', HEADERS_BYTES_MAX)}`,
+      { limit: LETTERS_PER_KEY_MAX },
+    )
+    for (const row of rows) {
+      const headers = (parseJsonOr(row.headers ?? '{}', null) ?? {}) as Record<string, unknown>
+      const call = awaited.find(
+        ({ caller, step }) =>
+          headers[MESSAGE_HEADERS.saga] === caller && headers[MESSAGE_HEADERS.step] === step,
+      )
+      const role = headers[MESSAGE_HEADERS.phase] === undefined ? 'reply' : 'command'
+      if (call !== undefined) letters.push({ ...toLetter(row), step: call.step, role })
+    }
+  }
+  return letters
+}
