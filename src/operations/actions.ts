@@ -40,11 +40,12 @@ export async function planAction(
   actor: string,
 ): Promise<ActionPlan> {
   const { selection, count, sample, note } = await select(context, request, COUNT_MAX)
+  const labels = await targetsOf(context, request).labels?.(sample)
   return {
     id: await openEntry(context.store, entryOf(request, actor), JSON.stringify(selection)),
     action: request.action,
     count,
-    sample,
+    sample: sample.map((id) => labels?.get(id) ?? id),
     note,
   }
 }
@@ -65,10 +66,11 @@ export async function actOnBatch(
       selection,
       row.progress === null ? START : JSON.parse(row.progress),
     )
+    const labels = await targets.labels?.(idsOf(batch.items))
     if (!(await claimBatch(store, plan.id, row.progress, batch))) continue
     const { results } = await change(targets, batch.items)
     return {
-      results,
+      results: labels ? results.map((one) => ({ ...one, label: labels.get(one.id) ?? one.id })) : results,
       totals: await recordResults(store, plan.id, results, batch.isDone),
       isDone: batch.isDone,
     }

@@ -71,6 +71,18 @@ export async function showLetter(reader: BoundedReader, id: string): Promise<Let
   }
 }
 
+/** Returns the topic and key of each dead letter by its id. The message id replaces a missing key. */
+export async function labelLetters(
+  { store }: BoundedReader,
+  ids: readonly string[],
+): Promise<Map<string, string>> {
+  const rows = await store.read<{ id: string; topic: string; name: string }>(
+    sql`select id, topic, substr(coalesce(nullif(message_key, ''), message_id), 1, 200) as name
+      from ${store.table('dead_letter')} where ${matching(store, { ids })}`,
+  )
+  return new Map(rows.map(({ id, topic, name }) => [id, `${topic}: ${name}`]))
+}
+
 /** Translates a filter into the index ranges that contain the matching dead letters. */
 export async function scanLetters(
   reader: BoundedReader,

@@ -9,7 +9,7 @@ import { sagaHandle } from '../saga/handle.ts'
 import { forceUndo, retrySaga, skipStep } from '../saga/operator-actions.ts'
 import { isDeletableSaga, removeSagas } from '../saga/retention.ts'
 import { type OwnTransaction, type Sql, sql } from '../store/index.ts'
-import { scanLetters } from './dead-letters.ts'
+import { labelLetters, scanLetters } from './dead-letters.ts'
 import { selectHolders } from './locks.ts'
 import type {
   ActionRequest,
@@ -48,6 +48,8 @@ export interface Targets {
   /** Returns the items that were eligible for the action at the time `asOfMs`, oldest first. */
   select(page: PageRequest, asOfMs: number): Promise<{ items: Item[]; note: string | null }>
   change(items: readonly Item[]): Promise<ItemResult[]>
+  /** Returns a readable name for each id. Needed only if the ids mean nothing to an operator. */
+  labels?(ids: readonly string[]): Promise<ReadonlyMap<string, string> | null>
 }
 
 export function targetsOf(context: Context, request: ActionRequest): Targets {
@@ -71,6 +73,7 @@ function letters(context: Context, verb: 'retry' | 'purge', filter: LetterFilter
   return {
     sizes: { change: 500, batch: 500 },
     canContinue: true,
+    labels: (ids) => context.read('dead-letter', (reader) => labelLetters(reader, ids)),
     async select(page, asOfMs) {
       // If ids are given, do not add an age filter. It would hide dead letters with a timestamp in the
       // future.

@@ -281,7 +281,9 @@ describe('actions', () => {
     await see('All with this reason')
     await page.goBack()
     await button('Retry the message').click()
-    await confirm('Retry 1 dead letter')
+    expect(await page.locator('dialog pre').textContent()).toBe(`dispatch: ${id}`)
+    await button('Retry 1 dead letter').click()
+    expect(await page.locator('dialog .results li').textContent()).toContain(`done dispatch: ${id}`)
     await expectOrder(id, 'delivered')
   })
 

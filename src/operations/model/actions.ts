@@ -39,7 +39,7 @@ export interface ActionPlan {
   readonly id: string
   readonly action: ActionName
   readonly count: Count
-  /** The ids of the first ten items. */
+  /** The first ten items: the topic and key of a dead letter, otherwise the id. */
   readonly sample: readonly string[]
   /** A notice for the operator if the plan does not cover all matching items, otherwise null. */
   readonly note: string | null
@@ -47,6 +47,8 @@ export interface ActionPlan {
 
 export interface ItemResult {
   readonly id: string
+  /** The topic and key of a dead letter. The audit log does not store them. */
+  readonly label?: string
   /**
    * `skipped`: the action does not apply to the item in its current state.
    * `failed`: the action had no effect.

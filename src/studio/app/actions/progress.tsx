@@ -108,9 +108,9 @@ export function Results({ results, totals }: Pick<ActionBatch, 'results' | 'tota
   const omitted = Object.values(totals).reduce((sum, count) => sum + count) - results.length
   return (
     <ul class="results">
-      {results.map(({ id, outcome, reason }) => (
+      {results.map(({ id, label = id, outcome, reason }) => (
         <li key={id}>
-          <Badge tone={TONES[outcome]}>{outcome}</Badge> <code>{id}</code> {reason}
+          <Badge tone={TONES[outcome]}>{outcome}</Badge> <code title={id}>{label}</code> {reason}
         </li>
       ))}
       {omitted > 0 && <li>{amount(omitted)} more are not listed.</li>}
