@@ -1,6 +1,6 @@
 import { isHoldfastError } from '../core/errors.ts'
 import { listLetters } from './dead-letters.ts'
-import { listLocks, showLock } from './locks.ts'
+import { listLocks } from './locks.ts'
 import { listMessages, PART_OF } from './messages.ts'
 import type { FoundItems, Page, WaitingMessage } from './model.ts'
 import { type BoundedReader, type Context, exactReader } from './reader.ts'
@@ -57,15 +57,16 @@ export async function find(context: Context, search: string): Promise<FoundItems
     messages.push(...found)
   }
   messages.sort((a, b) => Number(b.key === search) - Number(a.key === search))
-  const locks = (await findLocks(context, search).catch(unreadable('locks'))) ?? []
+  const held = await listLocks(context, search).catch(unreadable('locks'))
+  if (held?.note) notes.add(held.note)
+  const locks = matchingLocks(held?.locks ?? [], search)
   const { nowMs } = await exactReader(context.store)
   return { sagas, deadLetters, messages: messages.slice(0, PAGE.limit), locks, notes: [...notes], nowMs }
 }
 
-async function findLocks(context: Context, search: string): Promise<FoundItems['locks']> {
-  const exact = await showLock(context, search)
-  const others = ((await listLocks(context)) ?? []).filter(
-    ({ name }) => name !== search && name.toLowerCase().includes(search.toLowerCase()),
-  )
-  return [...(exact ? [exact] : []), ...others].slice(0, PAGE.limit)
+function matchingLocks(locks: FoundItems['locks'], search: string): FoundItems['locks'] {
+  return locks
+    .filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()))
+    .sort((a, b) => Number(b.name === search) - Number(a.name === search))
+    .slice(0, PAGE.limit)
 }

@@ -1,18 +1,27 @@
 import { readLeases } from '../lease/renew.ts'
-import { type LockEngine, type LockEntryInfo, type LockInfo, storeLocks } from '../lock/index.ts'
+import { type LockEntryInfo, type LockInfo, storeLocks } from '../lock/index.ts'
+import { readHeldLocks } from '../lock/store/store-engine.ts'
 import { sql } from '../store/index.ts'
 import type { HeldLockView, LockFilter, LocksAndLeases } from './model.ts'
-import { COUNT_MAX, type Context } from './reader.ts'
+import { type BoundedReader, COUNT_MAX, type Context } from './reader.ts'
 
 const LOCKS_MAX = 1_000
+/** The lock table keeps a row for every name that was ever locked, and has no index of the held locks. */
+const NAMES_MAX = 50_000
 
-export async function readLocksAndLeases(context: Context): Promise<LocksAndLeases> {
-  const locks = await listLocks(context)
+interface LockList<Lock> {
+  readonly locks: Lock[] | null
+  readonly note: string | null
+}
+
+export async function readLocksAndLeases(context: Context, name?: string): Promise<LocksAndLeases> {
+  const { locks, note } = await listLocks(context, name)
   const leases = await context.read('lease', ({ store, nowMs }) =>
     store.transaction((tx) => readLeases(tx, sql`until_ms > ${nowMs}`, LOCKS_MAX + 1)),
   )
   return {
-    locks: locks?.slice(0, LOCKS_MAX) ?? null,
+    locks,
+    locksNote: note,
     leases:
       leases?.slice(0, LOCKS_MAX).map(({ scope, name, owner, epoch, left_ms }) => ({
         scope,
@@ -21,32 +30,40 @@ export async function readLocksAndLeases(context: Context): Promise<LocksAndLeas
         epoch: String(epoch),
         leftMs: Math.max(0, Number(left_ms)),
       })) ?? null,
-    hasMore: Math.max(locks?.length ?? 0, leases?.length ?? 0) > LOCKS_MAX,
+    hasMoreLeases: (leases?.length ?? 0) > LOCKS_MAX,
   }
 }
 
 /**
- * Returns the held locks, longest held first. If the list has more than `LOCKS_MAX` entries, it might be
- * incomplete.
+ * Returns the held locks, longest held first, with a note if the list may be incomplete. If the lock `name`
+ * is held, the list always includes it.
  */
-export async function listLocks(context: Context): Promise<HeldLockView[] | null> {
+export async function listLocks(
+  context: Context,
+  name = '',
+  limit = LOCKS_MAX,
+): Promise<LockList<HeldLockView>> {
+  const found = context.locks
+    ? { locks: await context.locks.list({ limit: limit + 1 }), note: null }
+    : await context.read('lock', (reader) => scanLockTable(reader, limit + 1))
+  if (!found?.locks) return { locks: null, note: null }
+  const others = found.locks.slice(0, limit).filter((lock) => lock.name !== name)
   const ageOf = ({ holders }: LockInfo) => Math.max(...holders.map(({ ageMs }) => ageMs ?? 0))
-  const locks = await inLocks(context, (engine) => engine.list({ limit: LOCKS_MAX + 1 }))
-  return locks?.sort((a, b) => ageOf(b) - ageOf(a)).map(toLockView) ?? null
-}
-
-export async function showLock(context: Context, name: string): Promise<HeldLockView | null> {
-  const info = name.length > 200 ? null : await inLocks(context, (engine) => engine.show(name))
-  return info ? toLockView(info) : null
+  return {
+    locks: [...(await readNamed(context, name)), ...others]
+      .sort((a, b) => ageOf(b) - ageOf(a))
+      .map(toLockView),
+    note: found.locks.length > limit ? `Searched only ${limit.toLocaleString('en')} held locks.` : found.note,
+  }
 }
 
 /** Returns the locks whose holders match the filter. Holders that do not match are omitted. */
 export async function selectHolders(context: Context, { name, holder, search = '' }: LockFilter) {
-  const held =
-    (await inLocks(context, async (engine) =>
-      name === undefined ? engine.list({ limit: COUNT_MAX }) : [(await engine.show(name)) ?? []].flat(),
-    )) ?? []
-  const locks = held.map((lock) => ({
+  const { locks: held, note } =
+    name === undefined
+      ? await listLocks(context, search, COUNT_MAX)
+      : { locks: await readNamed(context, name), note: null }
+  const locks = (held ?? []).map((lock) => ({
     name: lock.name,
     holders: lock.holders
       .map((entry) => entry.holder)
@@ -54,7 +71,7 @@ export async function selectHolders(context: Context, { name, holder, search = '
   }))
   return {
     locks: locks.filter(({ holders }) => holders.length > 0),
-    note: held.length < COUNT_MAX ? null : `Searched only ${COUNT_MAX.toLocaleString('en')} held locks.`,
+    note,
   }
 }
 
@@ -64,9 +81,22 @@ export function toLockView({ name, holders, waiters }: LockInfo): HeldLockView {
   return { name, holders: holders.map(entry), waiters: waiters.map(entry) }
 }
 
-function inLocks<T>(
-  { locks, read }: Context,
-  work: (engine: Pick<LockEngine, 'list' | 'show'>) => Promise<T>,
-): Promise<T | null> {
-  return locks === undefined ? read('lock', ({ store }) => work(storeLocks(store))) : work(locks)
+/** Reads the held locks among the first `NAMES_MAX` rows of the primary key. */
+async function scanLockTable({ store }: BoundedReader, limit: number): Promise<LockList<LockInfo>> {
+  const [end] = await store.read<{ name: string }>(
+    sql`select name from ${store.table('lock')} order by name limit 1 offset ${NAMES_MAX}`,
+  )
+  if (end === undefined) return { locks: await readHeldLocks(store, sql`1 = 1`, limit), note: null }
+  return {
+    locks: await readHeldLocks(store, sql`name < ${end.name}`, limit),
+    note:
+      `Searched only the first ${NAMES_MAX.toLocaleString('en')} lock names, which sort before "${end.name}". ` +
+      'To see another lock, search for its full name or run "holdfast locks list".',
+  }
+}
+
+async function readNamed({ locks, read }: Context, name: string): Promise<LockInfo[]> {
+  if (name === '' || name.length > 200) return []
+  const info = await (locks?.show(name) ?? read('lock', ({ store }) => storeLocks(store).show(name)))
+  return info ? [info] : []
 }

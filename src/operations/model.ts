@@ -46,7 +46,8 @@ export interface Operations {
   sagas(query?: Query<SagaSelection>): Promise<Page<SagaSummary> | null>
   saga(id: string): Promise<SagaStory | null>
 
-  locks(): Promise<LocksAndLeases>
+  /** If the lock `name` is held, even an incomplete list includes it. */
+  locks(name?: string): Promise<LocksAndLeases>
   twoPhase(): Promise<TwoPhaseView | null>
   /** Returns null if the store is not a replica. */
   replicas(): Promise<ReplicaView | null>

@@ -55,11 +55,13 @@ export async function readNow(context: Context): Promise<Now> {
   const logs = await read('two-phase', ({ store }) => readTwoPhase(store))
   const prepared = await readPrepared(context.store)
   warnings.push(...findOldTwoPhase(logs ?? [], prepared))
+  const held = await listLocks(context).catch(unreadable('lock'))
   return {
     ...(await readDelivery({ ...context, read })),
     deadLetters: await read('dead-letter', groupLetters),
     sagas: await read('saga', (reader) => groupSagas(reader, UNFINISHED)),
-    locks: (await listLocks(context).catch(unreadable('lock')))?.slice(0, 5) ?? null,
+    locks: held?.locks?.slice(0, 5) ?? null,
+    locksNote: held?.note ?? null,
     twoPhase: logs && {
       open: logs.reduce((sum, { open }) => sum + open, 0),
       prepared: prepared.count,

@@ -60,7 +60,7 @@ export function createOperations(store: Store, options: OperationsOptions = {}):
     sagaGroups: () => read('saga', groupSagas),
     sagas: async (query) => read('saga', readSagaPage, ...parseQuery(SAGAS, query)),
     saga: async (id) => readSagaStory(context, parseTextInput(id)),
-    locks: () => readLocksAndLeases(context),
+    locks: async (name) => readLocksAndLeases(context, name === undefined ? undefined : parseTextInput(name)),
     twoPhase: () => readTransactions(context),
     replicas: () => read('replica', readReplica),
     conflicts: async (query) => read('replica', pageConflicts, ...parseQuery(CONFLICTS, query)),

@@ -92,6 +92,25 @@ describe.each(storeKinds)('operations on %s', (kind) => {
     ])
   })
 
+  it('read only the first lock names, say so, and find other locks by their full name', async () => {
+    await using opened = await freshStore(kind)
+    await using locks = createLocks(opened.store, { log })
+    const operations = createOperations(opened.store)
+    await fill(opened.store, 49_999, 'lock (name, token, entries, changed_ms)', "'m' || i, 1, '[]', 0")
+    await locks.acquire('zebra')
+    expect(await operations.locks()).toMatchObject({ locks: [{ name: 'zebra' }], locksNote: null })
+    await locks.acquire('ant')
+    const note = expect.stringContaining('first 50,000 lock names')
+    for (const view of [await operations.locks(), await operations.now()])
+      expect(view).toMatchObject({ locks: [{ name: 'ant' }], locksNote: note })
+    expect((await operations.locks('zebra')).locks).toHaveLength(2)
+    expect(await operations.find('zebra')).toMatchObject({ locks: [{ name: 'zebra' }], notes: [note] })
+    const plan = await operations.plan({ action: 'locks.release', filter: { search: 'zebra' } }, ANN)
+    expect(plan).toMatchObject({ sample: ['zebra'], note })
+    await finish(operations, plan)
+    expect(await locks.list()).toMatchObject([{ name: 'ant' }])
+  })
+
   it('release only the holder that the operator saw', async () => {
     await using opened = await freshStore(kind)
     await using locks = createLocks(opened.store, { log })

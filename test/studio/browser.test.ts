@@ -4,6 +4,7 @@
  */
 import express from 'express'
 import { sql } from 'holdfast'
+import { createLocks } from 'holdfast/lock'
 import { saga } from 'holdfast/saga'
 import { type StudioOptions, studio } from 'holdfast/studio'
 import { failpoints } from 'holdfast/testing'
@@ -12,6 +13,7 @@ import type { Browser, Page } from 'playwright-core'
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type BadNight, startBadNight } from '../../scripts/studio/bad-night.ts'
 import { deferred } from '../../src/core/deferred.ts'
+import { fill } from '../operations/scene.ts'
 import { startPostgres } from '../support/postgres-server.ts'
 import { freshStore } from '../support/stores.ts'
 import { launchChromium } from './chromium.ts'
@@ -132,6 +134,19 @@ describe('views', () => {
     await open('locks')
     await page.getByText('inbox/mailer/receipts', { exact: true }).click()
     await see('Epoch')
+  })
+
+  it('says that the lock list is incomplete, and finds a lock beyond its end', async () => {
+    await using opened = await freshStore('sqlite')
+    await fill(opened.store, 50_000, 'lock (name, token, entries, changed_ms)', "'m' || i, 1, '[]', 0")
+    await using locks = createLocks(opened.store)
+    await locks.acquire('zebra')
+    using server = await listen(handlerWith({}, opened.store))
+    await page.goto(server.url)
+    await see('first 50,000 lock names')
+    await page.goto(`${server.url}#/locks?search=zebra`)
+    await button('Release').waitFor()
+    await see('first 50,000 lock names')
   })
 
   it('keeps the filter and the page in the address', async () => {

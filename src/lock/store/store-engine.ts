@@ -172,13 +172,8 @@ class StoreEngine implements LockEngine {
     await this.#listener?.stop()
   }
 
-  async #read(where: Sql, limit: number): Promise<LockInfo[]> {
-    const rows = await this.#store
-      .read<LockRow & { name: string; elapsed_ms: string | number }>(readStatement(this.#store, where, limit))
-      .catch(this.#explain)
-    return rows
-      .map((row) => describeQueue(row.name, queueOf(row, Number(row.elapsed_ms))))
-      .filter((info) => info.holders.length > 0)
+  #read(where: Sql, limit: number): Promise<LockInfo[]> {
+    return readHeldLocks(this.#store, where, limit).catch(this.#explain)
   }
 
   /**
@@ -220,6 +215,16 @@ class StoreEngine implements LockEngine {
     // the commit. If the notification is lost, the waiters still poll.
     this.#store.autocommit(notify.send(this.#channel, name), URGENT).catch(() => {})
   }
+}
+
+/** Returns the held locks among the rows that match `where`, sorted by name. */
+export async function readHeldLocks(store: Store, where: Sql, limit: number): Promise<LockInfo[]> {
+  const rows = await store.read<LockRow & { name: string; elapsed_ms: string | number }>(
+    readStatement(store, where, limit),
+  )
+  return rows
+    .map((row) => describeQueue(row.name, queueOf(row, Number(row.elapsed_ms))))
+    .filter((info) => info.holders.length > 0)
 }
 
 type Entry = Omit<StoredEntry, 'behind'> & { readonly token: bigint }

@@ -1,10 +1,12 @@
 export interface LocksAndLeases {
   /** The held locks, longest held first. */
   readonly locks: readonly HeldLockView[] | null
+  /** A notice for the operator if only some locks were searched, otherwise null. */
+  readonly locksNote: string | null
   /** Leases that have not expired. */
   readonly leases: readonly LeaseView[] | null
-  /** True if either list was truncated to 1,000 entries. */
-  readonly hasMore: boolean
+  /** True if `leases` was truncated to 1,000 entries. */
+  readonly hasMoreLeases: boolean
 }
 
 /** Selects lock holders. Without `name`, at most 10,000 held locks are searched. */

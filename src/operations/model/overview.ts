@@ -10,6 +10,8 @@ export interface Now extends DeliveryOverview {
   readonly sagas: Groups<SagaGroup> | null
   /** The five locks that have been held longest. */
   readonly locks: readonly HeldLockView[] | null
+  /** A notice for the operator if only some locks were searched, otherwise null. */
+  readonly locksNote: string | null
   readonly twoPhase: {
     /** The number of commit or abort decisions that at least one participant has not applied yet. */
     readonly open: number

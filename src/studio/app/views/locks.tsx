@@ -9,7 +9,7 @@ import { href, type Params } from '../route.ts'
 import { useRead } from '../use-read.ts'
 
 export function LocksScreen({ params: { search = '' } }: { params: Params }) {
-  const read = useRead('locks')
+  const read = useRead('locks', search.trim() || undefined)
   const matches = (...texts: string[]) => texts.some((text) => text.includes(search))
   return (
     <>
@@ -18,13 +18,14 @@ export function LocksScreen({ params: { search = '' } }: { params: Params }) {
       </Heading>
       <SearchBox label="Filter by name or holder" value={search} />
       <Loaded read={read}>
-        {({ locks, leases, hasMore }) => (
+        {({ locks, locksNote, leases, hasMoreLeases }) => (
           <>
-            {hasMore && <p class="notice plain">The lists and the filter cover only 1,000 entries each.</p>}
             <Panel title="Locks" hint="Acquired by your code, longest held first">
+              {locksNote && <p class="notice warn">{locksNote}</p>}
               {locks ? <Holders locks={locks} search={search} /> : <NotInstalled />}
             </Panel>
             <Panel title="Leases" hint="Divide partitions among relays, consumers and saga runners">
+              {hasMoreLeases && <p class="notice warn">Searched only 1,000 leases.</p>}
               {leases ? (
                 <Leases leases={leases.filter(({ scope, name, owner }) => matches(scope, name, owner))} />
               ) : (
@@ -44,7 +45,7 @@ export function LockSummary({ locks }: { locks: readonly HeldLockView[] }) {
       rows={locks}
       idOf={({ name }) => name}
       hrefOf={({ name }) => href('locks', { search: name })}
-      empty="No locks are held"
+      empty="No held locks were found"
       columns={[
         { title: 'Lock', kind: 'id', cell: ({ name }) => name },
         {

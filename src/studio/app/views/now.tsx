@@ -90,6 +90,7 @@ export function Overview({ read, history }: { read: Read<Now>; history: readonly
             </div>
             {now.locks && (
               <Panel title="Longest-held locks">
+                {now.locksNote && <p class="notice plain">{now.locksNote}</p>}
                 <LockSummary locks={now.locks} />
               </Panel>
             )}
