@@ -35,7 +35,7 @@ export function ReplicasScreen({ params }: { params: Params }) {
                     : duration(staleMs),
               }}
             />
-            <Panel title="Peers">
+            <Panel title="Peers" hint="How far changes were received from each peer, and delivered to it">
               <Table
                 rows={peers}
                 idOf={(peer) => peer.replica}
@@ -44,12 +44,14 @@ export function ReplicasScreen({ params }: { params: Params }) {
                   { title: 'Replica', kind: 'text', cell: (peer) => peer.replica },
                   { title: 'Last message', kind: 'number', cell: ({ heardAgoMs }) => ago(heardAgoMs) },
                   {
-                    title: 'We had all its changes',
+                    title: 'Received up to',
+                    hint: 'This replica has all changes that the peer had at this time',
                     kind: 'number',
                     cell: ({ pulledAgoMs }) => ago(pulledAgoMs),
                   },
                   {
-                    title: 'It had all of ours',
+                    title: 'Delivered up to',
+                    hint: 'The peer has all changes that this replica had at this time',
                     kind: 'number',
                     cell: ({ hasOursAgoMs }) => ago(hasOursAgoMs),
                   },
