@@ -7,7 +7,7 @@ import { type BoundedReader, COUNT_MAX, type Context } from './reader.ts'
 
 const LOCKS_MAX = 1_000
 /** The lock table keeps a row for every name that was ever locked, and has no index of the held locks. */
-const NAMES_MAX = 50_000
+const NAMES_MAX = 10_000
 
 interface LockList<Lock> {
   readonly locks: Lock[] | null

@@ -138,15 +138,15 @@ describe('views', () => {
 
   it('says that the lock list is incomplete, and finds a lock beyond its end', async () => {
     await using opened = await freshStore('sqlite')
-    await fill(opened.store, 50_000, 'lock (name, token, entries, changed_ms)', "'m' || i, 1, '[]', 0")
+    await fill(opened.store, 10_000, 'lock (name, token, entries, changed_ms)', "'m' || i, 1, '[]', 0")
     await using locks = createLocks(opened.store)
     await locks.acquire('zebra')
     using server = await listen(handlerWith({}, opened.store))
     await page.goto(server.url)
-    await see('first 50,000 lock names')
+    await see('first 10,000 lock names')
     await page.goto(`${server.url}#/locks?search=zebra`)
     await button('Release').waitFor()
-    await see('first 50,000 lock names')
+    await see('first 10,000 lock names')
   })
 
   it('keeps the filter and the page in the address', async () => {
