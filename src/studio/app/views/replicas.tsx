@@ -35,7 +35,7 @@ export function ReplicasScreen({ params }: { params: Params }) {
                     : duration(staleMs),
               }}
             />
-            <Panel title="Peers" hint="How far changes were received from each peer, and delivered to it">
+            <Panel title="Peers" hint="A replica has caught up when it has all changes of the other">
               <Table
                 rows={peers}
                 idOf={(peer) => peer.replica}
@@ -44,13 +44,13 @@ export function ReplicasScreen({ params }: { params: Params }) {
                   { title: 'Replica', kind: 'text', cell: (peer) => peer.replica },
                   { title: 'Last message', kind: 'number', cell: ({ heardAgoMs }) => ago(heardAgoMs) },
                   {
-                    title: 'Received up to',
+                    title: 'Caught up with peer',
                     hint: 'This replica has all changes that the peer had at this time',
                     kind: 'number',
                     cell: ({ pulledAgoMs }) => ago(pulledAgoMs),
                   },
                   {
-                    title: 'Delivered up to',
+                    title: 'Peer caught up',
                     hint: 'The peer has all changes that this replica had at this time',
                     kind: 'number',
                     cell: ({ hasOursAgoMs }) => ago(hasOursAgoMs),
