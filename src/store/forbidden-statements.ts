@@ -1,6 +1,6 @@
 /**
  * Rejects BEGIN, COMMIT and ROLLBACK in the application's SQL. This file sends nothing to the database.
- * Holdfast sends its own BEGIN in `postgres/postgres-session.ts` and `sqlite/sqlite-session.ts`.
+ * Holdfast sends its own BEGIN in `postgres/postgres-begin.ts` and `sqlite/sqlite-session.ts`.
  */
 import { HoldfastError } from '../core/errors.ts'
 import type { DialectName } from './dialect.ts'

@@ -2,7 +2,7 @@
  * Opens a session, runs the callback, and rolls back if the callback fails. `commit.ts` handles success.
  *
  * `engine.begin` does not send BEGIN. The session sends it with the first statement:
- * - PostgreSQL: `#begin` in `postgres/postgres-session.ts`, in the same round trip as that statement.
+ * - PostgreSQL: `postgres/postgres-begin.ts`, in the same round trip as that statement.
  * - SQLite: `#tryBeginSync`, `#beginWrite` or `#beginRead` in `sqlite/sqlite-session.ts`.
  */
 import { isHoldfastError } from '../core/errors.ts'

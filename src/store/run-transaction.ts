@@ -2,7 +2,7 @@
  * Implements `store.transaction`. Each attempt has three stages:
  *
  * 1. `open-transaction.ts` opens a session and runs the callback. The session sends BEGIN with the first
- *    statement (`postgres/postgres-session.ts`, `sqlite/sqlite-session.ts`).
+ *    statement (`postgres/postgres-begin.ts`, `sqlite/sqlite-session.ts`).
  * 2. `commit.ts` commits.
  * 3. `after-commit.ts` runs the hooks.
  *

@@ -1,6 +1,6 @@
 /**
  * The types of the `tx` object. `run-transaction.ts` runs transactions. BEGIN is delayed until the first
- * statement, and is sent in `postgres/postgres-session.ts` or `sqlite/sqlite-session.ts`.
+ * statement, and is sent in `postgres/postgres-begin.ts` or `sqlite/sqlite-session.ts`.
  */
 import type { LockStrength, LockWait } from './dialect.ts'
 import type { Sql, SqlValue } from './sql.ts'

@@ -2,40 +2,24 @@ import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 import type { BeginOptions, Session, Statement, StatementResult } from '../engine.ts'
 import type { Loan } from '../loan.ts'
 import type { PreparedEnd } from '../prepared.ts'
+import { DelayedBegin } from './postgres-begin.ts'
 import { cancelStatement } from './postgres-cancel.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { type RequestPhase, reasonOfLoss } from './postgres-errors.ts'
 import { LentClient } from './postgres-lent-client.ts'
-import { sendTogether } from './postgres-pipeline.ts'
 import { endPrepared } from './postgres-prepared.ts'
-import {
-  type PgStatement,
-  PostgresStatements,
-  resultOf,
-  type StatementOptions,
-} from './postgres-statements.ts'
+import { PostgresStatements, resultOf, type StatementOptions } from './postgres-statements.ts'
 
 /**
- * One transaction on one pooled connection. This class sends BEGIN, COMMIT and ROLLBACK to PostgreSQL.
- * `../sqlite/sqlite-session.ts` does the same for SQLite.
- *
- * BEGIN is delayed until the first statement, so a transaction without statements sends nothing:
- * - `#begin` is the usual case. It sends BEGIN and the statement in one round trip.
- * - `#beginAlone` sends BEGIN separately if the first statement comes from `tx.client`.
- * - `commitWith` sends the last queued statement together with COMMIT. It adds BEGIN if that was not sent
- * yet.
- *
- * `store.read` and `store.autocommit` do not send BEGIN. If Holdfast joins a transaction, the application's
- * library has already sent BEGIN.
+ * One transaction on one pooled connection. This class sends COMMIT and ROLLBACK. It uses `DelayedBegin` to
+ * send BEGIN together with the first statement.
  */
 export class PostgresSession extends PostgresStatements implements Session {
   readonly #client: PgClientLike
-  readonly #pool: PgPoolLike
-  readonly #beginText: string
+  readonly #begin: DelayedBegin
   readonly #readOnly: boolean
   readonly #health: ConnectionHealth
   readonly #leave: () => void
-  #begun = false
   #stale = false
   #mayHaveCommitted = false
   lentFailure: unknown
@@ -50,35 +34,24 @@ export class PostgresSession extends PostgresStatements implements Session {
   ) {
     const { alone } = begin
     super(options, (statement) => {
-      if (!this.#begun && !alone) return this.#begin(statement)
+      if (!this.#begin.isSent && !alone) return this.#begin.sendWith(statement)
       this.#mayHaveCommitted ||= alone
       return client.query(statement)
     })
     this.#client = client
-    this.#pool = pool
-    this.#beginText = textOfBegin(begin)
+    this.#begin = new DelayedBegin(pool, client, begin)
     this.#readOnly = begin.readOnly === true && !alone // a single statement has no BEGIN READ ONLY
     this.#health = healthOf(client)
     this.#leave = leave
-  }
-
-  async #begin(statement: PgStatement): Promise<PgResultLike> {
-    const together = sendTogether(this.#pool, this.#client, statement, {
-      before: this.#beginText,
-      after: undefined,
-    })
-    if (together === undefined) await this.#client.query(this.#beginText)
-    this.#begun = true
-    return together ?? this.#client.query(statement)
   }
 
   lend(loan: Loan): object {
     return new LentClient(loan, this.#client, async (config, values) => {
       try {
         const [, result] = await Promise.all([
-          this.#begun || this.enqueue(() => this.#beginAlone()),
+          this.#begin.isSent || this.enqueue(() => this.#begin.sendAlone()),
           this.enqueue(async () => {
-            if (!this.#begun) throw new HoldfastError('TRANSACTION_ABORTED', undefined)
+            if (!this.#begin.isSent) throw new HoldfastError('TRANSACTION_ABORTED', undefined)
             return this.#client.query(config, values)
           }),
         ])
@@ -91,26 +64,18 @@ export class PostgresSession extends PostgresStatements implements Session {
     })
   }
 
-  async #beginAlone(): Promise<void> {
-    if (!this.#begun) await this.#client.query(this.#beginText)
-    this.#begun = true
-  }
-
   get mayHaveCommitted(): boolean {
     return this.#mayHaveCommitted
   }
 
   async commitWith(statement: Statement): Promise<StatementResult> {
     this.#assertConnected()
-    const before = this.#begun ? undefined : this.#beginText
-    const control = { before, after: 'commit' }
-    const together = sendTogether(this.#pool, this.#client, this.named(statement), control)
+    const together = this.#begin.sendWithCommit(this.named(statement))
     if (together === undefined) {
       const result = await this.run(statement).catch((error) => this.#rollBackAndThrow(error))
       await this.commit()
       return result
     }
-    this.#begun = true
     try {
       return resultOf(await together)
     } catch (error) {
@@ -125,7 +90,7 @@ export class PostgresSession extends PostgresStatements implements Session {
   }
 
   async commit(): Promise<void> {
-    if (!this.#begun) return
+    if (!this.#begin.isSent) return
     this.#assertConnected()
     let command: string
     try {
@@ -158,7 +123,7 @@ export class PostgresSession extends PostgresStatements implements Session {
   }
 
   async prepare(gid: string): Promise<boolean> {
-    if (!this.#begun) return false
+    if (!this.#begin.isSent) return false
     // After a failed statement PostgreSQL answers PREPARE TRANSACTION with ROLLBACK, without an error.
     const command = await this.#send(`prepare transaction '${gid}'`, 'commit')
     if (command === 'ROLLBACK') throw new HoldfastError('TRANSACTION_ABORTED', undefined)
@@ -217,18 +182,13 @@ export class PostgresSession extends PostgresStatements implements Session {
   async #send(text: string, phase: RequestPhase): Promise<string> {
     try {
       return await this.enqueue(async () => {
-        if (!this.#begun) return ''
+        if (!this.#begin.isSent) return ''
         return ((await this.#client.query(text)) as PgResultLike).command
       }, true)
     } catch (error) {
       throw this.translate(error, phase)
     }
   }
-}
-
-function textOfBegin({ isolation, readOnly }: BeginOptions): string {
-  const level = isolation === undefined ? '' : ` isolation level ${isolation.replace('-', ' ')}`
-  return `begin${level}${readOnly ? ' read only' : ''}`
 }
 
 interface ConnectionHealth {

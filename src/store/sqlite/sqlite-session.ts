@@ -18,7 +18,7 @@ interface HeldConnection {
 
 /**
  * One transaction. This class sends BEGIN, COMMIT and ROLLBACK to SQLite.
- * `../postgres/postgres-session.ts` does the same for PostgreSQL.
+ * For PostgreSQL, see `postgres-begin.ts` and `postgres-session.ts`.
  *
  * BEGIN is delayed until the first statement, so the file is not locked earlier than necessary. This also
  * lets `lockRows` apply `nowait` to the write lock, if it is the first statement.

@@ -1,0 +1,59 @@
+import type { BeginOptions } from '../engine.ts'
+import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
+import { sendTogether } from './postgres-pipeline.ts'
+import type { PgStatement } from './postgres-statements.ts'
+
+/**
+ * Sends the BEGIN of one transaction to PostgreSQL. For SQLite, see `../sqlite/sqlite-session.ts`.
+ *
+ * BEGIN is delayed until the first statement. This saves a round trip, and a transaction without statements
+ * sends nothing.
+ *
+ * `store.read` and `store.autocommit` do not send BEGIN. If Holdfast joins a transaction, the application's
+ * library has already sent BEGIN.
+ */
+export class DelayedBegin {
+  readonly #pool: PgPoolLike
+  readonly #client: PgClientLike
+  readonly #text: string
+  #isSent = false
+
+  constructor(pool: PgPoolLike, client: PgClientLike, { isolation, readOnly }: BeginOptions) {
+    const level = isolation === undefined ? '' : ` isolation level ${isolation.replace('-', ' ')}`
+    this.#pool = pool
+    this.#client = client
+    this.#text = `begin${level}${readOnly ? ' read only' : ''}`
+  }
+
+  get isSent(): boolean {
+    return this.#isSent
+  }
+
+  /** Sends BEGIN and the first statement, in one round trip if the driver allows it. */
+  async sendWith(statement: PgStatement): Promise<PgResultLike> {
+    const together = sendTogether(this.#pool, this.#client, statement, {
+      before: this.#text,
+      after: undefined,
+    })
+    if (together === undefined) await this.#client.query(this.#text)
+    this.#isSent = true
+    return together ?? this.#client.query(statement)
+  }
+
+  /** Sends only BEGIN. This is needed if the application sends the first statement through `tx.client`. */
+  async sendAlone(): Promise<void> {
+    if (!this.#isSent) await this.#client.query(this.#text)
+    this.#isSent = true
+  }
+
+  /**
+   * Sends BEGIN (unless it was already sent), the last statement and COMMIT in one round trip. If the driver
+   * cannot combine them, sends nothing and returns undefined.
+   */
+  sendWithCommit(statement: PgStatement): Promise<PgResultLike> | undefined {
+    const before = this.#isSent ? undefined : this.#text
+    const together = sendTogether(this.#pool, this.#client, statement, { before, after: 'commit' })
+    if (together !== undefined) this.#isSent = true
+    return together
+  }
+}
