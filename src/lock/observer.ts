@@ -1,7 +1,7 @@
 /**
- * Receives the result of each request and renewal of one lock. Failures go to the observer instead of the
- * log. Requests and renewals are retried internally, so an election candidate could not otherwise report an
- * outage.
+ * Is notified of each attempt to acquire or renew a lock. These attempts are retried internally, so callers
+ * normally do not see them fail. An election uses this observer to report that the lock engine is down.
+ * If a lock has an observer, its failures are not logged.
  */
 export interface LockObserver {
   succeeded(): void

@@ -20,7 +20,10 @@ export const SHIFTED_MIN = 1_100_000_000
 /** The ids of the rows that the tasks created, by table. */
 export type CreatedIds = ReadonlyMap<string, ReadonlySet<string>>
 
-/** For each place (such as a column) that holds ids, the numbers seen there in the runs with high ids. */
+/**
+ * Maps each place that holds ids, such as a column, to example values. The examples come from the runs with
+ * high ids.
+ */
 export type IdPlaces = ReadonlyMap<string, readonly Example[]>
 
 interface Example {

@@ -34,7 +34,7 @@ export type Merged =
 
 export interface MergeSettings {
   readonly options: ResolvedReplica
-  /** Called if a peer has writes that this replica made but has since lost. */
+  /** Called when this replica finds that it has lost some of its own writes, for example in a restore. */
   readonly onLostWrites: (record: RecordId) => void
 }
 

@@ -5,8 +5,9 @@
  * - Before its pivot, its code throws or the saga is cancelled. execute.ts calls `compensateSaga`.
  * - A branch of `s.race` loses to a competing branch. calls/branches.ts calls `compensate` for the calls of
  *   that branch.
- * - A call fails with an unknown outcome. calls/perform.ts calls `compensate` for that call, even if the
- *   saga's code catches the error.
+ * - A step, message or child saga fails, but may have taken effect. Its file in calls/ compensates that call,
+ *   even if the saga's code catches the error. Before a saga completes, execute.ts compensates any such
+ *   calls that remain.
  *
  * If the code throws after the pivot, the saga does not compensate. It becomes stuck and waits for an
  * operator, who can retry the saga or force its compensation.

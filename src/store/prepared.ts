@@ -53,7 +53,8 @@ export interface PreparedTransactions {
   ): Promise<PreparedWork<Result>>
 
   /**
-   * Commits a transaction that any process prepared. Does not queue behind the store's other transactions.
+   * Commits a prepared transaction, even if another process prepared it. This call has priority over other
+   * transactions that are waiting for a connection.
    */
   commit(gid: string, options?: EndOptions): Promise<PreparedEnd>
   rollback(gid: string, options?: EndOptions): Promise<PreparedEnd>

@@ -163,9 +163,9 @@ function checkDrainOrder(
 }
 
 /**
- * Some values must have left the queue although no dequeue returned them. Assigns each such value to a
- * dequeue that got no response, starting with the value that had to leave first. Returns false if there are
- * too few such dequeues, which means that the history is not linearizable.
+ * Accounts for values that disappeared from the queue. A dequeue that got no response may have removed such
+ * a value, so each value is paired with one of these dequeues, earliest deadline first. Returns false if a
+ * value cannot be paired. The history is then not linearizable.
  */
 function assignLostDequeues(
   operations: readonly Operation[],

@@ -42,8 +42,8 @@ export function ofKysely(trx: Foreign): DetectedTransaction {
 function requestLink(trx: Foreign, dialect: DialectName): KyselyLink | Promise<KyselyLink> {
   const late = deferred<KyselyLink>()
   links.set(trx, late.promise)
-  // Newer Kysely versions delay COMMIT until this callback returns. Holdfast calls that wait for the
-  // connection are therefore registered before COMMIT is sent.
+  // Newer Kysely versions do not send COMMIT while this callback runs. A waiting call such as `publish` can
+  // therefore still join the transaction.
   async function arrive(connection: Foreign): Promise<void> {
     const link = linkTo(connection, dialect)
     links.set(trx, link)
