@@ -19,7 +19,7 @@ export {
 // Transactions.
 export type { Isolation, LockStrength, LockWait } from './store/dialect.ts'
 
-export { type MigrationStep, migrate, type TableSet } from './store/migrations.ts'
+export { type MigrationStep, migrate, type TableSet } from './store/migration-runner.ts'
 export { Sql, type SqlValue, sql } from './store/sql.ts'
 export type { Store, TransactionOptions } from './store/store.ts'
 export type {

@@ -1,5 +1,5 @@
 import { createTables } from '../store/create-tables.ts'
-import type { TableSet } from '../store/migrations.ts'
+import type { TableSet } from '../store/migration-runner.ts'
 
 /**
  * One row per lease. `until_ms` is the expiry time on the store's clock, or 0 if the lease was released.

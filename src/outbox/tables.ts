@@ -15,7 +15,7 @@
 
 import { auditTables } from '../store/audit-tables.ts'
 import { createTables } from '../store/create-tables.ts'
-import type { TableSet } from '../store/migrations.ts'
+import type { TableSet } from '../store/migration-runner.ts'
 
 /**
  * The number of partitions in every outbox, which is also the maximum number of active relays. It is not an

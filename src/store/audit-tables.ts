@@ -1,5 +1,5 @@
 import { createTables } from './create-tables.ts'
-import type { TableSet } from './migrations.ts'
+import type { TableSet } from './migration-runner.ts'
 
 /**
  * The audit log, with one row per operator action (see src/operations/audit.ts). Every capability that has

@@ -1,4 +1,4 @@
-import type { Migration, MigrationNames } from './migrations.ts'
+import type { Migration, MigrationNames } from './migration-runner.ts'
 
 /** The parts of CREATE TABLE that differ between databases. */
 interface TableSyntax {

@@ -18,7 +18,7 @@ export {
   migrate,
   printMigrations,
   type TableSet,
-} from './migrations.ts'
+} from './migration-runner.ts'
 export type {
   EndOptions,
   PreparedEnd,

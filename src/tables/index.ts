@@ -16,7 +16,7 @@ import { deadLetterTables, outboxTables } from '../outbox/tables.ts'
 import { replicaTables } from '../replica/tables.ts'
 import { sagaTables } from '../saga/tables.ts'
 import { auditTables } from '../store/audit-tables.ts'
-import { type TableSet, withNeeded } from '../store/migrations.ts'
+import { type TableSet, withNeeded } from '../store/migration-runner.ts'
 import { storeTables } from '../store/tables.ts'
 import { twoPhaseTables } from '../two-phase/tables.ts'
 
@@ -77,7 +77,7 @@ export function tablesFor(parts: readonly PartName[]): TableSet[] {
   return allTables.filter((set) => parts.some((part) => withNeeded(TABLES_OF[part]).includes(set)))
 }
 
-export { diffMigrations, migrate, type TableSet } from '../store/migrations.ts'
+export { diffMigrations, migrate, type TableSet } from '../store/migration-runner.ts'
 export {
   auditTables,
   deadLetterTables,

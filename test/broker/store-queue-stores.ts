@@ -1,7 +1,7 @@
 /** Opens and migrates the queue's store, given its URL. */
 import pg from 'pg'
 import { queueTables } from '../../src/broker/store-queue/index.ts'
-import { migrate } from '../../src/store/migrations.ts'
+import { migrate } from '../../src/store/migration-runner.ts'
 import { postgres } from '../../src/store/postgres/index.ts'
 import { sqlite } from '../../src/store/sqlite/index.ts'
 import type { Store } from '../../src/store/store.ts'

@@ -1,4 +1,4 @@
-import { requireRevision } from '../../store/migrations.ts'
+import { requireRevision } from '../../store/migration-runner.ts'
 import { sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { Transaction } from '../../store/transaction.ts'

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../core/errors.ts'
 import { type MigrationStep, migrate, printMigrations, type Store } from '../../store/index.ts'
-import { planMigration } from '../../store/migrations.ts'
+import { planMigration } from '../../store/migration-runner.ts'
 import {
   allTables,
   diffMigrations,

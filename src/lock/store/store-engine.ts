@@ -6,7 +6,7 @@ import { type EntriesOf, functionOf, log, resolveOptions, TIMER_MAX_MS } from '.
 import { ROUNDING_MS, TTL_MIN_MS } from '../../lease/tenure.ts'
 import { isStore } from '../../store/arguments.ts'
 import { channelOf, NotificationListener, type OpenListenClient } from '../../store/listener.ts'
-import { requireRevision } from '../../store/migrations.ts'
+import { requireRevision } from '../../store/migration-runner.ts'
 import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { URGENT } from '../../store/transaction-options.ts'

@@ -1,8 +1,19 @@
 /**
- * To add a column, append a migration with a new revision to the `tables.ts` of the part that owns the table,
- * for example `src/outbox/tables.ts`. See docs/contributing/migrations.md for all steps.
+ * Runs migrations and checks which revision a database has.
  *
- * This file runs those migrations and checks which revision a database has.
+ * The migrations themselves are in the `tables.ts` of each capability, for example `src/outbox/tables.ts`. To
+ * add a column, append an entry to the `migrations` array there, and never edit an existing entry:
+ *
+ *     {
+ *       revision: 2,
+ *       readableFrom: 1, // older code still works, because the column is nullable
+ *       statements: {
+ *         postgres: ({ table }) => [`alter table ${table('outbox')} add column note text`],
+ *         sqlite: ({ table }) => [`alter table ${table('outbox')} add column note text`],
+ *       },
+ *     }
+ *
+ * docs/contributing/migrations.md lists the tests and documentation to update.
  */
 import * as v from 'valibot'
 import { type Check, checkArguments, hasMethods, isCount, isList, isName, show } from '../core/arguments.ts'
