@@ -4,7 +4,7 @@
  * 1. Write the adapter in `store/mysql/`, with `store/postgres/` as the model: a `Dialect` (below), an
  *    `Engine` and a `Session` (`store/engine.ts`), a table that translates the driver's errors, and a
  *    function that passes the engine to `createStore`. `DialectName` already includes `mysql`.
- * 2. Define the tables. Add the database to `store/create-tables.ts`. In `store/migrations.ts`, remove the
+ * 2. Define the tables. Add the database to `store/create-tables.ts`. In `migration-runner.ts`, remove the
  *    two exclusions of `mysql` and extend `lockSchema`; `migrate` assumes transactional DDL. Then review the
  *    `tables.ts` of each capability (`tables/index.ts` lists them). Several have SQL for each database.
  * 3. Extend the code that inspects SQL text: `store/strip-quoted.ts` (quotes and comments),
