@@ -18,7 +18,7 @@ import { failpoint } from '../core/failpoint.ts'
 import { awaitReply } from './await-reply.ts'
 import type { Deadline } from './deadline.ts'
 import type { Session, Statement, StatementResult } from './engine.ts'
-import { ROLLBACK_TIMEOUT_MS, type StoreContext } from './open-transaction.ts'
+import { ROLLBACK_TIMEOUT_MS, type StoreContext } from './run-callback.ts'
 
 interface CommitOptions {
   /** A statement to send in the same round trip as COMMIT. */

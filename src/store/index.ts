@@ -30,7 +30,6 @@ export type {
 } from './prepared.ts'
 export { type CompiledSql, compileSql, Sql, type SqlValue, sql } from './sql.ts'
 export type { Store, TransactionOptions } from './store.ts'
-export { storeTables } from './tables.ts'
 export type {
   AnyTransaction,
   Flush,
@@ -45,3 +44,4 @@ export type {
   Where,
 } from './transaction.ts'
 export { type PruneWitnessesOptions, pruneWitnesses } from './witness.ts'
+export { storeTables } from './witness-tables.ts'

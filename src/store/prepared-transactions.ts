@@ -6,7 +6,6 @@ import { runHooks } from './after-commit.ts'
 import { awaitReply } from './await-reply.ts'
 import { Deadline } from './deadline.ts'
 import type { Session } from './engine.ts'
-import { openTransaction, type StoreContext } from './open-transaction.ts'
 import type { OwnScope } from './own-scope.ts'
 import {
   type EndOptions,
@@ -17,6 +16,7 @@ import {
   type PreparedWork,
   type PrepareOptions,
 } from './prepared.ts'
+import { runCallback, type StoreContext } from './run-callback.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
 
 /** The timeout for COMMIT PREPARED and ROLLBACK PREPARED. After a timeout, the outcome is unknown. */
@@ -67,7 +67,7 @@ async function runPrepared<T>(
     signal,
   )
   try {
-    const { session, scope, result } = await openTransaction(
+    const { session, scope, result } = await runCallback(
       context,
       { mode: given, attempt: 1, deadline },
       async (tx) => {

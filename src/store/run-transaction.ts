@@ -1,7 +1,7 @@
 /**
  * Implements `store.transaction`. Each attempt has three stages:
  *
- * 1. `open-transaction.ts` opens a session and runs the callback. The session sends BEGIN with the first
+ * 1. `run-callback.ts` opens a session and runs the callback. The session sends BEGIN with the first
  *    statement (`postgres/postgres-begin.ts`, `sqlite/sqlite-session.ts`).
  * 2. `commit.ts` commits.
  * 3. `after-commit.ts` runs the hooks.
@@ -24,8 +24,8 @@ import { Deadline } from './deadline.ts'
 import type { Session, Statement } from './engine.ts'
 import { isRetriable } from './is-retriable.ts'
 import { NOT_BEGUN } from './loan.ts'
-import { openTransaction, type StoreContext } from './open-transaction.ts'
 import type { OwnScope } from './own-scope.ts'
+import { runCallback, type StoreContext } from './run-callback.ts'
 import type { TransactionOptions } from './store.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
 import { writeWitness } from './witness.ts'
@@ -103,7 +103,7 @@ async function runOnce<T>(
   const { mode, attempt, alone, deadline } = options
   const transactionId = mode.witness ? randomUUID() : undefined
   let last: Statement | undefined
-  const { session, scope, result } = await openTransaction(context, options, run)
+  const { session, scope, result } = await runCallback(context, options, run)
   await commitTransaction(context, session, { last, alone, deadline, transactionId })
   if (transactionId !== undefined) context.witnessed()
   if (scope.hooks.length > 0) await runHooks(scope, result)

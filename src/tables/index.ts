@@ -17,7 +17,7 @@ import { replicaTables } from '../replica/tables.ts'
 import { sagaTables } from '../saga/tables.ts'
 import { auditTables } from '../store/audit-tables.ts'
 import { type TableSet, withNeeded } from '../store/migration-runner.ts'
-import { storeTables } from '../store/tables.ts'
+import { storeTables } from '../store/witness-tables.ts'
 import { twoPhaseTables } from '../two-phase/tables.ts'
 
 /** All of Holdfast's tables, in creation order. Install them with `migrate(store, allTables)`. */

@@ -31,7 +31,7 @@ interface UncommittedTransaction<T> {
   readonly result: T
 }
 
-interface OpenOptions {
+interface CallbackOptions {
   readonly mode: Pick<TransactionOptions, 'isolation' | 'readOnly' | 'urgent'>
   readonly attempt: number
   /** True if the transaction consists of one statement. */
@@ -40,9 +40,9 @@ interface OpenOptions {
 }
 
 /** Opens a transaction, runs `work` in it, and leaves it open. Rolls back if `work` fails. */
-export async function openTransaction<T>(
+export async function runCallback<T>(
   { store, engine }: StoreContext,
-  { mode, attempt, alone = false, deadline }: OpenOptions,
+  { mode, attempt, alone = false, deadline }: CallbackOptions,
   work: (tx: OwnScope, session: Session) => Promise<T>,
 ): Promise<UncommittedTransaction<T>> {
   const { isolation, readOnly = false, urgent = false } = mode
