@@ -110,10 +110,11 @@ export function storeAddress(invocation: Invocation): StoreAddress {
   if (/^postgres(ql)?:\/\//i.test(text)) return { kind: 'postgres', url: text }
   const path = /^sqlite:(?:\/\/(?=\/))?(.+)$/i.exec(text)?.[1]
   if (path === ':memory:') {
-    throw usageError('sqlite::memory: would be a new, empty database: pass the path of a file')
+    throw usageError('"sqlite::memory:" would be a new, empty database; pass the path of a file')
   }
   if (path !== undefined) return { kind: 'sqlite', path: resolve(path) }
-  if (/^sqlite:/i.test(text)) throw usageError('sqlite: needs the path of a file: sqlite:shop.db')
+  if (/^sqlite:/i.test(text))
+    throw usageError('an SQLite address needs the path of a file, such as sqlite:shop.db')
   const scheme = /^[a-z][a-z0-9+.-]*:/i.exec(text)?.[0]
   throw usageError(
     `${option === undefined ? 'HOLDFAST_STORE' : '--store'} must begin with sqlite: or postgres://, got ${

@@ -504,7 +504,7 @@ const idErrors = {
   ID_STATE_INVALID: {
     outcome: 'not-applied',
     message: (d: { readonly kind: 'file' | 'key'; readonly path: string; readonly problem: string }) =>
-      `id state ${d.kind} ${JSON.stringify(d.path)}: ${d.problem}`,
+      `the id generator cannot use the ${d.kind} ${JSON.stringify(d.path)}: ${d.problem}`,
     cause:
       'A state file is corrupt, outdated, a link, or not writable. With Redis or etcd, the key does not contain a number.',
     remedy: 'Repair the file or key in `path` as the message describes. Never empty it.',

@@ -18,8 +18,8 @@ export interface Scan {
   /** One SQL condition per index range. The ranges must not overlap. */
   readonly ranges: readonly Sql[]
   /**
-   * The column that precedes `time` in the index, and the value to select. ORDER BY includes this column, so
-   * that the planner uses that index.
+   * Set this if the index is on `(column, time)`. The scan selects the rows in which `column` equals `value`.
+   * ORDER BY includes the column, so that the planner uses this index.
    */
   readonly lead?: { readonly column: string; readonly value: string } | undefined
   readonly untilMs?: number | undefined

@@ -95,8 +95,7 @@ export interface Participant {
    * transaction ends.
    *
    * If `work` throws, the call is not recorded and the error is rethrown. Let the error roll your transaction
-   * back. A `do` or `try` that is not a duplicate costs one extra statement, and a second one if it returns a
-   * result.
+   * back. In the phases `do` and `try`, a new call adds one SQL statement, or two if it returns a result.
    * @throws STALE_EPOCH, STEP_UNDONE, STEP_CONFIRMED, STEP_NOT_TRIED
    * @throws STEP_REFUSED if the step was refused earlier
    * @throws PAYLOAD_INVALID if the result cannot be encoded as JSON or exceeds 1,000,000 bytes

@@ -7,7 +7,7 @@ export interface Relation {
    * Everything that a write may lock or change: the table, tables linked by foreign keys, and its sequences.
    */
   readonly writes: readonly string[]
-  /** The table and the tables that its changes cascade to. A write may run their triggers and defaults. */
+  /** The tables that a write can modify, directly or by a cascade. Their triggers and defaults may run. */
   readonly changes: readonly string[]
   /**
    * True if the side effects are unknown: for views, sequences, partitions, and tables with triggers, rules,

@@ -105,7 +105,8 @@ ${remedies(finding)}<div class="scroll">${outcomes(report, finding)}</div>
 }
 
 /**
- * Lists the differences from the most similar serial order. A single difference is already in the headline.
+ * Lists how the result differs from the closest serial order. The list is omitted if there is only one
+ * difference, because the headline already shows it.
  */
 function changes({ difference }: RaceFinding): string {
   if (difference === undefined || difference.changes.length < 2) return ''

@@ -5,8 +5,8 @@
  *
  * States:
  * - active: at least one call is working. The run counts towards the runner's `concurrency`.
- * - idle: all calls are waiting. A timer or an event makes the run active again. Otherwise the saga is parked
- *   after `parkAfterMs`.
+ * - idle: all calls are waiting. A timer or an event makes the run active again. If that does not happen
+ *   within `parkAfterMs`, the saga is parked.
  * - yielding: the runner is releasing the partition. Active calls finish, no new call begins, and then the
  *   saga is parked.
  * - over: the final state, after a call of `end`, `park`, `stuck` or `lose`.
@@ -254,12 +254,12 @@ export class SagaRun {
     }
   }
 
-  /** True if any call other than the caller's own is active or waiting. */
+  /** True if the saga has an active or waiting call besides the current call. */
   get hasOtherCalls(): boolean {
     return this.#activity.hasOthers
   }
 
-  /** Resolves when only the caller is active. */
+  /** Resolves when only the current call is active. */
   quiet(): Promise<void> {
     return this.#activity.quiet()
   }

@@ -79,7 +79,7 @@ describe('the command line', () => {
       'sagas list --store sqlite:x --limit 1e9',
       /^holdfast: --limit must be a whole number from 1 to 100000.*\n$/,
     ],
-    ['migrate --store sqlite:', /^holdfast: sqlite: needs the path of a file.*\n$/],
+    ['migrate --store sqlite:', /^holdfast: an SQLite address needs the path of a file.*\n$/],
     ['migrate --store postgres://[::x/y', /^holdfast: the postgres:\/\/ address is invalid.*\n$/],
     [
       'two-phase list a=postgres://x a=postgres://y --store sqlite:x',

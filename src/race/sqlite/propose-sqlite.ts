@@ -36,7 +36,7 @@ function immediate({ deadlock }: FindingToRemedy, facts: readonly TransactionUsa
   if (deadlock !== undefined)
     return {
       remedy,
-      reason: 'each deadlocked transaction already locks its file: the problem is the order of the locks',
+      reason: 'the transactions deadlock because they lock the database files in different orders',
     }
   const several = facts.find(({ transactions }) => transactions > 1)?.task
   if (several !== undefined)
