@@ -35,18 +35,14 @@ export interface Diagnosis {
 
 export interface RowAccess {
   readonly step: number
-  /** When the access took effect, as a step number. A blocked statement takes effect when its wait ends. */
+  /** Orders the accesses in time. Usually equals `step`, but is 7.5 if a lock wait ended after step 7. */
   readonly at: number
   readonly task: string
   readonly kind: 'read' | 'update' | 'insert' | 'delete'
   readonly table: string
-  /**
-   * The WHERE condition with its parameters filled in. Equal conditions are assumed to match the same rows.
-   */
+  /** The WHERE condition with its parameter values. We assume that equal conditions match the same rows. */
   readonly where: string
-  /**
-   * True if the statement uses an aggregate: the task checks a count or a total, not whether a row exists.
-   */
+  /** True if the statement uses an aggregate such as `count` or `sum`. */
   readonly counts: boolean
 }
 
@@ -114,7 +110,7 @@ function inSameTransaction(steps: readonly Step[], first: RowAccess, second: Row
   return open
 }
 
-/** Suggests a fix for an UPDATE. If the UPDATE already computes the new value, it needs a condition. */
+/** Suggests a fix for a lost update. An UPDATE like `SET n = n - 1` only needs a condition. */
 function updateRemedy(update: string): string {
   const computes = /\bset\b[\s\S]*?("?\w+"?)\s*=\s*(?:\w+\.)?\1\s*[-+*/]/i.test(update)
   return computes
@@ -128,8 +124,8 @@ function numberedBy(steps: readonly Step[], read: RowAccess, insert: RowAccess):
 }
 
 /**
- * Finds a statement that ran inside another task's transaction. Returns the step numbers of that
- * transaction's BEGIN and of the statement.
+ * Detects two tasks that share a transaction. Returns two step numbers: the BEGIN of one task, and a
+ * statement of the other task.
  */
 function sharedTransaction(steps: readonly Step[]): number[] | undefined {
   const open = new Map<number, Step>()
@@ -166,7 +162,8 @@ export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] |
   }
   const accesses = steps.filter((s) => s.error === undefined).flatMap((step) => accessOf(step) ?? [])
   const writes = accesses.filter((a) => a.kind !== 'read')
-  // Stale reads: after `read`, another task writes to the same table, and the reading task writes too.
+  // Find reads that may be stale. After `read`, another task writes to the same table (`w`), and the reader
+  // makes its own write (`own`).
   const stale = accesses
     .filter((read) => read.kind === 'read')
     .flatMap((read) =>

@@ -6,7 +6,7 @@ import type { Relations } from './pg-catalog.ts'
 import type { RaceDatabase } from './race.ts'
 import type { Op, Task } from './task.ts'
 
-/** The rows after a run, with generated ids marked. `value()` marks the ids in a returned value. */
+/** The rows after a run, with generated ids marked. `value()` marks the ids in a task's result. */
 export interface MarkedRows {
   readonly rows: readonly SnapshotRow[]
   /** The ids of the rows that the tasks created. Set only on SQLite, where ids look like other numbers. */
@@ -22,7 +22,6 @@ export interface RaceBackend {
   remedyFor?(anomaly: RaceAnomaly): string
   /** The clock of the database, in milliseconds since 1970. */
   nowMs(): number
-  /** Called before each `setup`. */
   beforeSetup?(): Promise<void>
   /** Called after each `setup`, before the tasks start. */
   beforeTasks?(tables: Tables): Promise<void>
@@ -34,15 +33,15 @@ export interface RaceBackend {
   findTables(): Promise<Tables>
   read(tables: Tables): Promise<MarkedRows>
   /**
-   * Reads the table metadata that is needed to find independent steps. Returns undefined if statements cannot
-   * be analyzed on this database.
+   * Reads the foreign keys, triggers and defaults of the tables. The search needs them to decide which steps
+   * are independent. Returns undefined if statements cannot be analyzed on this database.
    */
   readRelations?(): Promise<Relations | undefined>
   /** Creates the lock wait detector for one schedule. */
   waits(blockedAfterMs: number[]): LockWaitDetector
   /**
-   * Returns the function that the scheduler runs for a task. On SQLite, it calls the task in a worker thread,
-   * whose random numbers come from `seed`.
+   * Wraps a task for the scheduler. On SQLite, the wrapper runs the task in a worker thread and uses `seed`
+   * for the thread's random numbers.
    */
   body(index: number, task: () => unknown, seed: number, shiftsIds: boolean): () => unknown
   /** Called after the last step of a schedule, before the rows are read. */
@@ -82,7 +81,7 @@ export function settledWithin(op: Op, ms: number): Promise<boolean> {
   })
 }
 
-/** Returns the error for a statement that has no reply although no task blocks it. */
+/** Returns the error for a statement that timed out although no task was blocking it. */
 export function noReplyError(op: Op, ms: number): HoldfastError<'RACE_UNCONTROLLED_AWAIT'> {
   return new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
     reason: `"${op.text}" got no answer within ${ms} ms, and no task blocks it: either it is slow (increase stallMs), or it waits for a session that is not one of the tasks`,

@@ -12,8 +12,8 @@ export type StatementEffect =
   | { readonly kind: 'access'; readonly reads: readonly string[]; readonly locks: readonly string[] }
 
 /**
- * Matches BEGIN unless it requests an isolation level other than READ COMMITTED. At higher levels, the result
- * of a statement can depend on unrelated commits.
+ * Matches a plain BEGIN, or a BEGIN with READ COMMITTED. Higher isolation levels are not analyzed, because
+ * unrelated commits can change the result of a statement there.
  */
 const BEGIN =
   /^(begin|start\s+transaction)(\s+(work|transaction))?(\s+isolation\s+level\s+read\s+committed)?(\s+read\s+write)?$/i
@@ -21,7 +21,7 @@ const END = /^(commit|end|rollback|abort)(\s+(work|transaction))?$/i
 const ACCESS = /^(select|insert|update|delete|values)\b/i
 /** Statements that may change the state of their connection, but not the schema. */
 const SESSION = /^(begin|start|commit|end|rollback|abort|set|show|reset|with|merge)\b/i
-/** Syntax that `maskLiterals` cannot handle, and casts such as `regclass` that look up a name in a string. */
+/** Matches SQL that is too hard to analyze, such as dollar quotes, nested comments or `regclass` casts. */
 const TRICKY = /\\|\be'|\bu&|\$[a-z_]*\$|\/\*[\s\S]*\/\*|"[^"]*(--|\/\*|')[^"]*"|\breg[a-z]+\b|;\s*\S/i
 const CLOCK_VALUE = new RegExp(String.raw`^\s*(${CLOCK_TEXTS})\s*$`, 'i')
 const CLOCK_LITERAL = new RegExp(String.raw`'\s*(${CLOCK_TEXTS})\s*'`, 'i')

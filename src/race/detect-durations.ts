@@ -15,8 +15,8 @@ const PAUSE_MS = 100
 const PAUSES_MS_MAX = 1_000
 
 /**
- * Adds the places that hold durations to `noise`. Returns false without running anything if no small number
- * varies between the samples.
+ * Detects durations and records them in `noise`. If small numbers do not vary between the samples, skips the
+ * experiment and returns false.
  * @param samples runs of one serial order
  * @param steps the number of steps in that order
  * @param run runs that order again, with a pause before each step
@@ -46,7 +46,6 @@ export async function learnDurations(
   return true
 }
 
-/** Returns the places where a row of the first sample differs from the matching row of a later sample. */
 function differingPlaces(noise: Noise, [first, ...later]: readonly Snapshot[]): Set<string> {
   const differences = later.flatMap(
     (other) => learnNoise(new Noise(noise), first as Snapshot, other, []).differences,

@@ -6,13 +6,12 @@ import { cut } from '../history/report/svg-text.ts'
 import type { OutcomeChange } from './difference.ts'
 import type { RaceFinding } from './report.ts'
 
-/** The suffix of the table name on the summary row that counts a large table's unchanged rows. */
+/** Marks the summary row of a large table, as in `account (unchanged)`. */
 const UNCHANGED = ' (unchanged)'
 
 /** Longer values are truncated. The HTML report and `--full` show the complete rows. */
 const VALUE_MAX = 60
 
-/** Returns one sentence that describes the finding, including the actual values. */
 export function headline(finding: RaceFinding, tasks: readonly string[]): string {
   const { difference, deadlock, violated, explanation } = finding
   if (violated) return oneLine(explanation)
@@ -31,7 +30,7 @@ export function headline(finding: RaceFinding, tasks: readonly string[]): string
   return `${changeText(first)}${more}`
 }
 
-/** If all tasks succeeded here but a task fails in every serial order, returns that task's error message. */
+/** Returns the error that was expected: all tasks succeeded, although one fails in every serial order. */
 export function missingSerialError({ outcome, serial }: RaceFinding): string | undefined {
   if (outcome.errors.some((error) => error !== undefined)) return undefined
   const errors = serial.map((one) => one.outcome.errors.find((error) => error !== undefined))
@@ -94,9 +93,7 @@ function resultText(change: Extract<OutcomeChange, { kind: 'result' }>): string 
   return `${task} failed with "${shortErrorMessage(error)}" instead of "${shortErrorMessage(insteadError)}"`
 }
 
-/**
- * Returns a text like `25 instead of 20`. Long strings with a common prefix are cut to the differing part.
- */
+/** Returns a text like `25 instead of 20`. If long strings start alike, shows the part that differs. */
 function contrast<Value>(show: (value: Value) => string, is: Value, instead: Value): string {
   const texts = [show(is), show(instead)]
   const [one, other] = [is, instead].map((value) => withoutNames(JSON.stringify(value) ?? ''))

@@ -40,7 +40,7 @@ export interface Difference {
   readonly changes: readonly OutcomeChange[]
   /** True if the rows or the failures differ, and not only the returned values. */
   readonly costly: boolean
-  /** A grouping key. Findings with differences in the same tables, columns and results have the same kind. */
+  /** Groups similar findings by describing where they differ, as in `account: balance; returned`. */
   readonly kind: string
 }
 
@@ -112,7 +112,7 @@ function kindOf(change: OutcomeChange): string {
   }
 }
 
-/** Returns the lines of `a` that remain after removing one occurrence for each line of `b`. */
+/** Subtracts the lines of `b` from the lines of `a`. Duplicates count: [x, x, y] minus [x] is [x, y]. */
 function minus(a: string, b: string): string[] {
   const left = new Map<string, number>()
   for (const line of linesOf(b)) left.set(line, (left.get(line) ?? 0) + 1)
@@ -142,9 +142,7 @@ function plainTable(name: string): string {
   return name.replace(/^public\./, '').replaceAll('"', '')
 }
 
-/**
- * Pairs each extra row with a similar missing row of the same table, and reports the pair as a changed row.
- */
+/** Lists the differences in rows. An extra row and a similar missing row count as one changed row. */
 function rowChanges(more: readonly Line[], less: readonly Line[]): OutcomeChange[] {
   const left = [...less]
   const surplus: Line[] = []
@@ -160,8 +158,8 @@ function rowChanges(more: readonly Line[], less: readonly Line[]): OutcomeChange
     const columns = Object.keys(line.values)
       .filter((column) => !same(line.values[column], counterpart.values[column]))
       .map((column) => ({ column, is: line.values[column], instead: counterpart.values[column] }))
-    // Ignore columns that differ only in the placeholder for a generated value. The placeholder depends on
-    // the whole row, so it changes whenever another column changes.
+    // Ignore differences in the placeholders of generated values. A placeholder is computed from the whole
+    // row, so it changes whenever another column changes.
     const significant = columns.filter(isRealChange)
     return [
       {
@@ -181,10 +179,6 @@ function isSameRow(a: Line['values'], b: Line['values']): boolean {
   return key === undefined || isAlike(a[key], b[key])
 }
 
-/**
- * False if the values differ only in their placeholders for generated values. Such a difference is a side
- * effect of other changes.
- */
 function isRealChange({ is, instead }: { readonly is: unknown; readonly instead: unknown }): boolean {
   return !isAlike(is, instead)
 }

@@ -14,7 +14,6 @@ import { thrownValueText } from './serialize-error.ts'
 import { eventLoopTurn, stayAwake } from './virtual-globals.ts'
 import { watchdogHeartbeat, watchSpinning } from './watchdog.ts'
 
-/** The result of running one schedule. */
 export interface ExecutedSchedule {
   readonly run: Run
   readonly snapshot: Snapshot
@@ -35,17 +34,14 @@ interface ScheduleRunOptions {
   readonly shiftsIds?: boolean | undefined
 }
 
-/**
- * Each increment of `draw` adds this number to the seed. The number is large, so that the result differs from
- * the seeds that users typically choose.
- */
+/** The distance between the seeds of two draws. It is large to avoid typical user seeds such as 2 or 3. */
 const SEED_STEP_PER_DRAW = 7_919
 
 /** Runs one schedule at a time: calls `setup`, runs the tasks, reads the rows and checks the invariant. */
 export class Execution {
-  /** For each blocked statement, the time from sending it to detecting that it is blocked. */
+  /** How long it took to detect each lock wait. */
   readonly blockedAfterMs: number[] = []
-  /** False once it is known that no compared value depends on the clock. */
+  /** Set to false if the serial runs show that rows and results do not depend on the clock. */
   readsClock = true
   /** How far the tasks' clock is ahead of the database's clock. It grows by `stepMs` with each run. */
   aheadMs = 0
@@ -139,9 +135,7 @@ export class Execution {
     }
   }
 
-  /**
-   * Waits until timestamps that `setup` wrote with `now()` are in the past, even at millisecond precision.
-   */
+  /** Waits for the next millisecond, so that the tasks see the timestamps from `setup` as past. */
   async #nextMillisecond(): Promise<void> {
     const nextMs = Math.ceil(this.#backend.nowMs()) + 1
     while (this.#backend.nowMs() < nextMs) await eventLoopTurn()

@@ -26,8 +26,8 @@ export async function explore(race: Race, overrides: RaceOptions = {}): Promise<
 }
 
 /**
- * Like `explore`, but with a time limit for trying remedies. The limit is `remedySeconds` or
- * `options.seconds` from now, whichever is shorter.
+ * Like `explore`, but stops trying remedies `remedySeconds` after this call. `options.seconds` still applies
+ * if it is shorter.
  */
 export async function exploreWithin(
   race: Race,

@@ -41,12 +41,9 @@ import type {
   WorkUnit,
 } from './work-unit.ts'
 
-/** The maximum number of schedules to run while looking for the same finding with fewer preemptions. */
+/** Limits the number of schedules that `#shrink` runs to simplify a finding. */
 const SHRINK_TRIES = 300
-/**
- * The maximum number of serial orders that are rerun slowly, to detect values that measure elapsed time. Each
- * slow run may take a second.
- */
+/** How many serial orders may be rerun slowly to detect durations. A slow run can take a second. */
 const SLOWED_ORDERS = 2
 
 interface Planned {
@@ -68,11 +65,10 @@ export class Explorer {
   #serialRuns: readonly SerialOutcome[] = []
   readonly #statements = new Map<readonly number[], readonly StepStatement[]>()
   readonly #findings = new Findings()
-  /** The results of the suggested schedules, keyed by their lists of task indexes. */
+  /** Caches the results of suggested schedules, so that the systematic search does not run them again. */
   readonly #suggestions = new Map<string, Promise<UnitResult>>()
   readonly #blockedAfterMs: number[] = []
   readonly #refused = new Map<string, RefusedTask>()
-  /** The activity of the tasks in each serial order. */
   readonly #activity = new Map<string, readonly TaskActivity[]>()
   /** The reasons why the report cannot claim "no race found". */
   readonly #untested = new Set<string>()
@@ -109,11 +105,10 @@ export class Explorer {
   }
 
   /**
-   * Runs every serial order twice with different random numbers, to learn which values are noise. The first
-   * order has an extra run at the start. If that run differs from the later ones, some in-memory state
-   * survives `setup`.
+   * Runs every serial order twice with different random numbers, to learn which values vary by chance. The
+   * first order has one extra run, to detect in-memory state that `setup` does not reset.
    *
-   * Returns true if it found a problem that occurs without concurrency.
+   * Returns true if it found a bug that occurs without concurrency.
    */
   async #runSerially(): Promise<boolean> {
     const orders = permutations(this.#names.map((_, index) => index))
@@ -270,8 +265,8 @@ export class Explorer {
   }
 
   /**
-   * For a finding with one preemption, finds the earliest step after which the preemption causes the race. A
-   * binary search works, because preempting the task before that step produces a correct outcome.
+   * Finds the step that exposes a task to the race, usually a read. Interrupting the task before that step is
+   * harmless, so a binary search can locate it. Applies only to findings with one preemption.
    */
   async #narrow(found: RaceFinding): Promise<RaceFinding> {
     const choices = decodeSchedule(found.schedule, this.#names.length)
@@ -281,8 +276,8 @@ export class Explorer {
     if (found.preemptions !== 1 || first === undefined || next === undefined) return found
     const kind = findingKindOf(found)
     let [nearest, serial, racing] = [found, 0, end]
-    // A suggested schedule preempts the task right after the critical read, so it is probably the earliest
-    // already. To confirm this quickly, start the binary search one step earlier.
+    // Start the binary search just one step before the known preemption. Suggested schedules interrupt the
+    // task right after the critical read, so this first probe often ends the search.
     for (let at = end - 1; racing - serial > 1 && this.#hasBudget(0); at = (serial + racing) >> 1) {
       const unit: WorkUnit = { kind: 'guess', choices: [...Array.from({ length: at }, () => first), next] }
       const finding = this.#learn({ unit }, await this.#run(unit))

@@ -4,8 +4,8 @@ import type { RaceFinding } from './report.ts'
 /** How many more schedules to run after finding wrong rows or errors. They may reveal related findings. */
 const FURTHER_RUNS = 16
 /**
- * The time limit for the `FURTHER_RUNS`, which are slow in large applications. If the search took longer than
- * this to reach the finding, it is allowed to continue for the same time again.
+ * The time limit for the `FURTHER_RUNS`, which are slow in large applications. A slow search gets more time:
+ * if the finding took 25 seconds, the limit is another 25 seconds.
  */
 const FURTHER_SECONDS = 10
 /** If only returned values differ, the search continues for longer, because it may still find wrong rows. */

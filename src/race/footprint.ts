@@ -15,7 +15,7 @@ interface Touched {
   readonly reads: ReadonlySet<string>
   /** Tables in which the step locks or changes rows. */
   readonly locks: ReadonlySet<string>
-  /** Tables for which the step makes changes visible or releases locks. */
+  /** The tables in which the step commits changes or releases locks. */
   readonly publishes: ReadonlySet<string>
   readonly waits: boolean
 }
@@ -45,7 +45,6 @@ function overlap(a: ReadonlySet<string>, b: ReadonlySet<string>): boolean {
   return false
 }
 
-/** The state of a connection between two statements. */
 interface ConnectionState {
   open: boolean
   /** True after a statement that could not be analyzed. The state of the connection is then unknown. */
@@ -94,7 +93,7 @@ export function footprintsOf(
   return ended ? footprints : undefined
 }
 
-/** Returns the connections that several tasks used, including pooled connections that they used in turn. */
+/** Returns the connections that more than one task used, even if the tasks took turns through a pool. */
 function sharedClients(transitions: readonly Transition[]): ReadonlySet<DriverClient> {
   const users = new Map<DriverClient, string | undefined>()
   const shared = new Set<DriverClient>()
@@ -165,15 +164,15 @@ function publish(held: ReadonlySet<string>, touched: FootprintDraft): void {
 }
 
 /**
- * True if the statement `op` was still waiting for a lock when the statement `now` ran. If the scheduler
- * canceled `op`, it counts as waiting until the end of the schedule.
+ * True if statement `op` was still blocked when statement `now` ran. A canceled statement counts as blocked
+ * until the schedule ends.
  */
 function waitsStill(op: Op, now: Op): boolean {
   const { wokenAfter = Number.POSITIVE_INFINITY } = op.step ?? {}
   return wokenAfter >= (now.step?.number ?? 0)
 }
 
-/** Adds the footprint of a waiting statement to a step, because that step may unblock the statement. */
+/** Merges `other` into `to`. A step includes the footprints of waiting statements, as it may unblock them. */
 function add(to: FootprintDraft, other: FootprintDraft): void {
   to.reads = new Set([...to.reads, ...other.reads])
   to.locks = new Set([...to.locks, ...other.locks])

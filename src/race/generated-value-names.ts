@@ -19,14 +19,14 @@ export function isMarked(text: string): boolean {
 }
 
 /**
- * How often `nameMarks` recomputes the names. After the first round, a name depends on the rows that contain
- * the value. Each further round also includes the rows that share a generated value with those rows.
+ * How many times `nameMarks` refines the names. In round 1, the name of an id depends on the rows that
+ * contain it. Each further round also covers related rows, such as the customer of an order.
  */
 const ROUNDS = 3
 
 /**
- * Replaces each mark with a name. Equal values get equal names. Two outcomes that differ only by a consistent
- * renaming of their generated values produce the same lines. Values with the same role also share a name.
+ * Replaces each generated value with a name that is stable across runs. For example, a new order gets the
+ * same name whether its id is 17 or 18. Two values with the same role also share a name.
  *
  * @see Weisfeiler, Leman 1968, color refinement
  */
@@ -51,9 +51,7 @@ export function nameMarks(lines: readonly string[]): readonly string[] {
   return lines.map((line) => (isMarked(line) ? line.replace(MARK, (_, id) => names.get(id) ?? '') : line))
 }
 
-/**
- * Combines two FNV-style hashes of the text. The result only needs to make accidental collisions unlikely.
- */
+/** A non-cryptographic hash. It combines two FNV-style hashes to make accidental collisions unlikely. */
 function hash(text: string): string {
   let [a, b] = [0x811c9dc5, 0x01000193]
   for (let i = 0; i < text.length; i++) {

@@ -1,13 +1,13 @@
 /**
  * Learns where the tasks copy generated ids. This is needed on SQLite, whose ids look like other numbers.
  *
- * Each serial order runs once more with *shifted* ids, which are high and differ from table to table. If such
- * an id appears in a place (a column, a field, a list item or a number in a text), that place holds ids of
- * that table. In all other runs, a number in that place is marked as an id if the tasks created a row with
- * that id.
+ * Each serial order runs once more with *shifted* ids: every table gets its own range of very high ids.
+ * Suppose that a shifted id of `orders` appears in `log.ref`. In normal runs, a number in `log.ref` then
+ * counts as an id if it matches a new order. Such a *place* can be a column, a field, a list item or a number
+ * in a text.
  *
- * One place may hold ids of several tables as well as other numbers, like the value column of a settings
- * table. In that case, the number is treated like the one in the most similar row of the shifted runs.
+ * A place may mix ids and other numbers, like the value column of a settings table. To classify a number
+ * there, we look at the most similar row of the shifted runs.
  */
 
 import { isMarked, mark } from './generated-value-names.ts'
@@ -20,16 +20,13 @@ export const SHIFTED_MIN = 1_100_000_000
 /** The ids of the rows that the tasks created, by table. */
 export type CreatedIds = ReadonlyMap<string, ReadonlySet<string>>
 
-/**
- * Maps each place that holds ids, such as a column, to example values. The examples come from the runs with
- * high ids.
- */
+/** The columns, fields and words that hold ids, each with examples from the runs with high ids. */
 export type IdPlaces = ReadonlyMap<string, readonly Example[]>
 
 interface Example {
   /** The table that generated this id. Undefined if the number is not a generated id. */
   readonly table: string | undefined
-  /** All words of the row or returned value that contains the number, keyed by their position. */
+  /** The words of the surrounding row or result, by position. Used to find the most similar example. */
   readonly words: Words
 }
 
@@ -44,7 +41,7 @@ export function learnIdPlaces(shifted: readonly Snapshot[], usual: readonly Snap
   for (const snapshot of shifted) {
     mapNumbers(snapshot, (number, place, words) => {
       const [table] = Number(number) >= SHIFTED_MIN ? tablesWith(snapshot, number) : []
-      // Record a number that is not an id only if it equals an id from a normal run.
+      // Keep an ordinary number as a counterexample only if it could be mistaken for an id in a normal run.
       if (table === undefined && !usual.some((run) => tablesWith(run, number).length > 0)) return undefined
       if (!places.has(place)) places.set(place, [])
       places.get(place)?.push({ table, words: words() })
@@ -76,8 +73,8 @@ function tablesWith({ created }: Snapshot, id: string): string[] {
 }
 
 /**
- * Returns the table of the example that has the most words in common with `words`. If several examples are
- * equally similar, prefers one that is not an id. Treating a number as an id by mistake can hide a race.
+ * Decides which table an id belongs to, using the most similar example. In a tie, the answer "not an id"
+ * (undefined) wins, because mistaking a number for an id can hide a race.
  */
 function nearestTable(examples: readonly Example[], place: string, words: Words): string | undefined {
   if (examples.every(({ table }) => table === examples[0]?.table)) return examples[0]?.table
@@ -122,8 +119,8 @@ function wordsOf(tree: unknown, path: string): Words {
 }
 
 /**
- * Applies `change` to each word of a value. Each list item gets its own path, because a list such as `[id,
- * count]` can mix ids with other numbers.
+ * Applies `change` to each word of a value. Each list item gets its own path, because a list can mix ids with
+ * other numbers, as in `[id, count]`.
  */
 function mapWords(value: unknown, path: string, change: (word: string, place: string) => string): unknown {
   const tree = typeof value === 'string' ? (jsonWithin(value) ?? value) : value
@@ -138,8 +135,8 @@ function mapWords(value: unknown, path: string, change: (word: string, place: st
     )
   }
   if ((typeof tree !== 'string' && typeof tree !== 'number') || isMarked(String(tree))) return tree
-  // Count the groups of digits and letters separately within each word. Otherwise the digits in a random
-  // token would change the positions of all later words.
+  // Number the parts within each word: in `order ab12`, the position of `12` is 2.1. With a single counter, a
+  // random token would shift the positions of all later words.
   let wordAt = 0
   const changed = String(tree).replace(/[\p{L}\d]+/gu, (word) => {
     let partAt = 0

@@ -54,10 +54,7 @@ class InterceptedExchange {
   }
 }
 
-/**
- * Holds the call site of `fetch`. It must be saved early, because `fetch` creates its request when the caller
- * is no longer on the stack.
- */
+/** Remembers where `fetch` was called. When the request is created, the caller has already left the stack. */
 const fetchCall = new AsyncLocalStorage<Error>()
 
 /** The `node:http` requests that go to a server in this process. */

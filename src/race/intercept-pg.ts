@@ -113,8 +113,8 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
 const RESET_MS = 1_000
 
 /**
- * The SQLSTATE that PostgreSQL reports if a procedure commits inside the transaction that `Autocommit` added.
- * The procedure is then run again without that transaction.
+ * The SQLSTATE for a procedure that tries to commit inside an explicit transaction. After this error,
+ * `Autocommit` reruns the procedure without adding a BEGIN.
  */
 const ENDS_TRANSACTION = '2D000'
 
@@ -167,8 +167,8 @@ class Autocommit {
   }
 
   /**
-   * Sends the statement, after a BEGIN if it is a write outside a transaction. The method is not `async`,
-   * because it runs for every statement and async hooks make each extra promise costly.
+   * Sends the statement. For a write outside a transaction, sends BEGIN first. This method avoids `async` for
+   * speed: it runs for every statement, and async hooks make promises costly.
    */
   send(step: Step, perform: () => Promise<unknown>): Promise<unknown> {
     const { client, interception } = this.#call
@@ -265,9 +265,7 @@ function enqueueQuery(call: Call, args: Any[]): unknown {
   return deliver(task, answered(call, { ...given, text }, autocommit.answer(answer)), callback)
 }
 
-/**
- * Replaces the SQL of a query. Drops its `name`, because a prepared statement is bound to the original SQL.
- */
+/** Replaces the SQL of a query. Drops its `name`, which refers to a prepared statement with the old SQL. */
 function rewritten(config: Any, text: string): unknown {
   return typeof config === 'string' ? text : { ...config, text, name: undefined }
 }
@@ -340,7 +338,7 @@ function rewriteSubmittable({ task, interception: { rewriter } }: Call, query: A
   }
 }
 
-/** Patches a method so that `then` is called afterwards with the method's first argument. */
+/** Patches a method to call `then` after each call. `then` receives the method's first argument. */
 function afterMethod(of: Any, method: string, then: (given: unknown) => void): void {
   const run = of[method]
   of[method] = function done(this: Any, ...given: Any[]) {
@@ -351,8 +349,8 @@ function afterMethod(of: Any, method: string, then: (given: unknown) => void): v
 }
 
 /**
- * Schedules a pool checkout, because tasks can wait for a pool as they wait for a lock. If the pool is large
- * enough for all tasks, the order of checkouts does not matter, and the checkout is not a step.
+ * Makes `pool.connect()` a step, because a task can block on a pool just as on a lock. No step is needed if
+ * the pool has enough connections for all tasks.
  */
 function enqueueCheckout(task: Task, pool: Any, checkout: Any, callback: Any, taskCount: number): unknown {
   const free = (): boolean => pool.idleCount > 0 || pool.totalCount < pool.options.max

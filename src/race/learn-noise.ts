@@ -58,14 +58,14 @@ export function learnNoise(
     if (typeof compared === 'string') return { differences: [...found.values()], unexplained: compared }
     let learned = false
     const known = new Map(noise.kinds)
-    // If a row differs, `compare` also lists its timestamps, even if they are already known to vary. Handle
-    // those known differences only if there are no new ones.
+    // Handle new differences first. The known ones may be false alarms, because `compare` lists all
+    // timestamps of a row if any column differs.
     const fresh = compared.filter(({ path, word }) => !known.has(`${path}\n${word}`))
     for (const difference of fresh.length > 0 ? fresh : compared) {
       const { path, word } = difference
       if (known.get(`${path}\n${word}`) === 'measured') continue
-      // The word was recorded as constant, but it varies after all. This happens with a Unix time, for
-      // example, if the earlier runs were in the same second.
+      // A word may have been recorded as constant by mistake. For example, a Unix time looks constant if two
+      // runs fall in the same second.
       if (
         [difference.one, difference.other].some((text) => noise.constants.delete(`${path}\n${word}\n${text}`))
       ) {
@@ -86,7 +86,7 @@ export function learnNoise(
   }
 }
 
-/** For the columns and fields that are known to vary, records the words that are equal in both runs. */
+/** Records the values that stay constant in a varying column or field, such as one row's fixed date. */
 function noteConstants(noise: Noise, one: Snapshot, other: Snapshot): void {
   const [before, after] = [one, other].map((run) => {
     const words = new Set<string>()
@@ -166,7 +166,7 @@ function compare(
   return differences
 }
 
-/** Returns the rows that remain after removing one matching row for each line in `others`. */
+/** Returns the rows that have no counterpart in `others`. `lines[i]` is the normalized text of `rows[i]`. */
 function without(
   rows: readonly SnapshotRow[],
   lines: readonly string[],
@@ -247,12 +247,10 @@ function wordsOf(path: string, one: string, other: string, at: Snapshot, then: S
 }
 
 /**
- * Looks for leftover state in the first three runs of one serial order. `first` compares runs 1 and 2, and
- * `second` compares runs 2 and 3. Runs 1 and 2 use the same random numbers, so their differences come from
- * the database, the clock or leftover state.
- *
- * Returns a description of a value that `setup` does not reset, if there is one. Adds small numbers that vary
- * irregularly to `noise` as measurements.
+ * Detects a value that `setup` does not reset, such as a balance of 97, 94 and 91 in three runs. Returns its
+ * description, or undefined. Small numbers that vary irregularly are added to `noise` as measurements.
+ * @param first the differences between runs 1 and 2, which use the same random numbers
+ * @param second the differences between runs 2 and 3
  */
 export function findLeftoverState(
   noise: Noise,
@@ -270,8 +268,8 @@ export function findLeftoverState(
     if (isNumber && word !== '1.0') continue
     const isTrace = isNumber ? b - a === c - b : new Set(samples).size < samples.length
     if (isTrace) return `${placeText(path, names)} is ${samples.join(', then ')}`
-    // An integer with four or more digits may be a confirmation code. Keep comparing it, because the code
-    // that was sent must equal the stored code.
+    // Do not ignore integers with four or more digits. They may be confirmation codes, and the search should
+    // notice if a task sends one code but stores another.
     const isCode = samples.some((text) => /^\d{4,}$/.test(text))
     if (isNumber && !isCode && Math.abs(a) < 1e6) noise.learn(path, word, 'measured')
   }

@@ -25,15 +25,15 @@ import { eventLoopTurn, realNow } from './virtual-globals.ts'
 interface PgLockWaitOptions {
   readonly control: RawClient
   readonly stallMs: number
-  /** For each blocked statement, the time from sending it to detecting that it is blocked. */
+  /** How long it took to detect each lock wait. */
   readonly blockedAfterMs: number[]
   /** Decides when to check for a lock wait. All schedules of one search share this object. */
   readonly timing: LockCheckTiming
 }
 
 /**
- * The delay before the first lock check if no other connection appears to hold a lock. The check is still
- * needed, because an SQL function may have acquired a lock that the statement's text does not show.
+ * When to check for a lock wait even though none is expected. An SQL function can acquire locks that are not
+ * visible in the statement's text.
  */
 const HIDDEN_MS = 50
 
@@ -123,9 +123,7 @@ export class PgLockWaitDetector implements LockWaitDetector {
 export class LockCheckTiming {
   #usualMs = 0.15
   readonly #blocked = new Set<string>()
-  /**
-   * True once a statement has waited for a lock that `mayWait` did not predict. `mayWait` is then ignored.
-   */
+  /** Set after an unexpected lock wait. From then on, the detector assumes that any statement can block. */
   hidden = false
 
   answered(text: string, ms: number): void {
@@ -152,7 +150,7 @@ const TEXTS_MAX = 1_000
 
 /** Statements that do not release any lock if they succeed inside a transaction. */
 const KEEPS_LOCKS = /^\s*(select|insert|update|delete|merge|with|values|begin|start|savepoint|lock|set)\b/i
-/** Wait events that last until a transaction ends. A tuple lock is not listed: it may be released earlier. */
+/** These waits last until the blocking transaction ends. Waits for a tuple lock may end earlier. */
 const UNTIL_END = new Set(['transactionid', 'relation'])
 
 const BLOCKERS_QUERY = {
@@ -174,7 +172,7 @@ class LockHolders {
 
   /** Counts the events that may have released a lock. */
   #releases = 0
-  /** Statements that wait for a transaction to end, with the value of `#releases` at their last check. */
+  /** The value of `#releases` when each statement was last seen waiting for a transaction to end. */
   readonly #untilEnd = new WeakMap<Op, number>()
 
   constructor(control: RawClient) {
@@ -196,17 +194,15 @@ class LockHolders {
     if (status !== 'T' || !KEEPS_LOCKS.test(text)) this.#releases += 1
   }
 
-  /**
-   * True if a blocked statement must still be blocked, because no transaction has ended since the last check.
-   */
+  /** True if the statement is certainly still blocked: no lock was released since the last check. */
   stillWaits(op: Op): boolean {
     for (const { _ending, _ended } of this.#taskOf.keys()) if (_ending || _ended) return false
     return this.#untilEnd.get(op) === this.#releases
   }
 
   /**
-   * True if another connection may hold a lock: it is in a transaction, has a statement in flight, or has
-   * requested a lock that outlives transactions. Always false for statements like BEGIN, which never wait.
+   * True if the statement could block, because another connection may hold a lock. Always false for
+   * statements like BEGIN, which never wait.
    */
   mayWait({ client, text }: Op): boolean {
     if (/^\s*(begin|start\s+transaction|rollback|savepoint|release|set)\b/i.test(text)) return false

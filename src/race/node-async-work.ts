@@ -29,7 +29,7 @@ const ONCE =
  */
 const CRYPTO =
   /^(ARGON2|CHECKPRIME|CIPHER|DERIVEBITS|HASH|KEYEXPORT|KEYGEN|KEYPAIRGEN|PBKDF2|RANDOMBYTES|RANDOMPRIME|SCRYPT|SIGN|VERIFY)REQUEST$/
-/** Matches the stack of a request to a module loader thread (`module.register`, used by tsx on Node 20). */
+/** Recognizes Node's module loader in a stack trace. With tsx on Node 20, the loader has its own thread. */
 const LOADER = /node:internal\/modules\/esm\//
 /** Long-lived resources that can emit events at any time, with their names for error messages. */
 const EVENT_SOURCES: ReadonlyMap<string, string> = new Map([
@@ -44,9 +44,7 @@ const EVENT_SOURCES: ReadonlyMap<string, string> = new Map([
 /** Matches the types of Node's built-in resources. */
 const BUILT_IN = /^([A-Z][A-Z0-9]*|PROMISE|Timeout|Immediate|TickObject|Microtask)$/
 
-/**
- * Tells Node not to call the async hook for promises, which saves time. Older versions ignore this option.
- */
+/** Skips the async hook for promises, which saves time. Older Node versions ignore this option. */
 const WITHOUT_PROMISES = { trackPromises: false }
 
 /** Records the asynchronous work of each task until `disable` is called. */

@@ -42,15 +42,12 @@ export interface NoiseData {
 }
 
 /**
- * The places whose values depend on randomness or time. Each place is identified by the path of a column or
- * field, the number of words in its value, and the index of the word that varies.
+ * Records which values depend on randomness or time. A key consists of a column or field, a word count and a
+ * word index. For example, only the last of the three words in `paid at 12:00:01` varies.
  */
 export class Noise implements NoiseData {
   readonly kinds: Map<string, NoiseKind>
-  /**
-   * Words that were equal in two runs although other values of the same column or field vary. An example is a
-   * fixed date. These words are compared literally.
-   */
+  /** Exceptions that are compared literally, such as a fixed date in a column of varying timestamps. */
   readonly constants: Set<string>
   readonly #paths: Set<string>
 
@@ -64,10 +61,7 @@ export class Noise implements NoiseData {
     return this.#paths.has(path)
   }
 
-  /**
-   * Records that the value at this path and word varies. Returns false if it was already recorded with this
-   * kind.
-   */
+  /** Records that a word of this column or field varies. Returns false if nothing new was recorded. */
   learn(path: string, word: string, kind: NoiseKind): boolean {
     const key = `${path}\n${word}`
     if (this.kinds.get(key) === kind) return false
@@ -90,10 +84,7 @@ export const WORD =
   /\uE000[^\uE001]*\uE001|\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:\s?(?:Z|[+-]\d\d(?::?\d\d)?)(?!\d))?)?(?![\w-])|\d\d:\d\d:\d\d(?:\.\d+)?|\p{L}+[_-](?=\d{13}\b)|[\p{L}\p{N}_-]+(?:\.\d+)?/gu
 /** Used instead of a word's position if the whole text varies between runs. */
 export const WHOLE_TEXT = 'all'
-/**
- * If a random value has at least this length, its copies in other columns and fields are normalized too.
- * Shorter values could be equal by accident.
- */
+/** The minimum length for recognizing copies of a random value. Shorter values could match by accident. */
 const DISTINCTIVE_LENGTH = 6
 
 /** Returns the outcome of a run, with timestamps, random values and measurements normalized. */

@@ -8,10 +8,7 @@ import type { RawClient } from './intercept-pg.ts'
 import { currentTask } from './task.ts'
 import { realNow } from './virtual-globals.ts'
 
-/**
- * The key of a promise that resolves when all queued searches have ended. The promise is stored on
- * `globalThis`, so that all copies of this package share it.
- */
+/** `globalThis[LAST]` resolves when all queued searches have ended. All copies of this package share it. */
 const LAST = Symbol.for('holdfast.race.last')
 const shared = globalThis as { [LAST]?: Promise<unknown> }
 

@@ -13,8 +13,8 @@ export interface Tables {
   /** The columns that hold generated ids. Used only on SQLite, where ids look like other numbers. */
   readonly ids: readonly TableIds[]
   /**
-   * True if at least one table is too large to read in full. `statement` then needs a transaction id as its
-   * parameter, to find the rows that were written after `setup`.
+   * True if a table is too large to read in full. In that case, pass a transaction id to `statement`, so that
+   * it can select the rows written after `setup`.
    */
   readonly large?: boolean
 }

@@ -9,10 +9,7 @@ import { listensHere } from './intercept-http.ts'
 import { currentTask, type Task } from './task.ts'
 import { realNow } from './virtual-globals.ts'
 
-/**
- * How long to wait for the server's reply. After this time, we assume that the server does not reply at all,
- * like a server that collects metrics.
- */
+/** How long to wait for a reply. Some servers, such as metrics collectors, never send one. */
 const ANSWER_MS = 100
 
 /** Watches the tasks' socket writes until the returned function is called. */

@@ -109,9 +109,7 @@ function databaseOf({ database, port }: DriverClient): string {
   return `"${database}" on port ${port}`
 }
 
-/**
- * @throws CONFIG_INVALID if the tasks use only other databases, because the search would then miss every race
- */
+/** @throws CONFIG_INVALID if no task uses the store's database. The search would miss every race. */
 function checkDatabase({ name }: Race, compared: string, used: ReadonlySet<string>): void {
   if (used.size === 0 || used.has(compared)) return
   throw new HoldfastError('CONFIG_INVALID', {
@@ -127,10 +125,8 @@ const CLOCK_SAMPLES = 3
 /**
  * Returns how far the database's clock is ahead of the local clock.
  *
- * The database reads its clock at an unknown moment between request and reply, so the samples yield only a
- * range. If the range includes zero, the result is zero. Otherwise the result is the upper bound, so that the
- * tasks' clock is never behind. A timestamp that `setup` wrote with `now()` must not appear to be in the
- * future.
+ * Network delay means that we can measure only a range. Returns zero if the range includes zero, and its
+ * upper bound if not. A lower estimate could make the tasks see timestamps from `setup` as future times.
  */
 async function databaseClock(control: RawClient): Promise<number> {
   let [leastMs, mostMs] = [Number.NEGATIVE_INFINITY, Number.POSITIVE_INFINITY]
@@ -147,8 +143,8 @@ async function databaseClock(control: RawClient): Promise<number> {
 }
 
 /**
- * Finds the user-defined functions that may write and the views that sort their rows. The CASE stops the
- * server from printing the definitions of all system views, which takes as long as 30 schedules.
+ * Finds volatile user-defined functions and views with ORDER BY. The CASE skips system views, because reading
+ * their definitions takes as long as 30 schedules.
  */
 async function findFunctionsAndViews(
   control: RawClient,

@@ -3,9 +3,7 @@ import type { RawClient } from './intercept-pg.ts'
 import { CLOCK_TEXTS, PURE_FUNCTIONS } from './sql-words.ts'
 
 export interface Relation {
-  /**
-   * Everything that a write may lock or change: the table, tables linked by foreign keys, and its sequences.
-   */
+  /** A write may lock or change these objects: the table, its sequences and tables linked by foreign keys. */
   readonly writes: readonly string[]
   /** The tables that a write can modify, directly or by a cascade. Their triggers and defaults may run. */
   readonly changes: readonly string[]
@@ -14,10 +12,7 @@ export interface Relation {
    * policies or user-defined functions.
    */
   readonly opaque: boolean
-  /**
-   * True if a column default reads the clock. The rows then reveal the order of otherwise independent
-   * inserts.
-   */
+  /** True if a column has a default like `now()`. Such timestamps make the order of inserts matter. */
   readonly clock: boolean
 }
 
@@ -25,8 +20,9 @@ export interface Relation {
 export type Relations = ReadonlyMap<string, Relation>
 
 /**
- * Reads the catalog. Returns undefined if SQL text cannot be analyzed on this database: the default isolation
- * level is above READ COMMITTED, or the user has defined operators, casts or functions with built-in names.
+ * Reads the catalog. Returns undefined if the database makes the analysis of SQL text unreliable:
+ * - The default isolation level is above READ COMMITTED.
+ * - The user has defined an operator or a cast, or has overloaded a built-in function.
  */
 export async function readRelations(control: RawClient): Promise<Relations | undefined> {
   const { rows } = await control.query(RELATIONS, [PURE_FUNCTIONS])

@@ -5,8 +5,8 @@ import type { SnapshotRow, Tables } from './outcome.ts'
 import { parseExactly } from './value-tree.ts'
 
 /**
- * A table with more rows than this is large. Only its changed rows and a summary of the rest are read after
- * each run. Otherwise, reading reference data would take most of the time.
+ * Tables with more rows than this are too slow to read after each run. The search reads only their changed
+ * rows and a summary of the other rows.
  */
 const LARGE = 1_000
 
@@ -39,7 +39,7 @@ export async function findTables(control: RawClient): Promise<Tables> {
 
 const ROW_HASH = 'pg_catalog.hashtextextended(row(x.*)::text, 0)'
 
-/** Stores a hash of each row, so that a row that was written back with its old values counts as unchanged. */
+/** Stores a hash of each row, to recognize updates that leave the values unchanged. */
 async function rememberRows(control: RawClient, table: CatalogTable, at: number): Promise<void> {
   // Turn off JIT. The planner overestimates the cost of the reading query and would compile it in every run.
   await control.query(`set jit = off;
@@ -73,10 +73,7 @@ function extraCopies(from: string, at: number): string {
     join pg_temp.holdfast_seen_${at} seen using (hash) where nth > copies`
 }
 
-/**
- * The condition for a row written after `setup`. `$1` is the id of a transaction that ran right after
- * `setup`.
- */
+/** Matches rows that were written after `setup`. `$1` is a transaction id from just after `setup`. */
 const IS_NEW = 'pg_catalog.age(x.xmin) < pg_catalog.age($1::text::xid)'
 
 function fromOf({ name, partitioned }: CatalogTable): string {
@@ -107,9 +104,7 @@ async function sizesOf(
   return new Map(whole.map(({ at, n }) => [(large[at] as CatalogTable).name, n]))
 }
 
-/**
- * Reads the rows. `mark` is the id of a transaction that ran right after `setup`. Only large tables need it.
- */
+/** Reads the rows. `mark` is a transaction id from just after `setup`. Only large tables need it. */
 export async function readSnapshotRows(
   control: RawClient,
   tables: Tables,

@@ -15,7 +15,7 @@ import { wallClock } from './virtual-globals.ts'
 /** The start of the first range. It is below 2^31, because most ids are stored as `int`. */
 const FIRST = 1_100_000_000
 const SPACE = 1_000_000
-/** The size of the range of numbers that count as the ids of one sequence. */
+/** How many numbers, from a sequence's `start`, are recognized as its ids. */
 const IDS_MAX = 20_000
 /** The size of the range for a sequence with a low maximum, such as a `smallserial`. */
 const SMALL_SPACE = 100
@@ -26,7 +26,7 @@ interface Sequence {
   readonly start: number
   /** The last value that the sequence generated before the search, or null if it was never used. */
   readonly before: string | null
-  /** The next value of an unused sequence: the start, or the number at which the sequence was restarted. */
+  /** The value that the sequence returns first if it is unused: its START or RESTART value. */
   readonly first: string
   /** The last value after `setup`. */
   left: string | null

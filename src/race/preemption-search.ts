@@ -44,8 +44,8 @@ interface InFlight {
 /** A point in a schedule at which several tasks are ready. */
 interface BranchPoint {
   /**
-   * The sleep set: the tasks that need not be tried at this point. The next step of each was already tried at
-   * an earlier point, and no conflicting step has run since then.
+   * The sleep set. Choosing one of these tasks here would only reorder independent steps, because the search
+   * has already tried the task's next step at an earlier point.
    */
   readonly asleep: ReadonlyMap<number, Footprint>
   /** Tasks whose next step was already explored from this point. */
@@ -61,7 +61,7 @@ export type NextSchedule =
 /** Every third schedule is random, so that races with many preemptions can be found early. */
 const RANDOM_EVERY = 3
 
-/** Schedules that only reorder independent steps run last if they have more preemptions than this. */
+/** Above this number of preemptions, a schedule is postponed if it only reorders independent steps. */
 const PLAIN_PREEMPTIONS = 2
 
 /** Decides which schedule runs next. Does no I/O. */
@@ -158,15 +158,14 @@ export class PreemptionSearch {
     )
   }
 
-  /** How complete the search is. */
   get extent(): 'every schedule' | 'up to equivalence' | 'bounded' {
     if (this.#levels.fewest() !== undefined) return 'bounded'
     return this.#equivalent.fewest() === undefined ? 'every schedule' : 'up to equivalence'
   }
 
   /**
-   * Queues the alternatives to the choices of a finished run. `footprints` has one entry per choice. If it is
-   * undefined, sleep sets are disabled for the rest of the search.
+   * Queues a new prefix for each choice that the finished run could have made differently. Pass one footprint
+   * per choice. Without `footprints`, the search permanently stops detecting equivalent schedules.
    */
   learn(
     prefix: Prefix,
@@ -230,7 +229,7 @@ class Levels {
   }
 }
 
-/** Returns the sleep set after the last choice of a prefix, and records that choice as explored. */
+/** Records the prefix's last choice as explored. Returns the tasks that need not be tried after it. */
 function sleepSetAfter({ choices, from }: Prefix, footprint: Footprint): Map<number, Footprint> {
   const choice = choices.at(-1) as number
   if (from === undefined) return new Map()
@@ -267,8 +266,8 @@ export function follow(choices: readonly number[], whyNotReady: (task: number) =
 }
 
 /**
- * Runs the tasks one after another. A task starts only after the previous task has ended, even if that task
- * is idle. Tasks that are not in `order` come last.
+ * Runs the tasks one after another. The next task waits even while the current task is idle. Tasks that are
+ * not in `order` come last.
  */
 export function serially(order: readonly number[]): Choose {
   return (ready, _last, _at, unended) => {

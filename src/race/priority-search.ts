@@ -1,19 +1,14 @@
-/**
- * Probabilistic concurrency testing (PCT): random schedules that find simple races with a known probability.
- */
+/** Probabilistic concurrency testing (PCT): random schedules with a known chance of finding simple races. */
 import type { Choose } from './scheduler.ts'
 
 /**
- * The probability that the search missed a race of a given depth. The depth is the number of ordering
- * constraints between steps that trigger the race. A lost update has depth 2.
+ * The probability that the search missed a race of a given depth. A race has depth n if it needs n conditions
+ * like "step A runs before step B". A lost update has depth 2.
  */
 export interface PriorityBound {
   readonly depth: number
   readonly schedules: number
-  /**
-   * An upper bound on the probability of missing a race that occurs in the first `PrioritySearch.steps`
-   * steps.
-   */
+  /** The highest possible probability of a miss. Covers only races within `coverage.prioritySteps` steps. */
   readonly missedAtMost: number
 }
 
@@ -74,7 +69,7 @@ export function byPriority({
   readonly depth: number
   readonly random: () => number
 }): Choose {
-  // Initial priorities are `depth` or higher. Change number i lowers a task's priority to depth - 1 - i.
+  // Priorities start at `depth` or higher. Each change moves one task below all others.
   const priorities = shuffled(
     Array.from({ length: tasks }, (_, index) => depth + index),
     random,

@@ -43,10 +43,7 @@ export interface RaceDefinition {
    * Without `setup`, the search restores the rows and sequences that existed when it started.
    */
   readonly setup?: (db: RaceDatabase) => unknown
-  /**
-   * Two to five functions to interleave. In a schedule string, `a` is the first task, `b` the second, and so
-   * on.
-   */
+  /** Two to five functions to interleave. Schedule strings call them `a`, `b` and so on, in this order. */
   readonly tasks: Readonly<Record<string, () => unknown>>
   /**
    * Checks the database after every schedule. If it returns false or throws, the search reports a finding,
@@ -54,9 +51,9 @@ export interface RaceDefinition {
    */
   readonly invariant?: (db: RaceDatabase) => unknown
   /**
-   * Receives a task's error or returned value. Return true if it means that your code refused the request,
-   * for example after too many retries. Refusals by the database are recognized automatically. A refused task
-   * must leave no changes behind.
+   * Recognizes requests that your code rejects on purpose, for example after too many retries. It receives a
+   * task's error or returned value. Return true for a refusal. A refused task must leave no changes behind.
+   * Refusals by the database are recognized automatically.
    */
   readonly refused?: (given: unknown) => boolean
   readonly options?: RaceOptions
@@ -72,15 +69,15 @@ export interface RaceOptions {
   /** Replays this schedule only. */
   readonly replay?: string
   /**
-   * Skips schedules that differ from a tested one only in the order of independent statements. Default false:
-   * such schedules run last, because tasks may also share state in memory.
+   * Skips schedules that only reorder independent statements of a tested schedule. Default false: the search
+   * postpones these schedules but still runs them, because tasks may also share state in memory.
    */
   readonly skipEquivalent?: boolean
   /** Whether to test remedies after finding a race. If false, the report only suggests them. Default true. */
   readonly remedies?: boolean
   /**
-   * How long to wait for a task's next step, or for the reply to a statement that no other task blocks. After
-   * that, the search fails. Default 5,000.
+   * The search fails if a task or statement makes no progress for this long. Waiting for another task's lock
+   * does not count. Default 5,000.
    */
   readonly stallMs?: number
   /**
@@ -162,7 +159,7 @@ function taskCountProblem({ received }: { readonly received: string }): string {
 }
 
 /**
- * The `setup` callbacks that were added only to try a remedy. The user's definition had no `setup`, so the
+ * Trying a remedy can add a `setup` to a race that had none. These callbacks do not reset the tables, so the
  * search must still restore the rows before each run.
  */
 const addedSetups = new WeakSet<object>()
@@ -182,8 +179,8 @@ export interface Race {
   /** @internal Set by `holdfast hunt`. Returns how far the tasks' clock is ahead in the next run. */
   readonly aheadMs?: () => number
   /**
-   * @internal Set by `holdfast hunt`. Suggests more points at which to interrupt a task. Each point is the
-   * number of steps that run before the interruption.
+   * @internal Set by `holdfast hunt`. Suggests more points at which to interrupt a task. For example, `[2,
+   * 5]` means after step 2 and after step 5.
    */
   readonly windows?: (steps: readonly StepStatement[]) => readonly number[]
   /** @internal Set by `holdfast hunt`. Returns the part of a row that is compared. */

@@ -1,6 +1,4 @@
-/**
- * Returns a seeded random number generator (mulberry32). A seed produces the same numbers on every machine.
- */
+/** Returns a random number generator (mulberry32). A seed produces the same numbers on every machine. */
 export function seeded(seed: number): () => number {
   let state = seed >>> 0
   return () => {

@@ -1,6 +1,6 @@
 /**
- * The SQLSTATE classes of refusals. A refusal means that the database rejected a valid statement because of
- * the data or of other transactions. The statement has no effect, so the data stays consistent.
+ * The SQLSTATE classes of refusals. A refusal is the rejection of a valid statement, such as a unique
+ * violation or a serialization failure. The statement has no effect, so the data stays consistent.
  */
 const REFUSING_CLASSES = new Set([
   '22', // data exception, such as a number out of range
@@ -20,8 +20,8 @@ const [SQLITE_BUSY, SQLITE_CONSTRAINT] = [5, 19]
 const DEPTH_MAX = 5
 
 /**
- * True if the database rejected a valid statement because of the data or of other transactions. False for a
- * deadlock, which the search reports as a finding.
+ * True for errors such as a unique violation or a serialization failure. False for a deadlock, which the
+ * search reports as a finding.
  */
 export function isDatabaseRefusal(error: unknown): boolean {
   if (typeof error !== 'object' || error === null) return false

@@ -43,10 +43,7 @@ const STEP_LINES = 3
 const DIFFERENCES = 4
 const OTHERS = 3
 
-/**
- * Formats a report for a terminal: the difference, the schedule with a column per task, remedies and
- * coverage.
- */
+/** Formats a report for a terminal. Shows the difference, the schedule, the remedies and the coverage. */
 export function renderReport(report: RaceReport, options: RenderOptions = {}): string {
   checkArguments('renderReport', isReport(report))
   const { width, full, command } = resolveOptions('renderReport', RenderOptionsSchema, options)
@@ -167,9 +164,7 @@ function schedule(report: RaceReport, finding: RaceFinding, width: number, full:
   return [...head, ...rows]
 }
 
-/**
- * Selects the steps that fit on the screen. The steps that cause the race come first, then waits and errors.
- */
+/** Selects the steps that fit on the screen. Prefers the causes of the race, then waits and errors. */
 function importantSteps(
   { steps, responsible, decision }: RaceFinding,
   blocks: readonly { readonly step: Step; readonly lines: readonly string[] }[],

@@ -69,7 +69,7 @@ export function waitText(step: Step): string | undefined {
   return `waits for ${step.waitedFor.join(', ') || 'a lock'}${until}`
 }
 
-/** One outcome for display, without the rows that all outcomes share. */
+/** One outcome for display. Rows are omitted if they are the same in every outcome. */
 interface OutcomeText {
   /** Either the text `this schedule` or a serial order such as `alice, then bob`. */
   readonly title: string

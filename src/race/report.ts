@@ -33,13 +33,11 @@ export interface RaceFinding extends JudgedFinding {
   /** The difference from the most similar serial order. */
   readonly difference: Difference | undefined
   /**
-   * The race occurs if the task is interrupted after the step with this number. That step is usually a read
-   * whose result becomes stale.
+   * The number of the critical step: interrupting the task after this step causes the race. It is usually a
+   * read whose result becomes stale.
    */
   readonly decision: number | undefined
-  /**
-   * The number of the first run that produced this finding. The count includes the runs of the serial orders.
-   */
+  /** How many runs the search needed to reach this finding, including the serial runs. */
   readonly run: number
 }
 
@@ -56,33 +54,29 @@ export interface RaceReport {
   readonly failing: readonly { readonly task: string; readonly error: string }[]
   /** Describes each thing that the search could not test. */
   readonly untested: readonly string[]
-  /** Tasks that were refused in some schedule but in no serial order. The data stayed consistent. */
+  /** Tasks that were rejected only under concurrency, as by a serialization failure. The data is intact. */
   readonly refused: readonly RefusedTask[]
   /** A summary of each task's work in a serial order. */
   readonly activity: readonly TaskActivity[]
   readonly coverage: {
     readonly schedules: number
     readonly outcomes: number
-    /**
-     * The estimated number of possible schedules. Locks can lower the real number, and retries can raise it.
-     */
+    /** Estimates how many schedules exist. Locks can lower the real number, and retries can raise it. */
     readonly estimatedSpace: number
     /** True if only the serial orders and one replayed schedule were run. */
     readonly replayed: boolean
     /** True when every schedule was run. */
     readonly exhaustive: boolean
     /**
-     * True if each schedule that did not run differs from a tested one only in the order of independent
-     * statements. Such schedules can still behave differently if the tasks share state in memory.
+     * True if the search covered all schedules, apart from reorderings of independent statements. Those
+     * reorderings can still matter if the tasks share state in memory.
      */
     readonly upToEquivalence: boolean
     /** Every schedule with at most this many preemptions was run. */
     readonly preemptionBound: number
     /** For each depth, the probability that the schedules with random priorities missed a race. */
     readonly priorities: readonly PriorityBound[]
-    /**
-     * The number of steps in the longest serial run. `priorities` applies to races within this many steps.
-     */
+    /** The number of steps in the longest serial run. `priorities` covers races within this many steps. */
     readonly prioritySteps: number
     /** The number of runs with a wrong outcome that could not be reproduced. */
     readonly unrepeated: number

@@ -7,9 +7,7 @@ interface InOrder<Planned, Result> {
    */
   next(ahead: number): Planned | undefined
   run(planned: Planned): Promise<Result>
-  /**
-   * Processes a result. Return true to stop and to discard the results of `rest`, the items still in flight.
-   */
+  /** Processes a result. Return true to stop the loop and discard the unfinished items in `rest`. */
   learn(planned: Planned, result: Result, rest: readonly Planned[]): boolean
 }
 

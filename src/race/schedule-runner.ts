@@ -29,23 +29,17 @@ import {
   type WorkUnit,
 } from './work-unit.ts'
 
-/**
- * The maximum number of serial orders to rerun when a finding is confirmed. Rerunning all orders could take
- * longer than the search itself.
- */
+/** How many serial orders are rerun to confirm a finding. Rerunning all could outlast the search itself. */
 const CHECKED_ORDERS = 6
 /** How far the tasks' clock advances between runs to make in-memory caches expire. */
 const CACHE_MS = 10 * 60_000
 /** The maximum number of attempts to reproduce a finding. */
 const REPEATS = 2
-/**
- * The total delay that is added when a serial order is rerun, to imitate a schedule with lock waits. The
- * delay reveals values that measure elapsed time.
- */
+/** Reruns of a serial order are slowed by this total time, as if by lock waits. This reveals durations. */
 const SLOWER_MS = 20
 /**
- * Matches a small number, a word or a sentence. If such a value changes between runs, the cause is not just
- * that time has passed. A signed token, in contrast, can change every second.
+ * Matches values that time alone should not change: small numbers, words and sentences. It does not match a
+ * signed token, which can change every second.
  */
 const MEANINGFUL = /^(-?\d{1,6}(\.\d+)?|\p{L}{1,16})$|\s/u
 
@@ -98,8 +92,8 @@ export class ScheduleRunner implements UnitRunner {
   }
 
   /**
-   * Normalizes the serial outcomes again, after `#noise` has changed. The outcomes for subsets of the tasks
-   * are discarded, and `SerialOracle` reruns those subsets when it needs them.
+   * Call this after `#noise` has changed. It clears the oracle's cache and normalizes the serial outcomes
+   * again. The oracle reruns any missing orders on demand.
    */
   #refreshOracle(): void {
     this.#oracle.forget()
@@ -149,8 +143,7 @@ export class ScheduleRunner implements UnitRunner {
     const alone = this.#findingWithoutConcurrency(executed)
     if (alone !== undefined) return { finding: alone }
     const first = await this.#compare(executed)
-    // A deadlock was observed directly and needs no confirmation. A rerun could also block on an exhausted
-    // pool.
+    // Do not confirm a deadlock. It was observed directly, and a rerun could block on an exhausted pool.
     if (first.finding === undefined || first.finding.deadlock !== undefined) return first
     if (this.#confirmed.has(textOf(first.finding))) return first
     if (await this.#serialOrdersChanged(executed)) {
@@ -182,11 +175,10 @@ export class ScheduleRunner implements UnitRunner {
    * @throws RACE_SCHEDULE_DIVERGED if an outcome changed for another reason
    */
   async #serialOrdersChanged({ run: { choices }, snapshot: { period } }: ExecutedSchedule): Promise<boolean> {
-    // One check per half second is enough. A time in whole seconds changes only at each full second if it is
-    // truncated, or halfway between two seconds if it is rounded.
+    // One check per half second is enough. A timestamp in whole seconds changes only at .0 (if truncated) or
+    // at .5 (if rounded).
     if (Math.floor(this.#checkedMs / 500) === Math.floor(period.toMs / 500)) return false
-    // A task's sleeps advance its clock without taking real time, so that clock may already be in the next
-    // second. Wait until the real clock reaches that second too.
+    // Simulated sleeps may have moved a task's clock into the next second. Let the real clock catch up.
     const nextSecondMs = Math.ceil((this.serial.at(-1)?.snapshot.period.toMs ?? 0) / 1_000) * 1_000
     while (period.toMs >= nextSecondMs && this.#backend.nowMs() < nextSecondMs) await delay(10)
     const beganMs = this.#backend.nowMs()
@@ -268,10 +260,7 @@ export class ScheduleRunner implements UnitRunner {
     })
   }
 
-  /**
-   * Finds bugs that need no concurrency: a transaction left open, or an invariant that fails in a serial
-   * order.
-   */
+  /** Finds bugs that need no concurrency: an unclosed transaction, or an invariant that fails serially. */
   #findingWithoutConcurrency(executed: ExecutedSchedule): JudgedFinding | undefined {
     const { run, violated } = executed
     const index = run.leftOpen.findIndex((status) => status !== undefined)
@@ -349,8 +338,8 @@ function activityOf(names: readonly string[], { steps, results, outside, refusal
 }
 
 /**
- * Returns the failure that a task caught and turned into a returned value. A caught refusal by the database
- * does not count, because code such as an idempotent insert expects it.
+ * Detects a task that failed without throwing, for example by returning status 500. Ignores caught refusals
+ * such as a unique violation, because an idempotent insert expects them.
  */
 function caughtBy(steps: readonly Step[], value: unknown, refusal: unknown): string | undefined {
   const last = steps.findLast(({ kind, text }) => kind === 'statement' && !/^\s*rollback\b/i.test(text))

@@ -70,10 +70,7 @@ export interface WaitEdge {
 
 /** The effect of choosing one task to take the next step. */
 export interface Transition {
-  /**
-   * The operation that was sent. Undefined if the task has just started, and has either requested no
-   * operation or stopped at a yield point.
-   */
+  /** The operation that was sent. Undefined if this choice only started the task. */
   readonly op: Op | undefined
   /** True if a lock wait ended, a timeout fired or a deadlock occurred right after this step. */
   readonly affectedOthers: boolean
@@ -93,12 +90,9 @@ export interface Run {
   readonly endMs: number
   /** True if a task in this thread asked `Date` for the time. */
   readonly hasReadDate: boolean
-  /**
-   * For each task, the last error with which the database refused a statement, such as a constraint
-   * violation. Undefined if the task wrote successfully afterwards.
-   */
+  /** For each task, the last refusal by the database, such as a unique violation. See `Task.refusal`. */
   readonly refusals: readonly unknown[]
-  /** For each task, the transaction status if it released a connection with an open transaction. */
+  /** Detects tasks that released a connection in the middle of a transaction. See `Task.leftOpen`. */
   readonly leftOpen: readonly (Task['leftOpen'] | undefined)[]
   /** For each task, the servers that it contacted outside the scheduler's control. */
   readonly outside: readonly (readonly string[])[]
@@ -108,7 +102,7 @@ interface SchedulePlan {
   readonly names: readonly string[]
   readonly bodies: readonly (() => unknown)[]
   readonly random: (index: number) => () => number
-  /** Returns the tasks' current time in milliseconds since 1970, without the time that their sleeps add. */
+  /** Returns the tasks' current time in milliseconds since 1970, excluding simulated sleeps. */
   readonly nowMs: () => number
   readonly waits: LockWaitDetector
   /** How long to wait, in real time, for a task's next step before the run fails. */
@@ -124,9 +118,7 @@ const IDLE_TURNS = 8
 /** A schedule is aborted after this many steps, because a task may retry forever. */
 const STEPS_MAX = 2_000
 
-/**
- * The maximum number of timeouts that fire in one schedule. After that, waiting tasks count as deadlocked.
- */
+/** Once this many timeouts have fired in a schedule, waiting tasks count as deadlocked. */
 const TIMEOUTS_MAX = 50
 
 /** How long to wait for the tasks of an aborted schedule to release their connections. */
@@ -245,8 +237,7 @@ export class RaceScheduler {
 
   /**
    * Treats unhandled rejections and uncaught exceptions as failures of the task that ran last. In production
-   * they would crash the process. The returned function restores the previous listeners, such as a test
-   * runner's.
+   * they would crash the process. Returns a function that restores the previous listeners.
    */
   #catchUncaughtErrors(): () => void {
     const note = (error: unknown): void => {
@@ -269,8 +260,8 @@ export class RaceScheduler {
   }
 
   /**
-   * Returns the task's oldest operation that can be sent. If the task has only timers, returns the earliest
-   * timer, unless that timer is a timeout or an interval.
+   * Returns the task's next operation, or undefined if the task is not ready. Timers come after all other
+   * operations. Long timers and intervals are left to `#fireTimeout`.
    */
   #nextOp(task: Task): Op | undefined {
     const others = task.pending.filter((op) => op.kind !== 'timer')
@@ -283,10 +274,7 @@ export class RaceScheduler {
     return timer !== undefined && (timer.dueMs ?? 0) - task.virtualMs <= PAUSE_MS_MAX ? timer : undefined
   }
 
-  /**
-   * True if the task already has a statement in flight on this connection. A connection runs only one
-   * statement at a time.
-   */
+  /** True if `op` must wait, because its connection is still running another statement of the task. */
   #clientBusy(task: Task, op: Op): boolean {
     return op.client !== undefined && task.sent.some((sent) => sent.client === op.client)
   }
@@ -347,8 +335,8 @@ export class RaceScheduler {
   }
 
   /**
-   * Rechecks the blocked statements after a step and delivers the replies of those that have finished.
-   * Repeats until all remaining statements are blocked. Returns true if it delivered a reply.
+   * Resumes the tasks whose lock waits have ended. Repeats until all remaining statements are blocked.
+   * Returns true if it resumed a task.
    */
   async #resumeUnblocked(): Promise<boolean> {
     let woke = false

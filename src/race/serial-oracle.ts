@@ -6,9 +6,7 @@ interface OracleParts {
   readonly names: readonly string[]
   /** Runs only the given tasks, one after another. */
   readonly runSerially: (order: readonly number[]) => Promise<RunOutcome>
-  /**
-   * The user's `refused` callback, which recognizes application-level refusals in errors and returned values.
-   */
+  /** The user's callback. See `RaceDefinition.refused`. */
   readonly refused: ((given: unknown) => boolean) | undefined
 }
 
@@ -16,7 +14,7 @@ interface OracleParts {
 type SerialVerdict =
   | {
       readonly serial: true
-      /** Tasks that were refused in this run but in no serial order. Their callers got an error. */
+      /** The tasks that were refused only because of concurrency. Their callers got an error. */
       readonly refused: readonly number[]
     }
   /** `explanation` is one sentence on how the run differs from every serial order. */
@@ -39,7 +37,6 @@ export class SerialOracle {
     this.#parts = parts
   }
 
-  /** Returns all permutations of the tasks. */
   orders(): number[][] {
     return permutations(this.#parts.names.map((_, index) => index))
   }
@@ -98,8 +95,8 @@ export class SerialOracle {
   }
 
   /**
-   * True if the task's error or returned value shows that its request was refused. Also true if the task
-   * caught such an error from the database.
+   * True if the task's request was refused, for example with status 409 or a unique violation. A database
+   * error can count even if the task caught it.
    */
   async #isRefused(
     { results, refusals }: Pick<Run, 'results' | 'refusals'>,
@@ -110,14 +107,13 @@ export class SerialOracle {
     const given = 'error' in result ? result.error : result.value
     const alone = async (): Promise<string> => (await this.serial([index])).values[index] ?? ''
     if ('error' in result ? isRefusal(given) : isRefusingResponse(given)) {
-      // A number like 409 may be an amount instead of a status. Check what the task returns when it runs
-      // alone.
+      // 409 may be an amount and not an HTTP status. To decide, look at the task's result when it runs alone.
       if (typeof given !== 'number' || !isAmount(await alone())) return true
     }
     if (this.#parts.refused?.(given) === true) return true
     if (refusals[index] === undefined) return false
     if ('error' in result || given === undefined) return true
-    // A task that returns its normal success value does not count as refused: its caller relies on the write.
+    // If the task hid the error and reported success, it is not refused: its caller relies on the write.
     return outcome.values[index] !== (await alone())
   }
 

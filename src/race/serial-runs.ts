@@ -6,8 +6,8 @@ import { sameOutcome } from './outcome.ts'
 import type { ComparisonBaseline } from './work-unit.ts'
 
 /**
- * Two runs of one serial order, with different random numbers. The first order has three runs, of which the
- * first two use the same random numbers.
+ * Two runs of one serial order, with different random numbers. The first order starts with an extra run,
+ * which uses the same random numbers as the next run.
  */
 export interface SerialRuns {
   readonly order: readonly number[]

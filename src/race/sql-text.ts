@@ -21,10 +21,7 @@ const OBSTACLES: readonly (readonly [RegExp, string])[] = [
   [/^(?![\s\S]*\bfrom\b)/i, 'it does not read a table'],
 ]
 
-/**
- * Returns undefined for a plain SELECT of rows from one table. For any other statement, returns the reason
- * why it does not qualify.
- */
+/** Explains why a statement is not a plain SELECT from one table. Returns undefined for a plain SELECT. */
 export function whyNotPlain(text: string): string | undefined {
   const bare = maskLiterals(text).replace(/\border\s+by\b[\s\S]*$/i, '')
   return OBSTACLES.find(([pattern]) => pattern.test(bare))?.[1]
@@ -41,9 +38,7 @@ export function withColumn(text: string, column: string): string {
   return `${text.slice(0, at).trimEnd()}, ${column} ${text.slice(at)}`
 }
 
-/**
- * Adds a condition to the WHERE clause of an UPDATE. Returns undefined if the text has several statements.
- */
+/** Adds a condition to the WHERE clause of an UPDATE. Returns undefined for multi-statement SQL. */
 export function withCondition(text: string, condition: string): string | undefined {
   const bare = maskLiterals(text)
   if (/;\s*\S/.test(bare)) return undefined
@@ -77,8 +72,8 @@ const FOLDED_EQUALS = new RegExp(
 const IS_NULL = new RegExp(String.raw`^[\s(]*${COLUMN}\s+is\s+null[\s)]*$`, 'i')
 
 /**
- * Returns the unique index that enforces a check such as `lower(email) = $1 and deleted_at is null`, or
- * undefined if the condition has another form.
+ * Derives a unique index from a condition like `lower(email) = $1 and deleted_at is null`. Returns undefined
+ * if the condition has another form.
  */
 export function checkedKey(condition: string): { columns: string[]; where?: string } | undefined {
   const columns: string[] = []
@@ -164,14 +159,13 @@ function withoutEnd(text: string): string {
   return text.replace(/;?\s*$/, '')
 }
 
-/** A statement with its parameters and its result. */
 interface Answered {
   readonly text: string
   readonly values: readonly unknown[]
   readonly result?: { readonly rows?: readonly unknown[] } | undefined
 }
 
-/** Returns the inserted column whose value comes from the read, as in `max(number) + 1` or `count(*) + 1`. */
+/** Detects manual numbering, such as reading `max(n)` and inserting that value plus 1. Returns the column. */
 export function numberedColumn(read: Answered, insert: Answered): string | undefined {
   if (!/\b(max|count)\s*\(/i.test(read.text)) return undefined
   const [row = {}] = (read.result?.rows ?? []) as Record<string, unknown>[]

@@ -10,8 +10,8 @@ export function writesOrCommits(text: string): boolean {
 }
 
 /**
- * True if the SQL may change rows, so that its implicit COMMIT should be a separate step. False if it
- * contains other kinds of commands, because those may end a transaction or fail inside one.
+ * True if the SQL may write and can be wrapped in BEGIN and COMMIT. False if it includes commands such as
+ * COMMIT or VACUUM, which end a transaction or fail inside one.
  */
 export function commitsItself(text: string, volatileFunctions: ReadonlySet<string>): boolean {
   const statements = maskLiterals(text.replace(/(\$(?:[a-z_]\w*)?\$)[\s\S]*?\1/gi, "''"))
@@ -34,9 +34,7 @@ function mayWrite(bare: string, volatileFunctions: ReadonlySet<string>): boolean
 const QUOTED_OR_COMMENT =
   /\be'(?:[^'\\]|\\[\s\S]|'')*'|'[^']*'|"[^"]*"|(\$(?:[a-z_]\w*)?\$)[\s\S]*?\1|(--[^\n]*|\/\*[\s\S]*?\*\/)/gi
 
-/**
- * Removes SQL comments, which tracers and code generators add. Returns SQL with nested comments unchanged.
- */
+/** Removes SQL comments, such as tracing tags. If comments are nested, returns the SQL unchanged. */
 export function withoutComments(text: string): string {
   if (!/--|\/\*/.test(text) || /\/\*((?!\*\/)[\s\S])*\/\*/.test(text)) return text
   return text.replace(QUOTED_OR_COMMENT, (part, _tag, comment) => (comment === undefined ? part : ' ')).trim()

@@ -106,7 +106,7 @@ function bare(name: string): string {
   return (name.split('.').at(-1) ?? name).replaceAll('"', '').toLowerCase()
 }
 
-/** Returns, for each table, the columns that the statement compares with or fills from a parameter. */
+/** Extracts the values that identify rows, per table. They come from `column = $1` and from VALUES lists. */
 function keysOf(
   kind: string,
   text: string,
@@ -149,8 +149,8 @@ function scoreWindows(
       for (const later of own) {
         if (later.at <= read.at || !others.some((other) => conflict(later, other))) continue
         if (isProtectedByLock(own, others, read, write, later)) continue
-        // Score higher if both statements identify their rows, if the task writes later, and if the later
-        // statement uses the table that was read.
+        // A race is more likely if `read` and `write` name specific rows, if `later` is a write, or if
+        // `later` uses the same table as `read`.
         const score =
           (read.keys.size > 0 && write.keys.size > 0 ? 2 : 0) +
           (later.writes ? 2 : 0) +
@@ -163,13 +163,12 @@ function scoreWindows(
   return [...found].map(([after, score]) => ({ after, score }))
 }
 
-/**
- * The score for a possible deadlock. A task that reads a specific row and then writes gets a higher score.
- */
+/** Ranks a possible deadlock below a read-then-write of a specific row, which scores 4 or 5. */
 const DEADLOCK_SCORE = 3
 
 /**
- * Finds pairs of locks that the two tasks acquire in opposite order. Returns the index of each first lock.
+ * Finds possible deadlocks: this task locks A and then B, and the other task locks B and then A. Returns the
+ * indexes of this task's statements that lock A.
  */
 function deadlocks(own: readonly TableAccess[], others: readonly TableAccess[]): number[] {
   const inOneUnit = (a: TableAccess, b: TableAccess): boolean =>
@@ -190,7 +189,7 @@ function deadlocks(own: readonly TableAccess[], others: readonly TableAccess[]):
   )
 }
 
-/** True if the task holds a lock from `read` until `later` that blocks the other task's write. */
+/** True if a lock prevents the other task's `write` from running between `read` and `later`. */
 function isProtectedByLock(
   own: readonly TableAccess[],
   others: readonly TableAccess[],
@@ -213,9 +212,7 @@ export function mayTouchSameRow(a: TableAccess, b: TableAccess): boolean {
   return true
 }
 
-/**
- * True if both accesses may touch the same row, and one access changes columns that the other access uses.
- */
+/** True if one access may change data that the other access uses. */
 function conflict(a: TableAccess, b: TableAccess): boolean {
   if (!(a.writes || b.writes) || !mayTouchSameRow(a, b)) return false
   return (!a.writes || matters(a, b)) && (!b.writes || matters(b, a))

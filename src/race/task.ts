@@ -3,9 +3,7 @@ import type { PipelinedControl } from '../core/pipelined-control.ts'
 import { toInspectable } from '../core/thrown.ts'
 import type { NodeAsyncWork } from './node-async-work.ts'
 
-/**
- * The task to which the running code belongs. It is set when a task starts and restored in driver callbacks.
- */
+/** Identifies the task that is running. It is set when a task starts and restored in driver callbacks. */
 export const currentTask = new AsyncLocalStorage<Task>()
 
 /** Runs `use` outside any task, so that the driver's internal calls do not become steps. */
@@ -18,9 +16,7 @@ export interface DriverClient {
   readonly database?: string
   readonly port?: number
   readonly processID?: number | null
-  /**
-   * False while a query is in flight. This and the following fields are `pg` internals and may be missing.
-   */
+  /** False while a query is in flight. The fields from here on are `pg` internals and may be missing. */
   readonly readyForQuery?: boolean
   readonly _ending?: boolean
   readonly _ended?: boolean
@@ -109,13 +105,11 @@ export class Task {
   readonly asyncWork = new Map<number, NodeAsyncWork>()
   uncontrolled: Error | undefined
   /**
-   * The call site of the task's last real timer. The task creates a real timer if it uses a reference to
-   * `setTimeout` that was saved before the search patched the timers.
+   * Where the task last started a real timer. This happens if code saved `setTimeout` in a variable before
+   * the search patched it.
    */
   realTimer: Error | undefined
-  /**
-   * The call site of the last long-lived event source that the task created, such as a Worker or `fs.watch`.
-   */
+  /** Where the task last created a long-lived event source, such as a Worker or `fs.watch`. */
   eventSource: Error | undefined
   /** New connections whose destination has not been checked yet. */
   readonly connecting: { readonly began: Error; isHere(): boolean }[] = []
@@ -125,8 +119,8 @@ export class Task {
   /** The task's first unhandled rejection or uncaught exception. In production it would crash the process. */
   escaped: { readonly error: unknown } | undefined
   /**
-   * The last error with which the database refused a statement, even if the task caught that error. A later
-   * successful write clears this field.
+   * The last refusal by the database, such as a unique violation. It is set even if the task caught the
+   * error. A later successful write clears it.
    */
   refusal: unknown
   /** The servers that the task contacted outside the scheduler's control. */
@@ -176,9 +170,9 @@ export class Task {
   }
 
   /**
-   * Handles an operation after the schedule has ended. A ROLLBACK is still sent, so that the connection is
-   * clean when it returns to its pool. Other operations are rejected. After 100 operations they stay pending
-   * instead, which stops an endless retry loop.
+   * Rejects an operation that arrives after the schedule has ended, with two exceptions:
+   * - A ROLLBACK is still sent, so that the connection is clean when it returns to its pool.
+   * - From the 100th operation on, the promise never settles. This stops an endless retry loop.
    */
   #handleAfterClose(
     op: Omit<Op, 'resolve' | 'reject'>,
@@ -190,15 +184,12 @@ export class Task {
     else if (this.#refused < 100) reject(new Error('the schedule was aborted'))
   }
 
-  /**
-   * Returns the call site of an operation that the scheduler cannot control, such as an external connection.
-   */
+  /** If the task started an uncontrolled operation, such as an external connection, returns its call site. */
   uncontrolledCall(): Error | undefined {
     for (const { began, isHere } of this.connecting.splice(0)) if (!isHere()) this.uncontrolled ??= began
     return this.uncontrolled
   }
 
-  /** Returns the first of the task's asynchronous Node operations that is still in flight. */
   workInFlight(): NodeAsyncWork | undefined {
     for (const work of this.asyncWork.values()) if (work.isInFlight()) return work
     return undefined

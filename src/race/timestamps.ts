@@ -13,7 +13,6 @@ const MINUTE = 60 * SECOND
 const HOUR = 60 * MINUTE
 const DAY = 24 * HOUR
 
-/** A parsed timestamp or time of day. */
 interface ParsedTime {
   readonly atMs: number
   /** The precision of the text. The real time may be up to `unitMs` after `atMs`. */
@@ -69,14 +68,13 @@ function distances(
   const rounded = unitMs === SECOND ? unitMs / 2 : 0
   const [least, most] = [atMs - rounded - toMs - SLACK_MS, atMs + unitMs - fromMs + SLACK_MS]
   if (!ofDay) return [least, most]
-  // A time of day has no date, so choose the day that puts it within about 12 hours of now. The time zone
-  // counts as part of the offset. A time in 12-hour format can be exactly 12 hours away, so the boundary
-  // between two days is moved by 7 minutes to keep the choice stable.
+  // A time of day has no date, so assume the nearest day. The time zone counts as part of the offset. The 7
+  // minutes avoid a tie between two days when a 12-hour clock is exactly 12 hours off.
   const turns = Math.round(((least + most) / 2 - 7 * MINUTE) / DAY) * DAY
   return [least - turns, most - turns]
 }
 
-/** True if two timestamps from two runs may have the same offset from the time of their run. */
+/** True if both timestamps can mean the same relative time in their runs, such as "now + 1 day". */
 export function isSameDistance(one: string, at: Period, other: string, then: Period): boolean {
   const [a, b] = [parseTime(one), parseTime(other)]
   if (a === undefined || b === undefined || a.ofDay !== b.ofDay) return false

@@ -6,7 +6,7 @@ import { maskLiterals } from './sql-text.ts'
 import { wallClock } from './virtual-globals.ts'
 
 export interface Ordering {
-  /** The names of the views that sort their rows. The names are lowercase and have no schema. */
+  /** The views with an ORDER BY, as lowercase names without the schema. */
   readonly sortedViews: ReadonlySet<string>
   /**
    * True if the number is a generated id. Such ids depend on the order of the inserts, so rows are sorted by
@@ -19,7 +19,9 @@ export interface Ordering {
 const ROWS_MAX = 10_000
 const DAY_MS = 86_400_000
 const SET_FUNCTION = /\bfrom\s+(only\s+)?[\w".]+\s*\(|\bwith\s+ordinality\b|^\s*select\s+\w+\s*\([^)]*\)\s*$/i
-/** Matches queries whose row order comes from the SQL text or from an array. Code relies on that order. */
+/**
+ * Matches queries with an implicit row order, such as VALUES or `unnest`. Applications rely on that order.
+ */
 const LISTED = /\b(values|unnest|generate_series|jsonb?_array_elements\w*)\s*\(|\b(union\s+all|recursive)\b/i
 /** Matches `ORDER BY … LIMIT 1` at the end of a subquery. This clause does not sort the outer query. */
 const FIRST_ROW = /\border\s+by\b[^()]*\blimit\s+1\s*\)/gi
@@ -55,7 +57,7 @@ export function sortUnordered(text: string, answer: unknown, ordering: Ordering)
 
 const AGGREGATED = /^\s*(coalesce\s*\(\s*|\(\s*select\s+)*(array|json|jsonb)_agg\s*\(/i
 
-/** Returns the indexes of the columns that are aggregated arrays. Stored arrays must keep their order. */
+/** Finds the columns built by `array_agg` and similar functions. Only those arrays may be sorted. */
 function aggregatedColumns(bare: string, count: number): number[] {
   const items: string[] = []
   let depth = 0

@@ -1,6 +1,5 @@
 /** Treats rows, returned values and JSON strings as trees, so that they can be compared leaf by leaf. */
 
-/** A primitive value. */
 export type Leaf = string | number | boolean | null | undefined
 
 /** Copies a value, applying `change` to each leaf. All items of a list have the same `path`. */

@@ -1,6 +1,4 @@
-/**
- * The messages to the watchdog thread, and the indexes of the `Int32Array` that it shares with the search.
- */
+/** The search and the watchdog thread communicate through these messages and `Int32Array` slots. */
 
 /** Milliseconds after which the event loop counts as stuck; zero while nothing is watched. */
 export const LIMIT_MS = 0

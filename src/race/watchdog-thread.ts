@@ -13,10 +13,7 @@ parentPort?.on('message', (message: WatchedRaces) => {
 })
 
 let beats = -1
-/**
- * How long the event loop has been stuck. The time is computed from the number of polls, so that it does not
- * grow while the whole process is suspended.
- */
+/** How long the event loop has been stuck. It counts polls, so it pauses while the process is suspended. */
 let stuckMs = 0
 let isReported = false
 

@@ -31,10 +31,7 @@ export function exitIfEventLoopBlocks(
   formatFatalError = format
 }
 
-/**
- * Registers a child process that the watchdog stops before it kills this process. The returned function
- * unregisters the child.
- */
+/** Makes the watchdog stop this child before it kills the process. Call the returned function to cancel. */
 export function endsWithThisProcess(pid: number): () => void {
   children.add(pid)
   return () => children.delete(pid)

@@ -1,6 +1,4 @@
-/**
- * A work unit describes one schedule to run. Units and results are plain data that can be sent to workers.
- */
+/** A work unit describes one schedule to run. Units and results are plain data, so workers can use them. */
 import type { Footprint } from './footprint.ts'
 import type { IdPlaces } from './id-places.ts'
 import type { NoiseData, Snapshot } from './noise.ts'
@@ -40,13 +38,13 @@ export interface UnitResult {
   /** The rows and results before timestamps and random values are normalized. Set only for serial orders. */
   readonly snapshot: Snapshot | undefined
   readonly activity: readonly TaskActivity[]
-  /** Tasks that were refused in this run but in no serial order. */
+  /** The tasks that were refused only because of concurrency. */
   readonly refused: readonly RefusedTask[]
   /** True if the run had a wrong outcome that could not be reproduced. */
   readonly unrepeated: boolean
   /** The bug that this run revealed, if any. A serial order can reveal only bugs that need no concurrency. */
   readonly finding: JudgedFinding | undefined
-  /** For each blocked statement, the time from sending it to detecting that it is blocked. */
+  /** How long it took to detect each lock wait. */
   readonly blockedAfterMs: readonly number[]
 }
 
@@ -59,9 +57,7 @@ export interface TaskActivity {
   /** The returned value as JSON, or undefined if the task failed. */
   readonly returned: string | undefined
   readonly error: string | undefined
-  /**
-   * A failure that the task did not throw: a caught SQL error, or a returned HTTP status of 400 or higher.
-   */
+  /** Set if the task failed without throwing: it caught an SQL error or returned an HTTP error status. */
   readonly caught: string | undefined
   /** The servers that the task contacted outside the scheduler's control. */
   readonly outside: readonly string[]
@@ -96,10 +92,7 @@ export interface UnitRunner {
    * the very first run. In that case, the clock also advances before every later run.
    */
   expireCaches?(): Promise<boolean>
-  /**
-   * Returns the finding that the first run differed from all later runs. Returns undefined if the first run
-   * did not happen in this process.
-   */
+  /** Builds the finding "state outlives setup". Returns undefined if this process has not run a schedule. */
   describeFirstRun?(difference: string): JudgedFinding | undefined
 }
 
