@@ -18,8 +18,7 @@ import {
 export type GrowCounter = VersionVector
 
 /**
- * A grow-only counter (G-Counter). It stores one count of at most 2^53 - 1 per replica that has incremented
- * it.
+ * A grow-only counter (G-Counter). It stores one count per replica, up to 2^53 - 1.
  * @see Shapiro et al. 2011, section 3.1.1
  */
 export const growCounter = withStateChecks(

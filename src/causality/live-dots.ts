@@ -23,10 +23,7 @@ interface Dotted<V> extends Dot {
 /** The values that have not been replaced or removed, sorted by replica and count. Each dot occurs once. */
 export type LiveDots<V> = readonly Dotted<V>[]
 
-/**
- * Merges the writes of two states in one pass. A write is kept if both states hold it, or if one state holds
- * it and the other state has not seen it yet.
- */
+/** Merges the values of two states. A value is dropped if either state has replaced or removed it. */
 export function mergeDots<V>(
   a: LiveDots<V>,
   aSeen: VersionVector,
@@ -48,10 +45,7 @@ export function mergeDots<V>(
   return alive
 }
 
-/**
- * Returns the writes that `seen` does not include. A writer cannot replace or remove writes that it has not
- * seen.
- */
+/** Removes the values that a writer has `seen`, and keeps the concurrent values. */
 export function withoutDots<V>(alive: LiveDots<V>, seen: VersionVector): LiveDots<V> {
   return alive.filter((dot) => !includesDot(seen, dot))
 }

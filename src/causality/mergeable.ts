@@ -16,12 +16,9 @@ export interface Mergeable<S> {
   /** The name of this kind of value. It appears in error messages and in the conflict log. */
   readonly kind: string
   readonly empty: S
-  /**
-   * Returns the smallest state that contains both arguments. It is allowed to return one of the arguments,
-   * but it must not modify them.
-   */
+  /** Returns the smallest state that contains `a` and `b`. May return either, but must not modify them. */
   merge(a: S, b: S): S
-  /** Returns the order of `a` relative to `b`. 'before' means that they differ and their merge equals `b`. */
+  /** Returns the order of `a` relative to `b`. 'before' means that `b` contains all of `a` and more. */
   compare?(a: S, b: S): CausalOrder
   /** Returns the state as a JSON value. Equal states must have equal canonical JSON. */
   encode(state: S): unknown
@@ -35,9 +32,8 @@ export function isMergeableArgument(name: string, kind: unknown): Check {
 }
 
 /**
- * Wraps the methods of `kind` so that they throw CONFIG_INVALID if a JavaScript caller passes an invalid
- * state. `merge` and `compare` take two states. All other methods except `decode` take a state as their first
- * argument.
+ * Adds argument checks to the methods of `kind`, so that an invalid state causes CONFIG_INVALID. Checks both
+ * arguments of `merge` and `compare`, and the first argument of the other methods. Skips `decode`.
  */
 export function withStateChecks<S, Kind extends Mergeable<S>>(
   kind: Kind & Mergeable<S>,
@@ -77,10 +73,7 @@ export interface MergeableOptions<S> {
   readonly compare?: (a: S, b: S) => CausalOrder
   /** Converts a state to JSON. Without this function, the state itself must be a JSON value. */
   readonly encode?: (state: S) => unknown
-  /**
-   * Converts JSON back to a state. The default accepts any JSON value, so pass a function that validates it
-   * if states come from untrusted sources.
-   */
+  /** Converts JSON back to a state. The default does not validate, so set this for untrusted input. */
   readonly decode?: (json: unknown) => S
 }
 

@@ -17,8 +17,8 @@ import {
 } from './version-vector.ts'
 
 /**
- * The values that no write has replaced, and the context of all known writes. If there are several values,
- * they were written concurrently and are called siblings.
+ * The state of a multi-value register. `alive` holds the current values, and `context` tracks all known
+ * writes. Concurrent writes leave several values, which are called siblings.
  */
 export interface MultiValue<T> {
   readonly context: VersionVector
@@ -27,15 +27,15 @@ export interface MultiValue<T> {
 
 export interface MultiValueKind<T> extends Mergeable<MultiValue<T>> {
   /**
-   * Writes a value. `past` is the writer's context (default: the context of `state`). The write replaces the
-   * siblings that `past` includes, and keeps the other siblings.
-   * @throws CONFIG_INVALID for an invalid replica name; PAYLOAD_INVALID if the value is not JSON or over 1
-   * MiB
+   * Replaces the values that the writer has seen with `value`. Pass the context of the writer's last read as
+   * `past`. By default, all values are replaced.
+   * @throws CONFIG_INVALID if the replica name is invalid
+   * @throws PAYLOAD_INVALID if the value is not JSON or exceeds 1 MiB
    */
   write(state: MultiValue<T>, replica: ReplicaId, value: T, past?: VersionVector): MultiValue<T>
   /**
-   * Removes the values whose writes `past` includes (default: all values). Like a write, the removal
-   * increments the replica's count in the version vector.
+   * Removes the values that the caller has seen. Pass the context of the caller's last read as `past`. By
+   * default, all values are removed. The removal counts as a write in the version vector.
    */
   clear(state: MultiValue<T>, replica: ReplicaId, past?: VersionVector): MultiValue<T>
   /** Returns the concurrent values, sorted by replica and count. A new or cleared register has no values. */
@@ -57,8 +57,7 @@ export function multiValue<T>(): MultiValueKind<T> {
     merge: mergeMultiValues,
     compare: (a, b) => compareVectors(a.context, b.context),
     write(state, replica, value, past = state.context) {
-      // The writer may have seen writes that `state` lacks, even writes of this replica. The id of the new
-      // write must therefore be unused in both `past` and `state`.
+      // `past` may be newer than `state`, so choose a write id that is unused in both.
       const context = mergeVectors(state.context, past)
       const dot = nextDot(context, replica)
       return {

@@ -25,8 +25,7 @@ export interface ObservedRemoveSetKind<T> extends Mergeable<ObservedRemoveSet<T>
 }
 
 /**
- * Creates an observed-remove set. If an addition and a removal of an element are concurrent, the addition
- * wins.
+ * Creates an observed-remove set. If an element is added and removed concurrently, it stays in the set.
  *
  * Elements are JSON values and are compared by their canonical JSON. Removed elements use no space.
  * @see Shapiro et al. 2011, section 4.2; Bieniusa et al. 2012, An Optimized Conflict-free Replicated Set

@@ -30,8 +30,8 @@ export function compareStamps(a: Stamp, b: Stamp): -1 | 0 | 1 {
 }
 
 /**
- * Returns a string such as `0190a1b2c3d4-0007-berlin`. Compared by UTF-16 code units, these strings have the
- * same order as the stamps.
+ * Returns a string such as `0190a1b2c3d4-0007-berlin`. JavaScript's default string order (UTF-16 code units)
+ * sorts these strings like `compareStamps`.
  * @throws PAYLOAD_INVALID if the stamp is malformed
  */
 export function encodeStamp(stamp: Stamp): string {
@@ -57,8 +57,7 @@ export function decodeStamp(text: unknown): Stamp {
 }
 
 /**
- * Validates a stamp before it enters a state. A stamp with a fraction or NaN could not be decoded again, and
- * NaN cannot be ordered.
+ * Validates a stamp before it is stored. For example, a fraction or NaN could not be decoded later.
  * @throws PAYLOAD_INVALID
  */
 export function assertStamp(stamp: Stamp): void {

@@ -13,7 +13,8 @@ export interface Dot {
 }
 
 /**
- * A set of known events. For each replica, it includes all events up to a count (0 if there is no entry).
+ * The number of known events per replica. For example, `berlin => 3` means that events 1 to 3 of `berlin` are
+ * known. A missing entry counts as 0.
  *
  * Size: one entry per replica that has written. Counts are at most 2^53 - 1.
  * @see Parker et al. 1983, Detection of Mutual Inconsistency in Distributed Systems
@@ -29,9 +30,7 @@ export function compareVectors(a: VersionVector, b: VersionVector): CausalOrder 
   return orderOf(exceeds(a, b), exceeds(b, a))
 }
 
-/**
- * Returns the higher count for each replica. If one vector includes the other, returns that vector itself.
- */
+/** Returns a vector with the higher count for each replica. The result may be `a` or `b` itself. */
 export function mergeVectors(a: VersionVector, b: VersionVector): VersionVector {
   checkVectors(a, b)
   if (!exceeds(b, a)) return a
@@ -53,7 +52,7 @@ export function includesDot(vector: VersionVector, dot: Dot): boolean {
 }
 
 /**
- * Returns the first dot of `replica` that `vector` does not include.
+ * Returns the id for the next event of `replica`. Its count is one higher than the count in `vector`.
  * @throws CONFIG_INVALID if the replica name is invalid, or the count would exceed 2^53 - 1
  */
 export function nextDot(vector: VersionVector, replica: ReplicaId): Dot {

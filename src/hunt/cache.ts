@@ -14,7 +14,7 @@ export type CachedPairResult =
 interface Stored {
   /** The cached results, keyed by pair id. */
   readonly pairs: Record<string, { readonly key: string; readonly result: CachedPairResult }>
-  /** For each database that was empty at first, a digest of the rows that the recorded run left in it. */
+  /** A hash of each database's rows after the recording. The next hunt uses it to recognize test data. */
   readonly rows: Record<string, string>
 }
 
@@ -58,9 +58,7 @@ export class HuntCache {
     this.#attributed = new Set(calls.flatMap((call) => [...call.files]))
   }
 
-  /**
-   * Returns the cached result if it is still valid. `settings` are the options on which the result depends.
-   */
+  /** Returns the cached result, unless the code, the schema or the `settings` have changed. */
   recall(pair: Pair, settings: unknown): CachedPairResult | undefined {
     const { key, result } = this.#stored.pairs[pair.id] ?? {}
     if (result === undefined || key !== this.#keyOf(pair, result, settings)) return undefined
@@ -74,8 +72,8 @@ export class HuntCache {
   }
 
   /**
-   * Returns the cache key. If a race was found, the key depends on all source files, because the fix may be
-   * in any file. Otherwise, the key ignores files whose statements all came from calls outside this pair.
+   * Returns the cache key, which includes a hash of the source files. A file is left out if it sent SQL only
+   * for unrelated requests. For a confirmed race, all files are included, because the fix may be anywhere.
    */
   #keyOf({ variants }: Pair, { kind }: CachedPairResult, settings: unknown): string {
     const calls = variants.flat()

@@ -40,7 +40,7 @@ interface Job {
   readonly pair: Pair
   readonly variant: Variant
   readonly score: number
-  /** The stop conditions at which this job has not been tried yet. Empty once the result is final. */
+  /** The remaining points at which to pause the application and try this job. Empty when the job is done. */
   entries: readonly StopCondition[]
   result: CachedPairResult
 }
@@ -73,7 +73,7 @@ export class Confirmation {
     this.#jobs = pairs
       .flatMap((pair) =>
         pair.variants.map((variant, at): Job => {
-          // Each further variant of a pair gets a lower score, especially if both calls use the same route.
+          // Later variants get lower scores. The score falls faster if a route is paired with itself.
           const step = pair.names[0] === pair.names[1] ? 4 : 0.2
           const job = { pair, variant, score: pair.score / (1 + at * step) }
           const known = options.known.get(pair)
@@ -104,10 +104,7 @@ export class Confirmation {
     }
   }
 
-  /**
-   * Combines the results of a pair's variants. The result is `clean` only if no variant has a race, an
-   * unknown result or an unfinished search.
-   */
+  /** Returns the worst result among the pair's variants. For example, one `race` overrides any `clean`. */
   resultOf(pair: Pair): CachedPairResult {
     const results = this.#jobs.filter((job) => job.pair === pair).map(({ result }) => result)
     const [worst] = ['race', 'unknown', 'untried'].flatMap((kind) =>
@@ -182,9 +179,9 @@ function canRunAt(variant: Variant, { script }: StopCondition): boolean {
 }
 
 /**
- * Returns the points at which the command can be paused for this search, best first. The best point is the
- * first request of the test file, because it is reached soonest. The next best is the recorded request
- * itself, because its test has installed its stubs by then.
+ * Chooses where to pause the user's command for this search. The first choice is the test file's first
+ * request, because it is reached soonest. The fallback is the suspected request, which may need stubs from
+ * its own test.
  */
 function entriesOf(variant: Variant, { calls, exitCode }: HuntRecording): StopCondition[] {
   const { script, isTest } = variant[0]

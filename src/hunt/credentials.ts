@@ -2,10 +2,7 @@
 import type { HttpRequest, IssuedCredentials } from './model.ts'
 
 const IDENTIFYING = /cookie|auth|token|csrf|xsrf|session|api-?key|user|customer/
-/**
- * Matches a possible token. It needs at least 8 characters, because a shorter value could appear in a header
- * by accident.
- */
+/** Matches a possible token. Values under 8 characters are ignored, because they can match by accident. */
 const TOKEN = /^[\w.%+/=~:-]{8,}$/
 
 /** Returns the headers that identify the sender of the request. */

@@ -26,8 +26,8 @@ export type TableCache = Map<string, { readonly version: string; readonly table:
 const ROWS_MAX = 500_000
 
 /**
- * Lists the application's tables and sequences. Migration history tables are excluded, because they describe
- * the schema, which is not restored.
+ * Lists the application's tables and sequences. Migration history tables are excluded. The hunt does not undo
+ * migrations, so it must not restore an older history.
  */
 export const OWN_RELATIONS = `
     select c.oid, c.relkind, format('%I.%I', n.nspname, c.relname) as name
@@ -60,7 +60,7 @@ interface Catalog {
   readonly schema: string
 }
 
-/** With `row_security` off, a policy that would hide rows causes an error instead of an incomplete copy. */
+/** Settings for an exact copy. `row_security = off` raises an error if a policy would hide rows. */
 const EXACT = `set local row_security = off; set local datestyle = iso; set local extra_float_digits = 3;
 set local standard_conforming_strings = on; set local jit = off`
 

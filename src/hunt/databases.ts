@@ -26,25 +26,20 @@ type ClientClass = new (options: object) => Client
 interface DatabaseRules {
   readonly root: string
   readonly cache: HuntCache
-  /**
-   * The URL of the database that the user has chosen. Only this database is allowed to contain rows already.
-   */
+  /** The URL of the database chosen by the user. All other databases must start empty. */
   readonly named: string | undefined
   /** True if the database in `named` was created only for this command. */
   readonly isTemporary: boolean
-  /** Returns the error for a database that contains rows but is not the database in `named`. */
+  /** Creates the error for a non-empty database that the user has not chosen. */
   refusal(name: string, tables: readonly string[]): Error
 }
 
-/**
- * An idle connection is closed after this time, because it would prevent a test from dropping or copying its
- * database.
- */
+/** Idle connections are closed quickly, so that tests can drop or copy their database. */
 const IDLE_MS = 200
 const READ_ATTEMPTS = 4
 /** Errors that a retry may fix: a table was locked, or the application dropped it during the read. */
 const TRANSIENT = ['55P03', '40P01', '42P01', 'XX000']
-/** Errors that mean that the database or its server does not exist yet or was removed. */
+/** The error codes for a missing database or an unavailable server. */
 const ABSENT = ['3D000', 'ECONNREFUSED', '57P03', 'ENOENT']
 
 const hasCode = (error: unknown, codes: readonly string[]): boolean =>
@@ -65,8 +60,8 @@ export class Databases {
   }
 
   /**
-   * Checks the database at `url` before the user's command starts. A later check could come too late, because
-   * the hunt cannot intercept the connections of programs such as psql.
+   * Checks that the hunt may modify the database at `url`. Call this before the user's command starts,
+   * because programs such as psql connect without being intercepted.
    */
   async admitUrl(url: string | undefined): Promise<void> {
     const Client = findPgClient([this.#rules.root])
@@ -75,9 +70,7 @@ export class Databases {
     await this.admit({ host, port, database, user, password, ssl }, [])
   }
 
-  /**
-   * Checks a database before the application first connects. Returns false if the database does not exist.
-   */
+  /** Checks that the hunt may modify a database. Returns false if the database does not exist. */
   async admit(address: DatabaseAddress, folders: readonly string[]): Promise<boolean> {
     const name = databaseName(address)
     if (!this.#admissions.has(name)) this.#admissions.set(name, this.#admit(name, address, folders))
@@ -134,9 +127,7 @@ export class Databases {
     }
   }
 
-  /**
-   * Rejects writes from other clients, including writes to tables that the application created at start-up.
-   */
+  /** Starts rejecting writes from other clients. Call this after the application has created its tables. */
   async guard(): Promise<void> {
     for (const database of this.#known.values()) {
       try {
@@ -147,7 +138,7 @@ export class Databases {
     }
   }
 
-  /** Saves the current rows of tables that a migration added or altered during the application's start-up. */
+  /** Updates the backup if the application's start-up migrations have added or altered tables. */
   async saveMigrated(): Promise<void> {
     for (const database of this.#known.values()) await database.saveMigrated()
   }
@@ -175,9 +166,7 @@ export class Databases {
   }
 }
 
-/**
- * A query that returns a DROP statement for each object that is not part of another object or an extension.
- */
+/** Generates a DROP statement for each top-level object, such as a table, a type or an extension. */
 const OBJECTS = `
   select format('drop %s if exists %s cascade', replace(o.type, 'composite ', ''), o.identity) as text
   from (select 'pg_class'::regclass as class, oid from pg_class where relkind in ('r', 'p', 'v', 'm', 'S')
@@ -233,8 +222,7 @@ class Database {
   }
 
   async save(): Promise<DatabaseState> {
-    // If the database was empty, other clients are allowed to write until the application has started. Any
-    // program can therefore insert the initial rows.
+    // Do not block writes to an empty database yet, because another program may insert its seed data.
     if (!this.wasEmpty) await this.guard.start()
     const state = await this.read()
     this.#keep(state, await this.#objects())
@@ -256,8 +244,7 @@ class Database {
       ([name, table]) => formOf(table) !== formOf(state.tables[name]),
     )
     if (migrated.length === 0) return
-    // Keep the higher value of each sequence. The saved value could be lower than the ids in the migrated
-    // tables.
+    // Never move a sequence back, because the migrated tables may already use the higher ids.
     this.#keep(
       {
         ...now,

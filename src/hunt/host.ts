@@ -21,7 +21,7 @@ interface HostOptions {
   readonly signal: AbortSignal
 }
 
-/** Extra time to wait for a reply, because a search runs its serial orders even after its time limit. */
+/** Extra time to wait for a reply. A search always finishes its serial runs, even past its time limit. */
 const OVERTIME_MS = 60_000
 const PAUSE_MS = 10_000
 

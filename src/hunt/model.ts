@@ -93,8 +93,8 @@ export interface RecordedCall extends CallStart, CallEnd {
 }
 
 /**
- * The point at which the second run of the user's command is stopped for the search, also called the entry.
- * All conditions must hold.
+ * Defines where to pause the application for a search. This point is also called the entry. The application
+ * is paused as soon as all of these conditions are met.
  */
 export interface StopCondition {
   readonly script: string
@@ -116,18 +116,15 @@ export interface HuntScenario {
 export interface Search {
   readonly scenario: HuntScenario
   readonly options: RaceOptions
-  /** If true, the search stops at the first race that affects rows or errors. */
+  /** If true, the search stops as soon as a race changes the stored rows or the thrown errors. */
   readonly stopsEarly?: boolean
-  /** Statements that the first action has to send, as evidence that this process runs the recorded code. */
+  /** The first action must send these statements. This shows that the process runs the recorded code. */
   readonly expected?: readonly string[] | undefined
 }
 
 export type PairVerdict =
   | { readonly kind: 'searched'; readonly report: RaceReport; readonly isComplete: boolean }
-  /**
-   * `apart` means that the actions need different rows: the second action does not behave as recorded when it
-   * runs on the rows of the first action.
-   */
+  /** `apart` means that the two actions need different test data, so they cannot run together. */
   | { readonly kind: 'apart' | 'unknown'; readonly reason: string }
 
 export function databaseName({ database, host, port }: DatabaseAddress): string {

@@ -4,8 +4,8 @@ import { checkArguments, isName } from '../core/arguments.ts'
 export const OPERATION = Symbol.for('holdfast.hunt.operation')
 
 /**
- * Holds the agent's hook. It is stored on a Node class, because test runners give each sandbox its own
- * globals but share Node's classes.
+ * The agent stores its hook on `EventEmitter`. A global variable would not work, because test runners give
+ * each sandbox its own globals.
  */
 export const hooks = EventEmitter as { [OPERATION]?: (name: string, run: () => unknown) => Promise<unknown> }
 

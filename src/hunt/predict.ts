@@ -1,8 +1,8 @@
 /**
  * Predicts from the recorded statements which pairs of calls may race. Pure.
  *
- * A call is exposed to another call if two of its statements conflict with that call. The other call can then
- * run between the two statements, for example between a read and the write that depends on it.
+ * Call A is *exposed* to call B if two statements of A conflict with B. For example, A reads a balance and
+ * then writes it, and B can change the balance in between.
  *
  * SQL text cannot prove that a lock works, because the locked row may not exist. A lock therefore only lowers
  * the rank of a pair, and the search decides whether there is a race.
@@ -51,7 +51,7 @@ export function predict(calls: readonly RecordedCall[]): Pair[] {
   const pairs = profiles.flatMap((one, at) =>
     profiles.slice(at).flatMap((other) => pairOf(`${one.route} × ${other.route}`, one.all, other.all, calls)),
   )
-  // Each further pair on the same table ranks lower, so that one busy table does not use all the time.
+  // If many pairs use the same table, lower their scores so that other tables are searched too.
   return [...grouped(pairs.sort(byScore), ({ table }) => table).values()]
     .flatMap((all) => all.map((pair, at) => ({ ...pair, score: pair.score / (1 + at / 20) })))
     .sort(byScore)
@@ -117,8 +117,8 @@ function pairOf(
 }
 
 /**
- * Pairs the request with a copy of itself that another user sends. The copy gets the credentials of the
- * nearest recorded call from a different user.
+ * Simulates two users sending the same request. The second user's credentials are taken from a nearby request
+ * in the recording.
  */
 function withOtherUser(call: RecordedCall, calls: readonly RecordedCall[]): Variant[] {
   const [other] = calls
@@ -141,9 +141,7 @@ function suspicion(a: Profile, b: Profile): Suspicion {
   return { score: (high.score + low.score / 2) * factor, table: high.table }
 }
 
-/**
- * Scores each point at which `other` can run between two statements of `own`, and returns the highest score.
- */
+/** Estimates the risk of a race if `other` runs between two statements of `own`. */
 function exposure(own: Profile, other: Profile): Suspicion {
   const touched = own.uses.filter((use) => other.uses.some((theirs) => conflicts(use, theirs)))
   let best: Suspicion = { score: 0, table: '' }
@@ -190,8 +188,7 @@ function usesOf(statements: readonly StepStatement[]): Use[] {
   return accesses.flatMap((access, index) => {
     const text = access.text.toLowerCase()
     const words = new Set(text.match(/\w+|\*/g))
-    // Find the column comparisons that identify a row. Ignore a comparison if the statement contains OR or
-    // changes the compared column.
+    // Conditions such as `id = 7` identify a row, unless the statement contains OR or changes that column.
     const keys = new Map(
       words.has('or') ? [] : [...access.keys].filter(([column]) => !access.sets?.includes(column)),
     )
@@ -199,8 +196,7 @@ function usesOf(statements: readonly StepStatement[]): Use[] {
       accesses[index - 1]?.at !== access.at && !access.sets?.every((column) => HOUSEKEEPING.test(column))
     const writes = text.startsWith('with') ? /\b(insert|update|delete)\b/.test(text) : access.writes
     const use = { ...access, keys, words, isMain, writes, inserts: writes && text.startsWith('insert') }
-    // Add a read before the write, because INSERT … WHERE NOT EXISTS reads first. A stored function may also
-    // read first.
+    // INSERT … WHERE NOT EXISTS and stored functions may read before they write, so count both accesses.
     if (!writes || !(words.has('select') || text.startsWith('call'))) return [use]
     return [{ ...use, at: use.at - 0.5, writes: false, locks: false, inserts: false }, use]
   })

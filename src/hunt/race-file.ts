@@ -16,10 +16,7 @@ export const SECRETS_WARNING =
   'Race files contain the command line, the requests with their credentials (cookies, tokens, passwords), and all rows. Read them before you commit them.'
 
 const SECRET_NAME = /^(?!\d)\w*(SECRET|TOKEN|PASSWORD|KEY|DATABASE_URL)\w*$/
-/**
- * Shorter secrets are not replaced, because a value such as the password `postgres` can occur in rows by
- * accident.
- */
+/** Shorter secrets stay in the race file. A password such as `postgres` could match unrelated text. */
 const SECRET_LENGTH_MIN = 16
 
 export function isRecordedRace(file: string): boolean {

@@ -37,8 +37,8 @@ interface Open {
 }
 
 /**
- * The maximum time that a call waits for the previous call to end. The limit is needed because the previous
- * call may be a long poll that ends only after another request.
+ * Requests are recorded one at a time. After this time the next request starts anyway, because a long poll
+ * could otherwise block the recording forever.
  */
 const TURN_MS = 1_000
 const SHUTDOWN_MS = 5_000

@@ -3,17 +3,14 @@ import type { StepStatement } from '../race/suggest-preemptions.ts'
 const isWrite = (step: StepStatement | undefined): boolean =>
   /^(insert|update|delete|with)\b/i.test(step?.text ?? '')
 
-/**
- * The maximum number of points at which one request is interrupted. Without a limit, a request with a long
- * loop would use all the search time.
- */
+/** Limits the interruption points per request, so that a long loop does not use all the search time. */
 const WINDOWS_MAX = 20
 
 /**
- * Returns promising points at which to interrupt a task. Each point is the number of steps that run before
- * the interruption. There is one point just before each series of writes. There is another point one step
- * earlier, because ORMs reload a row before they save it. The explorer's own suggestions are not enough: they
- * favor early reads, and an ORM sends too many reads to try them all.
+ * Suggests where to interrupt a task, as indexes into `steps`. If a series of writes starts at step 5, the
+ * suggestions are 5 and 4. Step 4 is included because ORMs reload a row just before they save it.
+ *
+ * The explorer's own suggestions favor early reads. With an ORM, there are too many reads to try them all.
  */
 export function windowsOf(steps: readonly StepStatement[]): number[] {
   const starts = steps.flatMap((step, at) => (isWrite(step) && !isWrite(steps[at - 1]) ? at : []))

@@ -2,9 +2,9 @@
  * Rejects writes from other clients during a search. Otherwise, restoring the rows would revert writes that
  * the database has already acknowledged.
  *
- * Detecting such a write afterwards is too late, because the explorer restores the rows after each run.
- * Refusing a database with other sessions would miss short connections and lock out readers. The guard
- * therefore adds a trigger to each table.
+ * The guard adds a trigger to each table. Checking for writes afterwards would be too late, because the rows
+ * are restored after each run. Checking for other sessions would miss short connections, and would also
+ * reject harmless readers.
  *
  * The trigger function is temporary, so PostgreSQL drops it and its triggers when the guard's session ends,
  * even after kill -9. A leftover trigger is harmless: it rejects writes only while the guard holds its
@@ -20,8 +20,8 @@ type Client = RawClient & EventEmitter
 
 const LOCK = `hashtextextended('holdfast hunt', 0)`
 /**
- * How often to check whether a DROP DATABASE or CREATE DATABASE statement is waiting for this session to end.
- * Such a statement fails after waiting for five seconds.
+ * How often the guard checks whether its connection blocks a DROP DATABASE or CREATE DATABASE. These
+ * statements fail unless the guard disconnects within five seconds.
  */
 const POLL_MS = 500
 
@@ -63,8 +63,8 @@ export class WriteGuard {
   }
 
   /**
-   * Rejects writes from other clients to the tables that exist now. The guard stops if the user's command
-   * drops or copies the database.
+   * Starts rejecting writes from other clients. Call it again to protect new tables. The guard stops by
+   * itself if the user's command drops or copies the database.
    */
   async start(): Promise<void> {
     const isOpen = this.#client !== undefined

@@ -16,14 +16,11 @@ export interface CollectionOptions<T = any> {
    * `Mergeable`, and otherwise `refuse`. If the record was deleted, such a write is always rejected.
    */
   readonly onStale?: 'refuse' | 'sibling'
-  /**
-   * Whether conflicts are logged. Default: true, except for a `Mergeable`, because its merge includes all
-   * concurrent writes.
-   */
+  /** Whether conflicts are logged. Default: false for a `Mergeable`, true for all other policies. */
   readonly logConflicts?: boolean
   /**
-   * A write that is based on an outdated read is refused if the record already has this many concurrent
-   * versions. Default 16.
+   * Limits the concurrent versions of a record. At the limit, writes with an outdated `context` fail with
+   * REPLICA_SIBLINGS. The limit does not apply to a `Mergeable`. Default 16.
    */
   readonly siblingsMax?: number
 }

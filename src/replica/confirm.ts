@@ -80,10 +80,7 @@ export async function waitForMembers(
 const POLL_MIN_MS = 4
 const POLL_MAX_MS = 100
 
-/**
- * Returns whether this store still has the change. A failover can lose the change, and a member that pulled
- * after the failover has then not received it.
- */
+/** Detects whether a failover has lost the change. A lost change must not be reported as confirmed. */
 async function isStillStored(store: Store, change: Change): Promise<boolean> {
   return hasReceived(store, change, (await loadRecord(store, change)) ?? recordState.empty, change.context)
 }

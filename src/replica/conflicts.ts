@@ -41,7 +41,6 @@ export interface Conflict extends RecordId {
   readonly decision: ConflictDecision
 }
 
-/** Describes the concurrent versions and the policy's decision. */
 export function describeConflict(
   record: RecordId,
   state: RecordState,

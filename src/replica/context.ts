@@ -29,13 +29,13 @@ export function decodeContext(record: RecordId, text: string): VersionVector {
 }
 
 /**
- * Compares the writes that the caller has seen (`past`) with the writes that this store has (`local`).
- * `floors` holds each member's highest write count in the records that this store has pruned.
+ * Checks whether the caller is up to date. `past` describes the writes seen by the caller, `local` the stored
+ * writes, and `floors` the pruned writes.
  *
  * - `covers`: the caller has seen every stored write.
  * - `stale`: the caller has missed a write.
- * - `ahead`: the caller claims to have seen writes that this store has not received. The claim could be
- *   forged. If it were accepted, future writes with those counts would be discarded as already replaced.
+ * - `ahead`: the caller claims to know writes that have not arrived here. Such a context must be rejected,
+ *   because a forged context could make the store discard future writes.
  */
 export function classifyContext(
   past: VersionVector,
@@ -51,9 +51,8 @@ export function classifyContext(
 }
 
 /**
- * Returns whether the caller has seen all stored writes. If the record has no row, the result is true only if
- * `past` is empty. The record may have been deleted and pruned, and the store cannot tell whether the caller
- * has seen that deletion.
+ * Returns whether the caller has seen all stored writes. If the caller has seen a record that no longer has a
+ * row, the result is false: the caller may have missed the deletion.
  */
 export function covers(past: VersionVector, local: VersionVector): boolean {
   const order = compareVectors(past, local)

@@ -27,9 +27,8 @@ const INSTANTS = ['heard_at_ms', 'pulled_at_ms', 'has_ours_at_ms'] as const
 type Instant = (typeof INSTANTS)[number]
 
 /**
- * Checks that this store is the replica `id`, and stores the id on first use. Returns true if the id was
- * already stored. If it returns false, the caller must check again in its next transaction, because the
- * insert may be rolled back.
+ * Checks that this store belongs to the replica `id`. On first use, inserts the id and returns false. That
+ * insert may be rolled back, so call this in every transaction until it returns true.
  * @throws CONFIG_INVALID if the store is another replica
  */
 export async function identify(tx: Transaction, id: ReplicaId): Promise<boolean> {
@@ -68,7 +67,7 @@ function assertSelf(found: string | undefined, id: ReplicaId): true {
   })
 }
 
-/** Returns each member's highest write count in the records that this store has pruned (`count_floor`). */
+/** Returns the merged version vector of all pruned records, from the column `count_floor`. */
 export async function readFloors(on: Store | Transaction): Promise<VersionVector> {
   const store = 'store' in on ? on.store : on
   const rows = await on.query<{ replica: string; count_floor: unknown }>(
@@ -78,8 +77,8 @@ export async function readFloors(on: Store | Transaction): Promise<VersionVector
 }
 
 /**
- * Raises each member's `count_floor` to its count in `pruned`, the merged version vector of the pruned
- * records. The caller deletes those records in the same transaction.
+ * Remembers the highest write counts of pruned records, so that these counts are never reused. Call this in
+ * the transaction that deletes the records.
  */
 export async function raiseFloors(tx: Transaction, pruned: VersionVector): Promise<void> {
   const table = tx.store.table('replica_member')
@@ -93,8 +92,8 @@ export async function raiseFloors(tx: Transaction, pruned: VersionVector): Promi
 }
 
 /**
- * Stores the time of a contact or pull (default: now, on the store's clock). Does not overwrite a later time,
- * unless that time is in the future.
+ * Stores the time of a contact or pull (default: now, on the store's clock). The stored time normally only
+ * increases, but a time in the future is always replaced.
  */
 export async function recordPeerTime(
   on: Store | Transaction,
@@ -113,8 +112,8 @@ export async function recordPeerTime(
 }
 
 /**
- * Clears stored times that are in the future. Otherwise, once the clock reaches such a time, it would wrongly
- * look as if a pull had just happened.
+ * Clears timestamps that are in the future, for example after the clock was set back. They would later be
+ * mistaken for recent pulls.
  */
 export async function deleteFutureInstants(store: Store): Promise<void> {
   for (const column of INSTANTS.map((instant) => sql.ident(instant))) {
@@ -152,9 +151,9 @@ export async function readStoreNow(store: Store): Promise<number> {
 }
 
 /**
- * Returns a number that the next write count of this replica must exceed, so that no count is used twice. It
- * is the larger of two values. `count_floor` protects the counts of pruned records. The store's time in
- * microseconds protects the counts of writes that were lost in a failover or restore.
+ * Returns a lower bound for this replica's next write count, so that no count is used twice. The bound is at
+ * least the highest pruned count. It is also at least the current time in microseconds, because a failover or
+ * restore may have lost the latest counts.
  */
 export async function readCountFloor(tx: Transaction, replica: ReplicaId): Promise<number> {
   const { store } = tx

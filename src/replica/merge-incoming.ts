@@ -18,10 +18,7 @@ interface IncomingState {
    * pruned since the message was sent.
    */
   readonly oldest?: { readonly at: Stamp; readonly ageMaxMs: number }
-  /**
-   * True if the state comes from a pull. A deleted record then does not get a new row, because this store may
-   * already have pruned that row.
-   */
+  /** True if the state comes from a pull. A pull must not recreate the row of a pruned deletion. */
   readonly pulled?: boolean
 }
 
@@ -77,7 +74,6 @@ function isTooOld(tx: Transaction, { oldest }: IncomingState): boolean {
   return oldest !== undefined && tx.store.clock.now() - oldest.at.wallMs > oldest.ageMaxMs
 }
 
-/** Validates the stamp and the value of each version. */
 async function checkVersions(
   tx: Transaction,
   { options }: MergeSettings,
@@ -95,10 +91,7 @@ async function checkVersions(
   }
 }
 
-/**
- * Calls `onLostWrites` if the peer has writes that this replica made but no longer has. This can happen after
- * a restore from a backup.
- */
+/** Detects whether this replica has lost some of its own writes, for example in a restore. */
 async function detectLostWrites(
   { options, onLostWrites }: MergeSettings,
   tx: Transaction,

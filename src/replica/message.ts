@@ -21,7 +21,6 @@ export function topicOf(set: string): string {
   return `replica.${set}`
 }
 
-/** Returns the name of the outbox for the changes of a replica set. */
 export function outboxName(set: string): string {
   return set === 'default' ? 'replica' : `replica.${set}`
 }

@@ -22,7 +22,7 @@ export type PeerQuestionBody =
       readonly after?: readonly [string, string]
     }
   | { readonly ask: 'states'; readonly records: readonly (readonly [string, string])[] }
-  /** Reports that the sender has merged every write that the receiver had at `atMs`. */
+  /** Reports a complete pull. The sender now has all of the receiver's writes up to `atMs`. */
   | { readonly ask: 'pulled'; readonly atMs: number }
 
 /** One request of a pull, with its protocol version and its sender. */

@@ -28,14 +28,11 @@ export type MergePolicy<T = any> = 'last-writer-wins' | 'multi-value' | Mergeabl
 /** The result of applying the merge policy to a record's versions. */
 export interface Reading<T = unknown> {
   readonly exists: boolean
-  /**
-   * The merged value. Undefined if the record does not exist, or if a `multi-value` record has several
-   * values.
-   */
+  /** The merged value. Undefined if the record does not exist, or if `values` has several entries. */
   readonly value: T | undefined
   /** The concurrent values. Only `multi-value` can have several. */
   readonly values: readonly T[]
-  /** All versions that no write has replaced, including deletions. */
+  /** The current versions of the record, including deletions. */
   readonly versions: readonly RecordVersion<T>[]
 }
 
@@ -84,10 +81,7 @@ function versionsOf<T>(state: RecordState, policy: MergePolicy<T>): RecordVersio
   })
 }
 
-/**
- * Returns the version with the highest stamp. Stamps can be equal if a replica id was reused. The version
- * that comes last in the list then wins.
- */
+/** Returns the version with the highest stamp. In a tie, the last version in the list wins. */
 function latest<T>(versions: readonly RecordVersion<T>[]): RecordVersion<T> | undefined {
   let last: RecordVersion<T> | undefined
   for (const version of versions) {

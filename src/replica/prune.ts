@@ -72,9 +72,8 @@ export async function prune(
 }
 
 /**
- * Deletes a batch of tombstones and raises `count_floor` in the same transaction. If this transaction locks a
- * row first, a concurrent writer waits and then reads the new `count_floor`. If the writer locks the row
- * first, this batch skips the row.
+ * Deletes a batch of tombstones and raises `count_floor` in the same transaction. Rows locked by a writer are
+ * skipped. A later writer waits for this transaction, so it sees the new `count_floor`.
  */
 async function pruneBatch(tx: Transaction, beforeMs: number): Promise<number> {
   const { store } = tx

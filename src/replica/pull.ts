@@ -117,7 +117,7 @@ async function* fetchVectorPages(ask: Ask, bucket: number): AsyncGenerator<Vecto
   }
 }
 
-/** Returns the records of the page for which the peer has writes that this store lacks. */
+/** Selects the records in `page` that are missing or outdated in this store. */
 async function recordsToFetch(store: Store, page: VectorsAnswer['records']): Promise<RecordId[]> {
   if (page.length === 0) return []
   const columns = [

@@ -14,8 +14,8 @@ import { type RecordId, type RecordState, recordState } from './record-state.ts'
 
 const ReadOptions = v.object({
   /**
-   * The context of an earlier read or write at any replica. The result includes all writes that this context
-   * includes.
+   * Pass the `context` of an earlier read or write to get a result that is at least as new. The context can
+   * come from any replica.
    */
   atLeast: v.optional(text),
   /** How long to wait until the writes in `atLeast` have reached this replica. Default 0. */
@@ -52,7 +52,7 @@ export async function readLocalRecord(
   }
 }
 
-/** Returns whether this store has received every write that the context `atLeast` includes. */
+/** Returns whether this store has caught up with the context `atLeast`. */
 export async function hasReceived(
   on: Store | Transaction,
   record: RecordId,

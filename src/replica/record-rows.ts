@@ -27,10 +27,10 @@ export async function loadRecord(
  * Changes a record and returns its previous state. `change` receives the stored state, or undefined if there
  * is no row. It returns the new state, or undefined to change nothing.
  *
- * The row stays locked until COMMIT, so each writer sees the result of the previous writer. If two writers
- * create a record concurrently, one insert has no effect, and that writer reads the row and calls `change`
- * again. At isolation levels stronger than read committed, the database aborts that writer's transaction
- * instead, and the store retries it. SQLite has only one writer at a time.
+ * The row stays locked until COMMIT, so each writer sees the result of the previous writer.
+ *
+ * `change` may run again if two writers create the record concurrently. At read committed, the second writer
+ * rereads the row here. At stronger isolation levels, the store retries its whole transaction.
  */
 export async function changeRecord(
   tx: Transaction,
@@ -99,7 +99,6 @@ function decodeRow(row: RecordRow): RecordState {
   return recordState.decode({ context: JSON.parse(row.vector), alive: JSON.parse(row.siblings) })
 }
 
-/** Decodes the column `vector`, for callers that do not need the siblings. */
 export function decodeContextColumn(text: string): VersionVector {
   return decodeVector(JSON.parse(text))
 }

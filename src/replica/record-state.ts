@@ -29,7 +29,7 @@ type StoredVersion =
   | { readonly at: string; readonly value: unknown }
   | { readonly at: string; readonly deleted: true }
 
-/** The context of a record, and the versions that no write has replaced. */
+/** The current versions of a record, with its version vector. */
 export type RecordState = MultiValue<StoredVersion>
 
 export const recordState = multiValue<StoredVersion>()
@@ -42,21 +42,18 @@ export interface RecordId {
 interface RecordWrite {
   readonly replica: ReplicaId
   readonly nowMs: number
-  /** The writes that the writer has seen. Default: all writes that the stored record includes. */
+  /** The writes that the writer has seen. Default: all stored writes. */
   readonly past?: VersionVector | undefined
   /** The value to write, or undefined to delete the record. */
   readonly value: { readonly json: unknown } | undefined
-  /**
-   * The count of the new write will exceed this number, so that it differs from all pruned or lost writes.
-   */
+  /** The new write gets a count above this number, so that it does not reuse a pruned or lost count. */
   readonly countFloor: number
   /** How far a stamp may be ahead of `nowMs` before other members refuse it. Default: no limit. */
   readonly driftMaxMs?: number
 }
 
 /**
- * Returns the state after one write. The new stamp exceeds the stamps in the record, so a write is always
- * later than the writes that it has seen.
+ * Returns the state after one write. The new version gets a later stamp than the record's existing versions.
  *
  * As an exception, the stamp of a replaced version is ignored if it is too far in the future. Otherwise all
  * later writes would have future stamps too, and the other members would refuse them.
@@ -90,9 +87,9 @@ function lastStamp(stamps: readonly Stamp[], replica: ReplicaId): Stamp {
 /**
  * Merges two states, and returns `ours` itself if nothing changes.
  *
- * Unlike `recordState.merge`, this compares the versions even if the contexts are equal. After a store has
- * lost commits, the context of its next write includes the lost writes. Only some members know which versions
- * the lost writes replaced, so two states with equal contexts can have different versions.
+ * Unlike `recordState.merge`, this compares the versions even if the contexts are equal. Suppose that write 2
+ * replaces version X, and its store then loses write 2 in a failover. After write 3, all contexts are equal,
+ * but only the members that received write 2 have removed X.
  */
 export function mergeRecords(ours: RecordState, theirs: RecordState): RecordState {
   const context = mergeVectors(ours.context, theirs.context)

@@ -38,9 +38,9 @@ export interface Replica<C extends Collections = any> {
   readonly members: readonly ReplicaId[]
 
   /**
-   * Writes a record and publishes the change, both in the caller's transaction. Replaces the versions in
-   * `context` (default: all stored versions). If the collection uses a `Mergeable`, the value is merged with
-   * the stored versions instead.
+   * Writes a record and publishes the change, both in the caller's transaction. The value replaces all stored
+   * versions. To replace only the versions from an earlier read, pass that read's `context`. If the
+   * collection uses a `Mergeable`, the value is merged with the stored versions instead.
    * @throws REPLICA_STALE_CONTEXT, REPLICA_BEHIND, REPLICA_SIBLINGS, PAYLOAD_INVALID: nothing was written
    */
   put<Name extends keyof C & string>(
@@ -87,8 +87,7 @@ export interface Replica<C extends Collections = any> {
   /**
    * Waits until enough members are known to have the change. Call it after COMMIT. If the write did not set
    * `confirm: true`, the members confirm the change only with their next pull.
-   * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`: the write is not undone, and may still reach the other
-   *   members
+   * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`: the write is not undone and may still be replicated
    */
   confirmed(change: Change, options: ConfirmOptions): Promise<readonly ReplicaId[]>
 
@@ -176,8 +175,7 @@ class StoreReplica implements Replica {
     checkArguments('replica.update', isFunction('the change', change))
     const decide: ComputeValue = async (local) => {
       const { value = isMergeable(merge) ? merge.empty : undefined, values } = readRecord(local, merge)
-      // `change` receives only one value. If there are several, the write would replace values that `change`
-      // has not seen.
+      // Refuse concurrent values, because `change` takes only one value and would overwrite the others.
       if (values.length > 1)
         throw new HoldfastError('REPLICA_SIBLINGS', { collection: name, siblings: values.length })
       const next = await change(value as never)

@@ -57,10 +57,7 @@ export function startReplica(
 }
 
 class RunningReplica implements Running {
-  /**
-   * Resolves when the relay and the consumer are ready. It does not wait for peers, because a replica works
-   * without peers.
-   */
+  /** Resolves when the relay and the consumer are ready, even if no peer is reachable. */
   readonly ready: Promise<void>
   readonly #part: Background
   readonly #parts: RunningParts
@@ -230,8 +227,8 @@ function periodic(name: string, everyMs: number, work: (signal: AbortSignal) => 
 }
 
 /**
- * Runs `part` until `life.stopping` fires. `part` can then finish its current work until `life.aborting`
- * fires. Rethrows the error if `part` fails.
+ * Ties `part` to the replica's lifetime. On `life.stopping`, it finishes its current work and stops. On
+ * `life.aborting`, it stops immediately. Rethrows the error if `part` fails.
  */
 async function runWithin(life: Life, part: Background): Promise<void> {
   void aborted(life.aborting).then(() => part.stop({ drainMs: 0 }))
@@ -242,9 +239,7 @@ async function runWithin(life: Life, part: Background): Promise<void> {
   }
 }
 
-/**
- * The time limit of the first transaction, so that an unresponsive database is logged soon after the start.
- */
+/** Limits the first transaction, so that an unresponsive database causes an early error in the log. */
 const START_TIMEOUT_MS = 5_000
 
 /** The inbox's deduplication window. It can be short, because merging a message twice changes nothing. */

@@ -19,10 +19,7 @@ import type { ResolvedReplica } from './replica-options.ts'
 const ReplicaStartOptions = v.object({
   /** Delivers changes to the other members. Without a broker, members receive changes only by pulling. */
   broker: v.optional(objectWith<Broker>('a broker', 'publish')),
-  /**
-   * A link to each other member. Without links, the replica does not pull, and deleted records are not
-   * pruned.
-   */
+  /** A link to each other member. Links are required for pulling and for pruning deleted records. */
   peers: v.optional(
     valueThat<Readonly<Record<ReplicaId, PeerLink>>>(
       'an object',
@@ -37,8 +34,8 @@ const ReplicaStartOptions = v.object({
   /** The time between two heartbeats over the broker. Default 5,000. */
   pulseEveryMs: v.optional(durationMs(), 5_000),
   /**
-   * A message older than this cannot create a record, and tombstones are kept at least this long. Use the
-   * same value at all members. Default: one day.
+   * Prevents a late message from restoring a deleted record. Deletions are remembered at least this long, and
+   * older messages cannot create a record. Use the same value at all members. Default: one day.
    */
   messageAgeMaxMs: v.optional(ageMs, 86_400_000),
   /** How long conflicts are kept. Default: 30 days. */

@@ -9,11 +9,12 @@ import { outboxName } from './message.ts'
 import { countRecords, type RecordCounts } from './record-rows.ts'
 
 export interface Staleness {
-  /** The other members, and any further replicas that this store has had contact with. */
+  /** The status of each other member. Also lists known non-members, such as retired replicas. */
   readonly peers: readonly PeerStatus[]
   /**
-   * Local reads include every write that any member had this many milliseconds ago. The number grows while a
-   * member is unreachable. It is null until this replica has pulled from every other member.
+   * How far local reads can lag behind. For example, 5,000 means that all writes older than five seconds have
+   * arrived. The number grows while a member is unreachable. It is null until this replica has pulled from
+   * every other member.
    */
   readonly staleMs: number | null
 }
@@ -43,8 +44,8 @@ export async function readStaleness(
 }
 
 /**
- * Reads the status without the application's configuration, so all known peers count as members. Returns
- * undefined if the store is not a replica.
+ * Reads the replica's status from the store alone, or returns undefined if the store is not a replica. The
+ * `members` option is not available here, so every known peer counts as a member.
  */
 export async function readReplicaStatus(store: Store, set = 'default'): Promise<ReplicaStatus | undefined> {
   checkArguments('readReplicaStatus', isStore(store), isName('set', set, 40))

@@ -4,8 +4,7 @@ import type { TableSet } from '../store/migration-runner.ts'
 /**
  * The tables of a replica. All times are on this store's clock.
  *
- * `replica_record` has one row per record. A deleted record keeps its row, with `dead` = 1, until it is
- * pruned.
+ * `replica_record` has one row per record. A deleted record has `dead` = 1 until its row is pruned.
  * - `vector`, `siblings`: the context and the current versions
  * - `bucket`, `digest`: the hashes that pulls compare (see `digestOf`)
  *
@@ -15,10 +14,9 @@ import type { TableSet } from '../store/migration-runner.ts'
  * - `pulled_at_ms`: the start of our last complete pull from the member
  * - `has_ours_at_ms`: when the member read our checksums in its last complete pull
  *
- * `replica_conflict` is the conflict log. `id` is a hash of the ids of the record and of the conflicting
- * writes, so a conflict is stored only once.
+ * `replica_conflict` is the conflict log. The same conflict always gets the same `id`, so it is stored once.
  *
- * `replica_ack` lists the members that have merged a change that was written with `confirm: true`.
+ * `replica_ack` holds the members' acknowledgements of writes with `confirm: true`.
  */
 export const replicaTables: TableSet = {
   capability: 'replica',

@@ -25,7 +25,7 @@ import {
 import type { ResolvedReplica } from './replica-options.ts'
 
 export const WriteOptions = v.object({
-  /** The context of the read or write on which this write is based. Default: the record's current context. */
+  /** The `context` from your last read or write of this record. Default: the record's current context. */
   context: v.optional(text),
   /**
    * Asks the members to acknowledge the change, so that `confirmed` need not wait for a pull. Default false.
@@ -125,9 +125,10 @@ export async function write(
 }
 
 /**
- * Returns the version vector of the writes that the writer has seen, normally including the new write.
- * However, a vector that includes a write also includes all earlier writes of the same replica. If the writer
- * has missed such an earlier write, it therefore gets its old vector back, and must read the record again.
+ * Returns the writer's context after its write. It normally includes the new write.
+ *
+ * A version vector cannot have gaps, however. If the writer missed write 4 of this replica, its context
+ * cannot include write 5. That writer gets its old context back and must read the record again.
  */
 function seenAfter(
   after: RecordState,
@@ -183,10 +184,7 @@ async function checkWriterContext(
   return past
 }
 
-/**
- * Returns whether the record was deleted after the writer read it. Writing a value would then undo the
- * deletion.
- */
+/** True if the record was deleted after the writer read it. The write must not undo that deletion. */
 function missesDeletion(past: VersionVector, local: RecordState, { merge }: Collection): boolean {
   if (past.size === 0 || covers(past, local.context)) return false
   return merge === 'last-writer-wins' ? !readRecord(local, merge).exists : isTombstone(local)

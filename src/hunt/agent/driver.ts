@@ -1,6 +1,6 @@
 /**
- * Patches each copy of `pg` when that copy constructs its first client or pool. It therefore does not matter
- * how the application loads or bundles `pg`.
+ * Patches `pg` when the application creates its first client or pool. This works even if `pg` is bundled or
+ * installed more than once.
  */
 import { AsyncResource } from 'node:async_hooks'
 import { EventEmitter } from 'node:events'
@@ -18,10 +18,7 @@ interface DriverHooks {
 export class Driver {
   /** The open clients. */
   readonly clients = new Set<Any>()
-  /**
-   * For each database that the hunt is allowed to use, the client that connected last. The last entry is the
-   * database with the most recent connection.
-   */
+  /** The newest client of each allowed database, in order of connection time (oldest first). */
   readonly databases = new Map<string, Any>()
   readonly pools: Any[] = []
   readonly #agent: Agent

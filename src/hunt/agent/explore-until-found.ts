@@ -7,8 +7,8 @@ import { ScheduleRunner } from '../../race/schedule-runner.ts'
 import type { UnitResult, WorkUnit } from '../../race/work-unit.ts'
 
 /**
- * Stops searching at the first confirmed race that changes rows or errors. This leaves time for the other
- * pairs of requests. The user can run the generated race file later to find further differences.
+ * Searches until a race changes the stored rows or the thrown errors. Stopping early leaves time for other
+ * pairs of requests. For a full search, the user can run the generated race file.
  */
 export async function exploreUntilFound(race: Race, options: ResolvedOptions): Promise<Exploration> {
   const names = Object.keys(race.definition.tasks)

@@ -14,7 +14,7 @@ const settingsJson = process.env[SETTINGS_VARIABLE]
 if (settingsJson !== undefined && isMainThread) {
   const settings: AgentSettings = JSON.parse(settingsJson)
   const socket = connect(settings.socket)
-  // The `holdfast` process has exited, so nothing else would stop this process.
+  // Exit when the `holdfast` process exits, so that this process is not left running.
   socket.on('close', () => process.kill(process.pid, 'SIGKILL'))
   const handlers: Agent['handlers'] = {}
   const [, main = ''] = process.argv
@@ -24,8 +24,7 @@ if (settingsJson !== undefined && isMainThread) {
     handlers,
     channel: new AgentChannel(socket, handlers),
     folders: [process.cwd(), dirname(main)],
-    // Use one name for all Jest processes, because Jest may use worker processes in one run but not in the
-    // next.
+    // All Jest processes share one name, because Jest does not use worker processes in every run.
     script: () => (process.env.JEST_WORKER_ID ? 'jest' : relative(settings.root, testFile() ?? main)),
     isTest: () => (testFile() ?? process.env.NODE_TEST_CONTEXT ?? process.env.JEST_WORKER_ID) !== undefined,
   }

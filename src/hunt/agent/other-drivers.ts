@@ -1,6 +1,4 @@
-/**
- * Detects database drivers whose statements are not recorded. A hunt that missed statements must not pass.
- */
+/** Detects database drivers other than `pg`. Their SQL is not recorded, so the hunt must not pass. */
 import { type Any, wrap } from './agent.ts'
 
 const REMOTE =
@@ -10,15 +8,15 @@ const NATIVE = [
   [/query_engine/, "Prisma's query engine"],
 ] as const
 
-/** Returns the name of the driver that used a socket, given the `files` in the stack trace of that call. */
+/** Returns the name of an unsupported database driver if it appears in the `files` of a stack trace. */
 export function remoteDriverIn(files: readonly string[]): string | undefined {
   const name = REMOTE.exec(files.join('\n'))?.[1]
   return name && `the package ${name}`
 }
 
 /**
- * Returns a function that reports which native driver is loaded, if any. The agent cannot see calls to native
- * code, so any request may have used that driver.
+ * Watches for native database drivers such as SQLite. The returned function names the loaded driver, if any.
+ * Calls to native code cannot be observed, so a loaded driver counts as used.
  */
 export function watchNativeDrivers(): () => string | undefined {
   let loaded: string | undefined

@@ -9,10 +9,7 @@ import { servers } from './servers.ts'
 
 const exempted = new WeakSet<object>()
 const LOOPBACK = /^(localhost|127\.\d+\.\d+\.\d+|::1?|0\.0\.0\.0)$/
-/**
- * Matches the pipe of tsx and the esbuild program. They are never blocked, because they compile the
- * TypeScript modules that a request imports.
- */
+/** Calls to tsx and esbuild are never blocked, because a request may need them to import TypeScript. */
 const LOADER = /[/\\]tsx-[^/]*[/\\]\d+\.pipe$|^the program esbuild$/
 
 export function exempt(socket: object): void {
@@ -71,10 +68,7 @@ export function watchOutside(allow: readonly string[], blocks: (target: string) 
   syncBuiltinESMExports()
 }
 
-/**
- * Returns the address that the arguments of `connect` specify. Returns undefined if the address belongs to a
- * server in this process.
- */
+/** Returns the target address of a `connect` call, or undefined for a server in this process. */
 function targetOf([first, second]: unknown[]): string | undefined {
   if (typeof first === 'string' && Number.isNaN(Number(first))) return first
   const given =

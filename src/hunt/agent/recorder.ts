@@ -18,10 +18,7 @@ import { type Arrival, handleWith, operationKeys, servers, watchServers } from '
 const BODY_BYTES_MAX = 1_000_000
 /** Only this many characters of a response are scanned for credentials. */
 const RESPONSE_MAX = 16_000
-/**
- * The maximum number of `CallUpdate` messages for one recorded call. The limit is needed because a request
- * may start a poller that sends statements forever.
- */
+/** Limits the messages per recorded call, because a request may start a poller that sends SQL forever. */
 const NOTES_MAX = 5_000
 const FRAMES = 60
 /** The maximum number of databases to read before each call. A test suite may create a database per test. */
@@ -157,8 +154,8 @@ function observeArrival(
 }
 
 /**
- * Converts an SQL parameter to a text that is used only to distinguish rows. All objects get the same text.
- * As a result, the hunt may suspect too many pairs of requests, but never too few.
+ * Normalizes an SQL parameter, so that the hunt can guess whether two statements access the same row. All
+ * objects count as equal. This can cause an unnecessary search, but cannot hide a race.
  */
 function normalizedKey(value: unknown): string {
   return typeof value === 'object' ? '' : String(value).slice(0, 200).toLowerCase()

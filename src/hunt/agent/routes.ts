@@ -14,7 +14,7 @@ export function watchFastify(): void {
   })
 }
 
-/** Express resets `baseUrl` when a request leaves a router, so the pattern is read when the route is set. */
+/** Captures the route pattern as soon as Express sets `request.route`, before it resets `baseUrl`. */
 export function watchExpress(request: Any): void {
   let route: Any
   Object.defineProperty(request, 'route', {

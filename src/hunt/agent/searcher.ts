@@ -68,10 +68,7 @@ type Setting = (typeof SETTINGS)[number]
 const CACHE_MS = 10 * 60_000
 /** The number of runs to reserve for the serial orders and for the schedules that the explorer suggests. */
 const GUESSED_RUNS = 16
-/**
- * If two actions together have at most `SHORT.steps` steps, they are cheap to run. Their search is then
- * allowed at least `SHORT.runs` runs.
- */
+/** Short requests are cheap to repeat. A pair with at most 40 steps gets a budget of at least 40 runs. */
 const SHORT = { steps: 40, runs: 40 }
 const STALL_MS = 10_000
 const UNAUTHORIZED = 401
@@ -169,15 +166,13 @@ export class Searcher {
     const { report, serial } = await (search.stopsEarly ? exploreUntilFound : exploreOnce)(race, options)
     const { finding, coverage } = report
     if (finding?.anomaly === 'state outlives setup') return unknown(finding.explanation)
-    // Check the actions again: during the search, a token may have expired or a rate limit may have been
-    // reached.
+    // Check that the requests still work. A token may have expired during the search, for example.
     const afterwards = await rehearse(race, search, false)
     if (typeof afterwards !== 'number') return unknown(`after the search, ${afterwards.reason}`)
     if (finding !== undefined)
       this.#found.set(race.name, { scenario, setting, report, serial, schedules: options.schedules })
     const remedies = wantsRemedies(report, options) ? await remediesOf(race, report, serial, options) : []
-    // Error responses do not count as failures here, because `rehearse` has shown that the recorded requests
-    // got the same status.
+    // Error responses are not failures here. `rehearse` has checked that they match the recording.
     const ok = finding === undefined && report.untested.length === 0
     return {
       kind: 'searched',
@@ -292,8 +287,8 @@ async function rehearse(
     const { run: reversed } = await execution.run(serially([1, 0]))
     const other = deviation(reversed, 1)
     if (other === undefined) return runsFor(reversed)
-    // If both actions are identical, this action has just succeeded on the same rows. The difference must
-    // then come from state in the application's memory.
+    // The same request has just succeeded on the same rows, so the rows cannot explain this failure. The
+    // cause must be in the application's memory.
     if (digest(scenario.actions[0]) === digest(scenario.actions[1])) return unknown(other)
     return {
       kind: 'apart',
@@ -308,9 +303,11 @@ async function rehearse(
 type Result = Run['results'][number] | undefined
 
 /**
- * Describes how a repeated action differs from its recording, or returns undefined if it is similar enough.
- * The statements and up to half of the written tables may differ, because a race file must still work after
- * the user has fixed the code.
+ * Checks that a repeated action behaves like its recording. Returns the difference, or undefined
+ * if it passes.
+ *
+ * The check is lenient, because a race file must still work after the user has fixed the code. The action may
+ * send different SQL, and needs to write only half of the recorded tables.
  */
 function deviationOf(action: Action, result: Result, steps: readonly Step[]): string | undefined {
   const { name, writes } = action

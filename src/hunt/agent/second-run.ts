@@ -46,8 +46,8 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
   let lastClient: Any
 
   const driver = new Driver(agent, {
-    // A client with its own `options` ignores PGOPTIONS. Add `OWN_SESSION` here too, so that the `WriteGuard`
-    // allows this client's writes.
+    // Mark the session so that `WriteGuard` allows its writes. Setting PGOPTIONS is not enough, because a
+    // client's own `options` override it.
     connecting({ connectionParameters }) {
       connectionParameters.options = `${connectionParameters.options ?? ''} ${OWN_SESSION}`
     },
@@ -110,10 +110,7 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
     await channel.call('arrive')
   }
 
-  /**
-   * Returns true if the application is allowed to continue. If the application has reached the stop
-   * condition, pauses it and prepares this process for searches.
-   */
+  /** Pauses the application if it has reached the stop condition. Returns true if it is still running. */
   const continues = (): boolean => {
     const hasServer = server !== undefined || (entry.request === undefined && entry.server === undefined)
     if (
@@ -146,7 +143,7 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
     (arrival) => {
       if (context.getStore() === 'search') return arrival.handle()
       if (arrival.isInjected && context.getStore() === 'call') return arrival.handle()
-      // Allow requests from the searched code to a stub server that a test has started in this process.
+      // During a search, a handler may call a test's stub server in this process. Allow that request.
       if (searched !== undefined && currentTask.getStore() !== undefined) return arrival.handle()
       const { method = '', url = '' } = arrival.request
       if (phase === 'running' && requestShape({ method, url }) === entry.request) server = arrival.server
@@ -166,8 +163,8 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
     if (context.getStore() !== undefined) return run()
     if (phase === 'running' && agent.script() === entry.script) {
       const key = keyOf(entry.script, name)
-      // The callback `run` may use ids that were generated after the command was restarted. It therefore
-      // needs the current rows, not the recorded rows.
+      // Save the current rows for this operation. The recorded rows would not work, because `run` may refer
+      // to newly generated ids.
       operations.set(key, {
         run,
         state: await channel.call<DatabaseState>('state', databaseName(await findClient())),
@@ -200,8 +197,8 @@ function gateTimers(fires: () => boolean): void {
 }
 
 /**
- * Builds a pool-like object, from which the explorer takes the classes to intercept. The application may not
- * have a real pool, because some libraries use only clients.
+ * Builds a fake pool that tells the explorer which `pg` classes to patch. A real pool may not exist, because
+ * some libraries use only clients.
  */
 async function storeOf(client: Any, pools: readonly Any[]): Promise<Any> {
   const pool = pools.findLast((one) => client instanceof one.Client)

@@ -43,7 +43,7 @@ export function watchServers(arrives: (arrival: Arrival) => void, listens?: () =
   })
 }
 
-/** Handles the request in an async context that also applies to the request's and response's listeners. */
+/** Runs the request's handler with `value` in `storage`. Request and response listeners see it too. */
 export function handleWith<T>(
   storage: AsyncLocalStorage<T>,
   value: T,

@@ -20,9 +20,7 @@ export function applyPgTrial(race: Race, trial: Trial): Race {
   return withIndex({ ...race, definition: { ...race.definition, tasks: Object.fromEntries(tasks) } }, trial)
 }
 
-/**
- * If the database has refused the current task with a retryable error, clears that error and returns true.
- */
+/** Returns true if the current task got a retryable database error. Also clears that error. */
 function clearRefusal(isRetryable: (error: unknown) => boolean): boolean {
   const task = currentTask.getStore()
   if (task === undefined || !isRetryable(task.refusal)) return false

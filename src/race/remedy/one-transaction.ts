@@ -9,7 +9,6 @@ import { currentTask, type Task } from '../task.ts'
 // biome-ignore lint/suspicious/noExplicitAny: the driver's pool and client are passed through
 type Any = any
 
-/** The transaction around a task. */
 interface OuterTransaction {
   readonly begin: string
   /** The driver's own client; undefined until the task takes a connection. */
@@ -84,7 +83,7 @@ function addressOf({ options }: Any): string {
   return JSON.stringify([connectionString, host, port, database])
 }
 
-/** True if a wrapped task uses a connection other than that of its outer transaction. */
+/** True if the task should run in one transaction, but `client` is not that transaction's connection. */
 export function bypassesOuterTransaction(task: Task, client: object): boolean {
   const outer = outerTransactions.get(task)
   return outer !== undefined && outer.client !== undefined && outer.client !== client
@@ -123,8 +122,8 @@ function withoutRelease(client: Any, outer: OuterTransaction): Any {
 const ATTEMPTS_MAX = 10
 
 /**
- * Wraps a task so that it restarts after a retryable error. `wasRefused` is checked when the task returns
- * normally, because an HTTP handler turns errors into responses.
+ * Wraps a task so that it restarts after a retryable error. An HTTP handler may catch the error and return
+ * normally, so the task also restarts if `wasRefused` returns true.
  */
 export function withTaskRetry(
   body: () => unknown,

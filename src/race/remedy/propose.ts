@@ -32,10 +32,7 @@ export interface Trial {
   readonly again: readonly string[]
   readonly againOn: readonly string[]
   readonly index?: UniqueKey
-  /**
-   * If the trial applies only part of the remedy, this is the reason. If the race still occurs in such a
-   * trial, the full remedy might work nevertheless.
-   */
+  /** Explains why the trial can apply only part of the remedy. A failure then counts as "not tried". */
   readonly incomplete?: string
 }
 
@@ -77,8 +74,8 @@ function rowLock(finding: FindingToRemedy, facts: readonly TransactionUsage[]): 
   )
   const joined = near.find((step) => /\bjoin\b/i.test(step.text) && whyNotPlain(step.text) !== undefined)
   const partly = joined && { incomplete: `FOR UPDATE cannot be added to the join at step ${joined.number}` }
-  // The first trial adds FOR UPDATE only to the reads that are involved in the race. The second trial adds it
-  // to every read that precedes a write, such as the read of a parent row.
+  // First try to lock only the reads involved in the race. Then try to lock every read before a write,
+  // because the fix may be a lock on a parent row.
   const trials = [near, writing].flatMap((steps) => {
     const plain = steps.filter((step) => whyNotPlain(step.text) === undefined)
     return plain.length === 0 ? [] : [{ ...lockTrial(plain, facts), ...partly }]
@@ -130,7 +127,8 @@ function versionCheck(finding: FindingToRemedy, facts: readonly TransactionUsage
 }
 
 /**
- * True if both statements have the same condition, or if the UPDATE selects the row by values that were read.
+ * Guesses whether both statements access the same row. This is assumed if their WHERE conditions are equal,
+ * or if the UPDATE filters by a value from the SELECT's result, such as the id.
  */
 function isSameRow(read: Step, update: Step): boolean {
   const [a, b] = [accessOf(read), accessOf(update)]
@@ -237,9 +235,7 @@ function responsible(finding: FindingToRemedy): RowAccess[] {
     .flatMap((step) => accessOf(step) ?? [])
 }
 
-/**
- * Returns the tasks that use several transactions. A lock in one transaction does not protect the next one.
- */
+/** Finds the tasks with several transactions. Their locks may be released between a read and a write. */
 function inSeveralTransactions(facts: readonly TransactionUsage[]): string[] {
   return facts.flatMap(({ task, transactions, alone }) => (transactions + alone > 1 ? task : []))
 }

@@ -26,7 +26,9 @@ export type RemedyResult =
       readonly result: 'does not remove'
       readonly how: string
       readonly schedules: number
-      /** The remaining anomaly, or undefined if the remedy failed because it changes a serial outcome. */
+      /**
+       * The anomaly that still occurs. Undefined if the remedy was rejected for changing a serial outcome.
+       */
       readonly anomaly: RaceAnomaly | undefined
       readonly explanation: string
     }
@@ -59,8 +61,8 @@ const PHRASES: Readonly<Record<RemedyName, string>> = {
 }
 
 /**
- * Returns the advice for the report: the remedies that removed the race. If none did, returns the standard
- * advice with a note on the remedies that failed.
+ * Returns the advice for the report, which lists the successful remedies. If no remedy removed the race,
+ * returns the standard advice and names the failed remedies.
  */
 export function recommended(
   { remedy }: { readonly remedy: string },
@@ -68,7 +70,7 @@ export function recommended(
 ): string {
   const removing = remedies.filter(({ result }) => result === 'removes')
   if (removing.length > 0) {
-    // Keep the standard advice that cannot be tried without changing the user's code.
+    // Some advice, such as "use a sequence", cannot be tested automatically. Keep it in the list.
     const [, own] = /,? or (one UPDATE .*|the condition in the UPDATE .*|a sequence)$/.exec(remedy) ?? []
     const phrases = removing.map((tried) =>
       tried.remedy === 'unique constraint' && 'how' in tried

@@ -95,9 +95,10 @@ interface ReadRow {
 }
 
 /**
- * Adds optimistic locking: an UPDATE succeeds only if the row's `xmin` has not changed since the task read
- * it. The read must be in `reads` and return one row. The UPDATE must select that row by the same condition
- * or by values that were read.
+ * Adds optimistic locking. An UPDATE fails if the row's version (`xmin`) has changed since the task's SELECT.
+ *
+ * The SELECT must be listed in `reads` and return one row. The UPDATE must repeat the WHERE condition of the
+ * SELECT, or identify the row by a returned value such as its id.
  */
 export class CheckedVersions implements StatementRewriter {
   changed = 0

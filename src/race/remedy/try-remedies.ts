@@ -29,10 +29,10 @@ interface Trials {
 const SCHEDULES_MAX = 200
 
 /**
- * Explores the tasks again with each remedy, using the search's remaining schedules and seconds.
+ * Tests each remedy by repeating the search with it. All trials share the rest of the search's budget.
  *
- * A remedy removes the race if no schedule has a finding and the serial outcomes are unchanged. Without the
- * second condition, a remedy that makes every task fail would pass. The result is deterministic for a given
+ * A remedy passes if no race is found and the tasks still have the same outcomes when they run serially. The
+ * serial check rejects a remedy that simply makes every task fail. The result is deterministic for a given
  * seed and number of schedules.
  */
 export async function tryRemedies(
@@ -136,7 +136,7 @@ async function tryOne(
     const description = isHarmless
       ? `${how}; only returned values may still differ from every serial order`
       : how
-    // The trial proves nothing if it had fewer runs than the search needed to find the race.
+    // A short trial may have missed the race. Require as many runs as it took to find the race originally.
     if (!exhaustive && schedules < before.finding.run)
       return [{ result: 'not tried', reason: `the search reached its limit after ${schedules} runs` }, used]
     return [{ result: 'removes', how: description, schedules, exhaustive }, used]

@@ -1,8 +1,8 @@
 import type { RaceDatabase } from '../race.ts'
 
 /**
- * The name of the index that is created to try a remedy. The name is always the same, so that a search can
- * drop an index that a killed process left behind.
+ * The name of the temporary index for the remedy "unique constraint". The name is fixed, so that the next
+ * search can find and drop the index after a crash.
  */
 export const INDEX = 'holdfast_race_unique'
 

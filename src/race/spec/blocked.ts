@@ -4,10 +4,11 @@ import type { SpecClient } from './spec-connection.ts'
 export type IsBlocked = (processId: number) => Promise<boolean>
 
 /**
- * Returns a function that checks whether a session is blocked. The check calls the same SQL function as
- * `isolationtester`. That SQL function counts only waits for the given sessions, so it ignores locks held by
- * autovacuum. It also detects waits for a safe snapshot. On a server without it, the check uses
- * `pg_blocking_pids`, which detects only lock waits.
+ * Returns a function that checks whether a session is blocked by one of `sessions`. Waits for other
+ * processes, such as autovacuum, are ignored.
+ *
+ * The check uses the same SQL function as `isolationtester`, if the server has it. The fallback,
+ * `pg_blocking_pids`, detects waits for a lock but not waits for a safe snapshot.
  */
 export async function blockedBy(client: SpecClient, sessions: readonly number[]): Promise<IsBlocked> {
   const { rows } = await client.query(

@@ -93,7 +93,6 @@ class Parser {
     return this.#skip(keyword) ? this.#take('sql') : undefined
   }
 
-  /** Calls `read` until it returns undefined, and returns the results. */
   #many<T>(read: () => T | undefined): T[] {
     const all: T[] = []
     for (let one = read(); one !== undefined; one = read()) all.push(one)

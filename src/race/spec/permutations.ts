@@ -9,7 +9,7 @@ export function* permutationsOf({ permutations, sessions }: Spec): Generator<Spe
   else yield* allPermutations(sessions.map(({ steps }) => steps))
 }
 
-/** Yields every merge of the sessions' step lists, starting with the merges that favor the first session. */
+/** Yields every interleaving of the sessions' steps. Steps of earlier sessions are tried first. */
 function* allPermutations(sessions: readonly (readonly SpecStep[])[]): Generator<SpecPermutation> {
   if (sessions.every((steps) => steps.length === 0)) yield []
   for (const [index, [step, ...rest]] of sessions.entries()) {

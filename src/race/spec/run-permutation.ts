@@ -39,7 +39,7 @@ const POLL_MS = 1
 interface Active {
   readonly of: PermutationStep
   readonly connection: SpecConnection
-  /** For each `notices` marker, the total number of notices that the other session must reach. */
+  /** For each `notices` marker, the step waits until the other session's `noticesRead` has this value. */
   readonly noticesWanted: ReadonlyMap<Blocker, number>
   cancelled: boolean
 }
@@ -141,8 +141,8 @@ class PermutationRunner {
   }
 
   /**
-   * Checks all waiting steps. Repeats the check if a step completed or a notice arrived in the meantime,
-   * because either event may satisfy the marker of a step that was already checked.
+   * Prints the results of waiting steps that have finished. This may take several passes, because a step can
+   * wait for a later step in the list, or for a notice.
    */
   async #tryWaiting(mayWait: boolean): Promise<void> {
     for (;;) {

@@ -11,7 +11,7 @@ import { type SpecClient, SpecConnection } from './spec-connection.ts'
 interface SpecRunOptions {
   /** Creates an unconnected client. Called once per session, and once for the control connection. */
   client(): SpecClient
-  /** The prefix of `application_name`, by which specs find their own sessions. */
+  /** The prefix of each session's `application_name`. Some specs use it to look up their sessions. */
   readonly applicationName: string
   /** Receives the text that `isolationtester` writes to standard output. */
   out(text: string): void
@@ -109,7 +109,7 @@ async function prepare(
   }
 }
 
-/** A failed teardown is reported, and the run continues. If the failure matters, the next setup fails. */
+/** Runs the teardown blocks. A failure is printed, but does not stop the run. */
 async function tearDown({ spec, control, sessions, out, err }: SpecRunContext): Promise<void> {
   const jobs = [
     ...spec.sessions.map(({ name, teardown }, at) => ({

@@ -9,9 +9,7 @@ export interface ServerMessage {
   readonly position?: string | undefined
 }
 
-/**
- * Returns the severity and the message. `isolationtester` omits details, which may contain transaction ids.
- */
+/** Formats a message without its details, like `isolationtester`. Details may contain transaction ids. */
 export function primaryOf({ severity, message }: ServerMessage): string {
   return `${severity}:  ${message}\n`
 }
@@ -53,9 +51,7 @@ function lineAt(sql: string, position: number): string {
   return `${text}\n${' '.repeat(start.length + column - from)}^\n`
 }
 
-/**
- * Returns the part of a line to show. Cuts the end first, and also the start if `column` is too far right.
- */
+/** Chooses which part of a long line to show, so that the error at `column` stays visible. */
 function visibleRange(length: number, column: number): { from: number; to: number } {
   if (length <= SHOWN) return { from: 0, to: length }
   if (SHOWN >= column + SHOWN_RIGHT) return { from: 0, to: SHOWN }

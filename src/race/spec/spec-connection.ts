@@ -53,9 +53,9 @@ export class SpecConnection {
   readonly #events: Event[] = []
   readonly #arrived = new EventEmitter()
   readonly #notifications: Notification[] = []
-  /** A result that was read from the queue, but that `nextResult` has not yet returned. */
+  /** The result for the next call of `nextResult`. */
   #held: SpecStatementResult | undefined
-  /** True from sending a query until its `ready` event is read. */
+  /** True while a query is in progress. Reading the query's `ready` event resets it. */
   #running = false
   #sql = ''
   #lost = false
@@ -93,10 +93,7 @@ export class SpecConnection {
     await this.#client.end().catch(() => {})
   }
 
-  /**
-   * Sends one or more statements, whose results come from `nextResult`. Returns false if the connection is
-   * lost.
-   */
+  /** Sends SQL, or returns false if the connection is lost. Call `nextResult` to get the results. */
   send(sql: string): boolean {
     if (this.#lost) return false
     this.#sql = sql
@@ -122,7 +119,6 @@ export class SpecConnection {
     return result
   }
 
-  /** Sends a query and returns all of its results. */
   async run(sql: string): Promise<SpecStatementResult[]> {
     if (!this.send(sql)) return [{ kind: 'error', message: CLOSED }]
     const results: SpecStatementResult[] = []
@@ -133,9 +129,7 @@ export class SpecConnection {
     }
   }
 
-  /**
-   * Waits for a message. Returns false if `ms` milliseconds pass first. Without `ms`, there is no time limit.
-   */
+  /** Waits for a message from the server. Returns false after the optional timeout `ms`. */
   async untilInput(ms: number | undefined): Promise<boolean> {
     if (this.#events.length > 0) return true
     if (ms === undefined) {
@@ -160,10 +154,7 @@ export class SpecConnection {
     return this.#notifications.splice(0)
   }
 
-  /**
-   * Processes the queued events in order. Stops at a `result` or `ready` event if `nextResult` has not yet
-   * returned the previous result.
-   */
+  /** Processes the queued events in order, but reads at most one result ahead of `nextResult`. */
   #read(): void {
     for (let next = this.#events[0]; next !== undefined; next = this.#events[0]) {
       if (next.kind === 'notice') {
@@ -183,9 +174,8 @@ export class SpecConnection {
   }
 
   /**
-   * Ends a failed query when the server is ready again. After an error, `pg` signals this only with `drain`.
-   * The error itself arrives too early: the server sends it before releasing the transaction's locks, so
-   * other sessions would still appear to be blocked.
+   * Marks a failed query as finished when `pg` emits `drain`. Doing this when the error arrives would be too
+   * early, because the server sends the error before it releases the transaction's locks.
    */
   #drained(): void {
     if (this.#failed) this.#push({ kind: 'ready' })

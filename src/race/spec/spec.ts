@@ -4,9 +4,7 @@ export interface Spec {
   readonly setups: readonly string[]
   readonly teardown: string | undefined
   readonly sessions: readonly SpecSession[]
-  /**
-   * The step orders that the file lists. Undefined if it lists none, in which case every interleaving is run.
-   */
+  /** The orders in which to run the steps. If undefined, every possible order is run. */
   readonly permutations: readonly SpecPermutation[] | undefined
   /** Steps that do not occur in any listed permutation. They only cause a warning. */
   readonly unused: readonly string[]
@@ -34,7 +32,7 @@ export interface PermutationStep {
   readonly blockers: readonly Blocker[]
 }
 
-/** A marker in a permutation, which delays the report that a step has completed. */
+/** A marker such as `(*)` after a step name. It delays the output of the step's result. */
 export type Blocker =
   /** `(*)`: the step is reported as waiting as soon as it was sent. */
   | { readonly kind: 'once' }

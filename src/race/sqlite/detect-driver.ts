@@ -17,9 +17,10 @@ export function loadSqliteClass(name: DriverName, module: string): DatabaseClass
 }
 
 /**
- * Returns the driver that the race file has loaded, or else the only installed driver. Using a second driver
- * would be unsafe: POSIX file locks belong to the process, so two SQLite libraries in one process do not see
- * each other's locks.
+ * Chooses the driver that the race file has loaded. If none is loaded, chooses the installed driver.
+ *
+ * Mixing drivers is unsafe. POSIX file locks belong to the process, so two SQLite libraries in one process do
+ * not see each other's locks.
  *
  * @throws CONFIG_INVALID unless exactly one driver is found
  */
@@ -61,9 +62,7 @@ function isInstalled(name: DriverName, module: string): boolean {
   }
 }
 
-/**
- * The built-in modules that Node has loaded. This list is undocumented, but there is no public API for it.
- */
+/** An undocumented list of the loaded built-in modules. Node has no public API for this. */
 const { moduleLoadList } = process as NodeJS.Process & { readonly moduleLoadList: readonly string[] }
 
 function isLoaded(name: DriverName, module: string): boolean {

@@ -45,28 +45,22 @@ const ROWS_SHOWN = 5
 export class StatementGate {
   readonly #parts: GateParts
   readonly #treatment: TaskTreatment
-  /**
-   * Set while a remedy wraps the task in one transaction. `db` is the handle of the task's first statement.
-   */
+  /** Set while `inOneTransaction` runs. The task's first statement determines `db`. */
   #wrapper: { db: SqliteDatabaseLike | undefined } | undefined
   /** The SQL text and the handle of each statement that was prepared after the driver was patched. */
   readonly #prepared = new WeakMap<object, { readonly text: string; readonly db: SqliteDatabaseLike }>()
   /** The handles that had an open transaction after their last statement. */
   readonly #open = new Set<SqliteDatabaseLike>()
   /**
-   * The handles whose transaction has already read or written. If such a handle finds the file locked, SQLite
-   * returns an error instead of waiting.
+   * The handles that have read or written in their current transaction. SQLite does not let them wait for the
+   * write lock, so they get SQLITE_BUSY immediately.
    */
   readonly #begun = new WeakSet<SqliteDatabaseLike>()
   /** The original `exec` of each driver, which runs the gate's own statements. */
   readonly #exec = new WeakMap<object, (this: SqliteDatabaseLike, text: string) => unknown>()
-  /** Prototypes that are patched. */
   readonly #patched = new WeakSet<object>()
   readonly #checked = new WeakSet<SqliteDatabaseLike>()
-  /**
-   * One entry for each failed libsql statement. The key is a callback that runs the statement again, and the
-   * value is the database handle. See `reset`.
-   */
+  /** The failed libsql statements, for `reset`. Each key is a callback that reruns one statement. */
   readonly #failed = new Map<() => unknown, SqliteDatabaseLike>()
   #bypassing = false
   #aborted = false
@@ -78,8 +72,8 @@ export class StatementGate {
   }
 
   /**
-   * Patches the handle's class and its statement class. The statement class is patched now, because the
-   * driver may create the task's first statement without calling `prepare`.
+   * Patches the driver's database and statement classes. A dummy statement provides the statement class.
+   * Waiting for the task to call `prepare` would miss the driver's internal statements.
    */
   patch(handle: SqliteDatabaseLike): void {
     this.#patchDatabase(holderOf(handle, 'prepare'))
@@ -180,9 +174,10 @@ export class StatementGate {
   }
 
   /**
-   * Rolls back the transactions that the task left open, and resets failed libsql statements. Such a
-   * statement keeps its read snapshot, which makes later transactions on the connection fail. Running the
-   * statement again resets it, and `query_only` prevents it from changing rows.
+   * Cleans up after a schedule by rolling back open transactions and resetting failed statements.
+   *
+   * In libsql, a failed statement keeps its read snapshot and makes later transactions fail. To reset the
+   * statement, this method runs it again in read-only mode.
    */
   reset(): void {
     for (const [again, db] of this.#failed) {
@@ -272,9 +267,7 @@ export class StatementGate {
     this.#exec.get(holderOf(db, 'exec'))?.call(db, text)
   }
 
-  /**
-   * Records and returns whether a transaction is open. Also called after errors, which may cause a rollback.
-   */
+  /** Updates `#open` and `#begun` after a statement. Returns true if a transaction is open. */
   #trackTransaction({ db, text }: Call, attempt: StatementAttempt): boolean {
     const open = this.#isOpen(db)
     if (!open) {

@@ -5,7 +5,7 @@ import type { MarkedRows } from '../backend.ts'
 import { markId } from '../id-places.ts'
 import type { SnapshotRow } from '../outcome.ts'
 
-/** A table's generated id columns (`own`), and its foreign keys to tables with generated ids (`refs`). */
+/** The id columns of a table. `own` lists generated ids, and `refs` lists foreign keys to generated ids. */
 export interface TableIds {
   readonly name: string
   readonly hasRowid: boolean

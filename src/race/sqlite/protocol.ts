@@ -68,9 +68,7 @@ export type FromSqliteThread =
   | {
       readonly kind: 'idle'
       readonly timers: readonly TimerReport[]
-      /**
-       * The last event source that the task started and the scheduler cannot control, such as a file watcher.
-       */
+      /** Set if the task has started something outside the scheduler's control, such as a file watcher. */
       readonly eventSource: SerializedRaceError | undefined
     }
   | { readonly kind: 'ended'; readonly value: unknown }
@@ -78,9 +76,7 @@ export type FromSqliteThread =
   | { readonly kind: 'uncontrolled'; readonly error: SerializedRaceError }
   | { readonly kind: 'reset' }
 
-/**
- * Returns true for SQLITE_BUSY and SQLITE_BUSY_SNAPSHOT, after which a retry of the transaction may succeed.
- */
+/** True for the retryable errors SQLITE_BUSY and SQLITE_BUSY_SNAPSHOT. */
 export function isRefused(error: unknown): boolean {
   const { code, errcode } = error as { code?: unknown; errcode?: unknown }
   return isFileLocked(error) || code === 'SQLITE_BUSY_SNAPSHOT' || errcode === 517

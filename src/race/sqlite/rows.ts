@@ -41,9 +41,7 @@ export function findSqliteTables(db: SqliteDatabaseLike): Tables {
   }
 }
 
-/**
- * Returns the column that is an alias of the rowid, if any. `noise.ts` handles columns with random defaults.
- */
+/** Returns the table's INTEGER PRIMARY KEY column, if any. SQLite generates the values of this column. */
 function rowidAliasOf(columns: readonly SqliteColumn[]): string[] {
   const keys = columns.filter(({ pk }) => pk > 0)
   return keys.filter(({ type }) => keys.length === 1 && /^integer$/i.test(type)).map(({ name }) => name)

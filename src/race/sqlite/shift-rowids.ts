@@ -24,8 +24,8 @@ interface Placeholder {
 }
 
 /**
- * Calls `perform`, which runs the SQL in `text`, and makes the inserted rows get very high rowids. If the
- * placeholder row cannot be inserted into a table, that table generates its usual rowids.
+ * Runs a statement so that its new rows get very high rowids. `text` is the SQL, and `perform` executes it. A
+ * table keeps its usual rowids if it rejects the placeholder row.
  */
 export function withShiftedRowids(db: SqliteDatabaseLike, text: string, perform: () => unknown): unknown {
   const bare = maskLiterals(text)
@@ -42,8 +42,8 @@ export function withShiftedRowids(db: SqliteDatabaseLike, text: string, perform:
 }
 
 /**
- * Returns a placeholder for each table that the statement or a trigger inserts into. Skips tables that
- * already have high rowids.
+ * Chooses the tables that need a placeholder row. These are the INSERT targets of the statement and of all
+ * triggers, unless their rowids are already high.
  */
 function placeholdersFor(db: SqliteDatabaseLike, text: string): Placeholder[] {
   const triggers = all(db, `select sql from main.sqlite_master where type = 'trigger'`)

@@ -118,8 +118,8 @@ function checkFile({ name }: Race, handle: SqliteDatabaseLike): void {
 }
 
 /**
- * Wraps the handle for `setup` and `invariant`. SQL without parameters or result rows runs through `exec`, so
- * it may contain several statements.
+ * Adapts the handle for the race's `setup` and `invariant` callbacks. A query may contain several statements
+ * if it has no parameters and returns no rows.
  */
 function database(handle: SqliteDatabaseLike): RaceDatabase {
   return {

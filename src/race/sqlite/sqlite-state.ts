@@ -7,9 +7,7 @@ interface SavedTable {
   /** The quoted table name, prefixed with `main.`. */
   readonly name: string
   readonly copy: string
-  /**
-   * The quoted column list, without generated columns. Starts with `rowid` if the rowid has no alias column.
-   */
+  /** The columns to copy, as SQL. Omits generated columns, and adds `rowid` unless it has an alias. */
   readonly columns: string
 }
 

@@ -18,9 +18,9 @@ interface SqliteWaitsParts {
 export class SqliteWaits implements LockWaitDetector {
   readonly #parts: SqliteWaitsParts
   readonly #taskOf = new Map<Op, Task>()
-  /** Counts the statements that left no transaction open, and so may have released a lock. */
+  /** Incremented whenever a statement may have released a lock. */
   #releases = 0
-  /** For each blocked statement, the value of `#releases` at its last attempt. */
+  /** The value of `#releases` when each statement was blocked. A retry is useless until it changes. */
   readonly #busyAt = new WeakMap<Op, number>()
 
   constructor(parts: SqliteWaitsParts) {

@@ -20,7 +20,7 @@ export const BUSY: unique symbol = Symbol('busy')
 export class TaskWorker {
   /** True if any handle of the task had an open transaction after the task's last statement. */
   inTransaction = false
-  /** True if the last statement left no transaction open on its handle, and so may have released a lock. */
+  /** True if the connection was outside a transaction after the last statement, such as a COMMIT. */
   mayHaveReleasedLock = false
   /** True if the task found the file locked, and no lock has been released since. */
   refused = false
@@ -69,7 +69,7 @@ export class TaskWorker {
     return this.#ready
   }
 
-  /** Runs the task in its thread, and attributes its operations to the caller's `currentTask`. */
+  /** Runs the task in its thread. Its statements and timers are queued on `currentTask`. */
   run(seed: number, shiftsIds: boolean): Promise<unknown> {
     if (this.#failed !== undefined) throw this.#failed
     const task = currentTask.getStore() as Task

@@ -23,7 +23,7 @@ const IDLE_TURNS = 8
 
 /** Counts the calls of `report`. A new call stops the previous call. */
 let reports = 0
-/** Counts the waits for a signal. After each wait, the scheduler expects a new message from this thread. */
+/** How often this thread has waited for the scheduler. After each wait, it must report its state again. */
 let stops = 0
 
 let task = new Task(start.task, start.index, Math.random, Date.now())
@@ -89,8 +89,10 @@ async function serve(): Promise<void> {
 }
 
 /**
- * Patches all installed drivers before the race file prepares statements. Suppresses the warning that
- * node:sqlite is experimental: if the application uses that driver, the main thread has already printed it.
+ * Patches all installed drivers. Call this before the race file prepares any statement.
+ *
+ * Node's warning "SQLite is an experimental feature" is suppressed here. Users of node:sqlite already get it
+ * from the main thread.
  */
 function patchDrivers(gate: StatementGate, module: string): void {
   const { emitWarning } = process
@@ -108,8 +110,8 @@ function patchDrivers(gate: StatementGate, module: string): void {
 }
 
 /**
- * Waits until the task has ended or is idle, and reports that to the scheduler. An idle task without timers
- * may still continue by itself, so the loop keeps watching it until the next call of `report`.
+ * Notifies the scheduler when the task ends or becomes idle. An outside event may wake an idle task, so the
+ * loop keeps watching a task that has no timers.
  */
 async function report(): Promise<void> {
   reports += 1
@@ -141,10 +143,7 @@ async function report(): Promise<void> {
   }
 }
 
-/**
- * Builds the message with the task's returned value. If the value cannot be cloned, it is converted to
- * JSON-compatible data.
- */
+/** Puts the task's return value in a message. Falls back to plain data if the value cannot be cloned. */
 function endedWith(value: unknown): FromSqliteThread {
   try {
     return { kind: 'ended', value: isResponse(value) ? toPlainValue(value) : structuredClone(value) }

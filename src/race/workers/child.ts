@@ -76,8 +76,8 @@ async function begin({ module, race: name, options: given, redirect }: WorkerSta
   // Patch timers, clocks and random functions first, because the race file may save references to them.
   installVirtualGlobals()
   if (redirect.kind === 'pg') redirectPgOf(module, redirect)
-  // The error callback can be empty. If `setup` opens a different database file, `setup` throws. The tasks
-  // run in their own threads, which report such errors themselves.
+  // No error callback is needed here. An error in `setup` is thrown, and each task's thread reports its own
+  // errors to the scheduler.
   else redirectSqlite(redirect, module, () => {})
   const race = withClonedStore(
     await watchLoading(module, () => loadRace(module, name), given.spinMs),
@@ -99,8 +99,8 @@ async function begin({ module, race: name, options: given, redirect }: WorkerSta
 }
 
 /**
- * Throws if a connection was refused during `work`. A task may catch that error in every schedule, and the
- * search would then pass without testing anything.
+ * Awaits `work`, and throws if a database connection was refused. Without this check, the tasks could catch
+ * the connection error, and the search would pass without testing anything.
  */
 async function unlessRefused<T>(work: Promise<T>): Promise<T> {
   const ended = await work.then(
@@ -139,8 +139,8 @@ function withClonedStore(race: Race, module: string, redirect: Redirect): Race {
 }
 
 /**
- * Checks that a serial order has the expected outcome on this clone. Code that depends on the clone, for
- * example on the database name, would cause false findings.
+ * Checks that a serial run has the same outcome on every clone. The outcomes can differ if a task reads the
+ * database name, for example. The search would mistake that difference for a race.
  */
 async function checkSerialOutcome(
   runner: ScheduleRunner,

@@ -16,8 +16,8 @@ export interface Clones<Redirect> {
 }
 
 /**
- * The advisory lock that a search holds while it creates clones or drops abandoned clones. A new clone has no
- * session yet, so without the lock another search would consider it abandoned.
+ * This advisory lock prevents one search from dropping the new clones of another search. A new clone looks
+ * abandoned until its first session connects.
  */
 const CLONE_LOCK = 0x52414345
 /** How long to wait for another search to release `CLONE_LOCK`. */
@@ -27,9 +27,9 @@ const POLL_MS = 200
 type Pool = PoolLike & { readonly options: object }
 
 /**
- * Creates `count` clones of the pool's database. A template must not have other sessions, so the pool's idle
- * connections are closed first. Only the first clone is copied from the original, and the others from that
- * clone. One session stays open in each clone to mark it as in use.
+ * Creates `count` clones of the pool's database. Closes the pool's idle connections first, because PostgreSQL
+ * cannot copy a database that is in use. The first clone is the template for the other clones. One session
+ * stays open in each clone, so that other searches do not drop it.
  *
  * @throws RACE_CLONE_FAILED if the role lacks a privilege or other sessions use the database
  */
@@ -76,8 +76,8 @@ async function withSession(pool: Pool, work: (server: RawClient) => Promise<void
 }
 
 /**
- * Runs `work` while holding `CLONE_LOCK`. Polls with short sessions, because a session that waited for the
- * lock would prevent the holder from using the database as a template.
+ * Runs `work` while holding `CLONE_LOCK`. Disconnects between attempts to get the lock, because the current
+ * holder cannot clone the database while this search is connected to it.
  */
 async function withCloneLock(pool: Pool, work: (server: RawClient) => Promise<void>): Promise<void> {
   const began = realNow()
@@ -156,9 +156,7 @@ async function describeCloneFailure(
   return `${prefix}: ${message}`
 }
 
-/**
- * Copies the settings from ALTER DATABASE and ALTER ROLE … IN DATABASE, which CREATE DATABASE does not copy.
- */
+/** CREATE DATABASE does not copy settings such as `search_path`, so this function sets them on the clone. */
 async function copySettings(server: RawClient, name: string): Promise<void> {
   const { rows } = await server.query(`
     select r.rolname as role, unnest(s.setconfig) as setting

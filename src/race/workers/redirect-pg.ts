@@ -1,6 +1,4 @@
-/**
- * Redirects a worker's `pg` connections from the race's database to its clone, and refuses other databases.
- */
+/** Makes a worker's `pg` clients connect to its clone of the race's database. Refuses other databases. */
 
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'

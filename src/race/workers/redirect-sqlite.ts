@@ -117,7 +117,7 @@ function samePath(one: string, other: string): boolean {
 }
 
 /**
- * Checks that a handle uses the worker's copy or an in-memory database, which other workers cannot see.
+ * Checks that the handle's database is private to this worker. It must be the worker's copy or in memory.
  * @throws RACE_CLONE_FAILED if the handle uses another file
  */
 export function checkRedirected(handle: SqliteDatabaseLike, { from, to }: SqliteRedirect): void {

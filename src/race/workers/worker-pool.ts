@@ -4,14 +4,9 @@ import type { ComparisonBaseline, UnitResult, UnitRunner, WorkUnit } from '../wo
 import type { FromWorker, WorkerStart } from './protocol.ts'
 import { Worker } from './worker.ts'
 
-/**
- * Each worker is sent up to two schedules, so that it can start the second without waiting for the parent.
- */
+/** A worker gets its next schedule in advance, so that it does not have to wait for the parent. */
 const SENT_PER_WORKER = 2
-/**
- * The number of planned but unprocessed schedules per worker. It is higher than `SENT_PER_WORKER`, so that
- * the other workers stay busy while one schedule is slow.
- */
+/** How many schedules to plan ahead per worker. This keeps the other workers busy during a slow schedule. */
 const IN_FLIGHT_PER_WORKER = 4
 
 interface Job {
@@ -63,8 +58,8 @@ export class WorkerPool implements UnitRunner {
   }
 
   /**
-   * Tries the remedies in one worker and stops the other workers. Remedies cannot be tried in parallel,
-   * because each remedy gets the time and the schedules that the previous remedies did not use.
+   * Tries the remedies in one worker and stops the other workers. The remedies run one after another, because
+   * they share one budget of time and schedules.
    */
   async remedies(report: RaceReport): Promise<readonly RemedyResult[]> {
     const [first, ...others] = this.#workers as [Worker, ...Worker[]]

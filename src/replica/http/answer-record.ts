@@ -36,12 +36,9 @@ const RecordEndpoint = v.object({
   replica: objectWith<Replica>('a replica', 'put', 'get', 'staleness'),
   store: valueThat<Store>('a store', (value) => isStore(value) === true),
   collection: storedName(100),
-  /** How long a request waits for a version that its client has seen at another replica. Default 2,000. */
+  /** How long to wait for this replica to catch up with the client's ETag. Default 2,000. */
   waitMs: v.optional(durationMs({ min: 0 }), 2_000),
-  /**
-   * Whether a write without `If-Match` can replace any version. Default false, so that such a write gets
-   * status 428.
-   */
+  /** Allows writes without `If-Match` to overwrite a record. By default, they get status 428. */
   allowBlind: v.optional(flag, false),
 })
 export type RecordEndpoint = v.InferInput<typeof RecordEndpoint>
@@ -122,8 +119,7 @@ async function answerWrite(endpoint: Endpoint, request: RecordRequest): Promise<
   if (ifMatch.kind === 'absent' && ifNoneMatch.kind !== 'any' && !allowBlind)
     return json(428, { error: 'IF_MATCH_REQUIRED' })
   const value = method === 'PUT' ? readBody(request) : undefined
-  // If `If-Match` has one ETag, that ETag identifies the version that the client has seen. With several
-  // ETags, that version is unknown.
+  // Only a single ETag tells us which version the client has seen. A list of ETags is ambiguous.
   const context = ifMatch.kind === 'tags' && ifMatch.tags.length === 1 ? ifMatch.tags[0]?.value : undefined
   // Wait before the transaction starts, so that no lock is held during the wait.
   if (context !== undefined) await replica.get(store, collection, key, { atLeast: context, waitMs })
@@ -132,8 +128,7 @@ async function answerWrite(endpoint: Endpoint, request: RecordRequest): Promise<
     const found: FoundRecord = await replica.get(tx, collection, key)
     if ((mustMatch && !matches(ifMatch, found)) || matches(ifNoneMatch, found))
       throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection })
-    // The read above did not lock the record. If a precondition was checked against that read, refuse the
-    // write if the record has changed since then.
+    // The preconditions were checked without a lock, so refuse the write if the record has changed since.
     const onStale = mustMatch || ifNoneMatch.kind !== 'absent' ? ('refuse' as const) : undefined
     const options = { context: context ?? found.context, onStale }
     if (method === 'PUT') return replica.put(tx, collection, key, value as never, options)
