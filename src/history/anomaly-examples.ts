@@ -14,10 +14,7 @@ export class AnomalyExamples {
     if (count <= EXAMPLES_MAX) this.#anomalies.push({ type, ...describe() })
   }
 
-  /**
-   * Returns `invalid` if there are anomalies. Otherwise returns `unknown` if the caller passes a reason in
-   * `unknown`, and `valid` if not.
-   */
+  /** Returns the verdict. If the check could not decide, pass the reason in `unknown`. */
   conclude({
     unknown,
     remark,

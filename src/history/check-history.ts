@@ -191,10 +191,7 @@ function withCaveats(
   return verdict
 }
 
-/**
- * Options that apply only to the listed models. Other models reject such an option, so that users do not
- * wrongly assume that it has an effect.
- */
+/** Only the listed models accept these options. Other models throw instead of ignoring them. */
 const MODEL_SPECIFIC_OPTIONS: readonly {
   readonly option: 'initial' | 'total' | 'negativeBalances' | 'allowDuplicates'
   readonly label: string

@@ -30,7 +30,6 @@ export interface HistoryEvent {
   readonly line?: number
 }
 
-/** Validates an `events` argument. */
 export function areEvents(events: unknown): Check {
   return (
     (Array.isArray(events) && events.every((event) => typeof event === 'object' && event !== null)) ||

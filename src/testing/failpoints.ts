@@ -138,10 +138,7 @@ export const failpoints = {
     updateHook()
   },
 
-  /**
-   * Returns how often each failpoint was reached since `record`, in the order in which they were first
-   * reached.
-   */
+  /** Returns how often each failpoint was reached since `record()`. Entries are ordered by first hit. */
   hits(): ReadonlyMap<string, number> {
     return new Map(recorded)
   },
@@ -157,9 +154,11 @@ export const failpoints = {
 const ENTRY = /^(?<name>[^=,@*\s]+)=(?<action>kill|stop|throw)(?:@(?<at>[1-9]\d*))?(?:\*(?<times>[1-9]\d*))?$/
 
 /**
- * Arms failpoints from a comma-separated list, usually the value of `HOLDFAST_FAILPOINTS`. `name=kill@3` acts
- * on the third hit only, `name=throw*2` on the first two hits, and `name=throw` on every hit. Does nothing if
+ * Arms failpoints from a comma-separated list, usually the value of `HOLDFAST_FAILPOINTS`. Does nothing if
  * `text` is undefined or empty.
+ * - `name=throw` throws on every hit.
+ * - `name=throw*2` throws on the first two hits.
+ * - `name=kill@3` kills the process on the third hit.
  * @throws CONFIG_INVALID with all malformed entries. In that case, no failpoint is armed.
  */
 export function armFailpointsFromEnv(text: string | undefined): ArmedFailpoint[] {

@@ -32,8 +32,8 @@ export interface FaultyBrokerOptions {
   /** The probability that a delivery is delayed so that other messages overtake it. */
   readonly reorder?: number
   /**
-   * With `keys` (the default), only messages with other keys can overtake a message. With `all`, messages
-   * with the same key can too, which violates the Broker contract.
+   * Limits the effect of `reorder`. The default, `keys`, keeps messages with the same key in order. `all`
+   * reorders them too, which violates the Broker contract.
    */
   readonly reorderWithin?: 'keys' | 'all'
   /** The probability that a stored message is reported as `unknown`. The relay then sends it again. */
@@ -134,8 +134,8 @@ export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Brok
   }
 
   /**
-   * Simulates lost confirmations by changing random results to `unknown`. All later messages in the batch
-   * that have the same key then become `unknown` too.
+   * Simulates lost confirmations by changing random results to `unknown`. A loss also affects the batch's
+   * later messages with the same key.
    */
   function loseAnswers(batch: readonly Message[], results: readonly PublishResult[]): PublishResult[] {
     const unknownKeys = new Set<string>()

@@ -9,8 +9,8 @@ export interface ManualClock extends Clock {
   /** The number of pending `sleep` calls. */
   readonly sleeping: number
   /**
-   * Advances the wall and monotonic clocks by `ms`. Resolves each `sleep` that becomes due, in order,
-   * including sleeps that start during the call. Waits until their promise callbacks have run.
+   * Advances the wall and monotonic clocks by `ms`. Wakes the due `sleep` calls in order, and lets their
+   * promise callbacks run. If a callback sleeps again, that sleep can also end within this call.
    */
   advance(ms: number): Promise<void>
   /** Moves only the wall clock, forwards or backwards, as a time server would. Does not affect sleeps. */

@@ -24,8 +24,8 @@ export interface BrokenLaw {
 /**
  * Checks the merge laws for every state, pair and triple. Returns the first violation, or undefined.
  *
- * Takes O(n³) merges for n states. All states must come from the same execution. The laws need not hold for
- * states that can never coexist, such as two states that have different values for the same write id.
+ * Takes O(n³) merges for n states. All states must come from the same execution. Unrelated states can cause
+ * false violations, for example if they use the same write id for different values.
  */
 export function brokenMergeLaw<S>(kind: Mergeable<S>, states: readonly S[]): BrokenLaw | undefined {
   checkArguments(
@@ -70,9 +70,8 @@ interface MergeRun<S, Op> {
 }
 
 /**
- * Runs the steps on replicas that start empty. Then checks that the final states obey the merge laws, that
- * no operation lost information, and that the replicas converge when they merge in different orders.
- * Returns the first violation, or undefined.
+ * Runs the steps on empty replicas and returns the first violation, if any. Checks the merge laws and
+ * convergence, and that no operation loses information.
  */
 function brokenMergeRun<S, Op>(run: MergeRun<S, Op>, steps: readonly RunStep<Op>[]): BrokenLaw | undefined {
   const { kind, replicas, apply } = run
@@ -115,9 +114,9 @@ const RunParameters = v.object({
 })
 
 /**
- * Uses fast-check to test the merge laws of a type on random runs of three replicas. To produce equal values
- * at different replicas, half of the operations are applied at two replicas. Throws with the smallest run
- * that violates a law.
+ * Tests the merge laws of a type with fast-check, using random runs of three replicas. Half of the operations
+ * run on two replicas, so that equal values are tested too. If a law is violated, the error shows the
+ * smallest failing run.
  *
  * @param options.operations a fast-check generator (arbitrary) of operations. Use few distinct values, so
  *   that operations conflict.

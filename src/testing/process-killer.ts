@@ -36,7 +36,7 @@ export interface TestProcess extends AsyncDisposable {
 const alive = new Set<ChildProcess>()
 let hasExitHook = false
 
-/** Starts a command as a child process. Children still alive when this process exits are killed. */
+/** Starts a child process. The child is killed when the current process exits. */
 export function spawnProcess(
   command: string,
   args: readonly string[],

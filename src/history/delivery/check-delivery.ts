@@ -43,8 +43,8 @@ interface DeliveryEvent {
  *
  * - `lost`: the publish succeeded, but a group never received the message.
  * - `duplicated`: a group received the message more than once.
- * - `reordered`: messages A and B have the same key, and A was published before B was sent, but a group
- *   received B first. Only first deliveries count.
+ * - `reordered`: a group received two messages with the same key in the wrong order. Concurrent publishes
+ *   have no order, and only first deliveries count.
  * - `phantom`: the message was delivered, but its publish is missing, failed or started later.
  *
  * A delivery of type `info` has an unknown outcome. If a message has only such deliveries, the verdict is
@@ -198,10 +198,7 @@ function indexEvents(events: readonly HistoryEvent[]): {
   return { messages, groups, operations }
 }
 
-/**
- * Returns the pairs of messages that have the same key and were delivered in the wrong order. Only the first
- * delivery of each message counts.
- */
+/** Finds pairs of messages that were delivered out of order within a key. Ignores redeliveries. */
 function reordered(
   messages: ReadonlyMap<string, TrackedMessage>,
   confirmed: ReadonlyMap<string, readonly DeliveryEvent[]>,
@@ -217,8 +214,7 @@ function reordered(
   }
   const pairs: [string, string][] = []
   for (const entries of byKey.values()) {
-    // Message A is out of order if it was delivered after message B, although the publish of A completed
-    // before the publish of B started.
+    // The order of two messages matters only if one publish completed before the other started.
     entries.sort((a, b) => a.at - b.at)
     let latest = entries[0] as (typeof entries)[number]
     for (const entry of entries) {

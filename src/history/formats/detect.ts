@@ -4,7 +4,7 @@ export type Format = (typeof FORMATS)[number]
 /**
  * Detects the format from the first bytes of a file. Returns undefined if no format matches.
  *
- * Porcupine's key-value logs are EDN in which each map has `:key` and `:f` is get, put or append.
+ * Porcupine's key-value logs are also EDN. They are recognized by a `:key` field and the operation name.
  */
 export function detectFormat(head: Uint8Array): Format | undefined {
   // A Cobra log starts with the letter S and an 8-byte number, followed by the letter of the next record.

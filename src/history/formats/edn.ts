@@ -1,16 +1,10 @@
 import { malformedHistory } from '../errors.ts'
 
-/**
- * A parsed EDN value (a form) and the line on which it starts. Keywords and symbols become strings, without
- * the colon.
- */
+/** A parsed EDN value with its line number. A keyword such as `:ok` becomes the string "ok". */
 interface EdnForm {
   readonly value: unknown
   readonly line: number
-  /**
-   * An error that is set if the form contains ##Inf or ##NaN. The caller throws this error if the check needs
-   * to compare the value.
-   */
+  /** Set if the value contains ##Inf or ##NaN. Throw this error if the value must be compared. */
   readonly incomparable?: Error
 }
 

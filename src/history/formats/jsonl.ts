@@ -84,7 +84,6 @@ function isMicroOpList(value: unknown): boolean {
   )
 }
 
-/** Formats a value as shortened JSON for an error message. */
 export function shortJson(value: unknown): string {
   return value === undefined
     ? 'nothing'

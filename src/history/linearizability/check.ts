@@ -48,10 +48,7 @@ const Options = v.object({
 } satisfies EntriesOf<CheckLinearizableOptions>)
 
 const ANOMALIES_MAX = 16
-/**
- * The maximum number of search states if the history is already known to be invalid. It is smaller than
- * usual, because the search then only looks for the longest linearizable prefix.
- */
+/** A lower search limit, used when the history is already known to be invalid. */
 const PREFIX_CONFIGURATIONS_MAX = 100_000
 
 /**
@@ -170,8 +167,9 @@ function partitionKey(name: unknown): unknown {
 }
 
 /**
- * Returns a function that maps an operation to its element, if elements can be checked separately. This is
- * true for a set that is never read as a whole, and for an unordered queue whose dequeues all return a value.
+ * Lets the caller check each element of a set or unordered queue separately. The returned function gets the
+ * element of an operation. Returns undefined if an operation can involve any element, as a read of the
+ * whole set does.
  */
 function elementwise(
   operations: readonly Operation[],
@@ -197,7 +195,7 @@ function checkPart(
 ): Anomaly | null | string {
   const unit = options.unit ?? 'line'
   const steps = model.steps?.(operations, unit) ?? operations
-  /** Maps indices of steps to the indices of their operations. */
+  /** Maps steps back to operations. For example, all dequeues of one drain map to that drain. */
   const operationIndices = (places: readonly number[]): number[] =>
     steps === operations
       ? [...places]
@@ -241,9 +239,10 @@ function checkPart(
 }
 
 /**
- * Returns the first operation whose response makes the history non-linearizable. It can come after `stuck`,
- * the operation at which the search failed. The reason is that the search also used the results of operations
- * that were still running, and a prefix of the history does not contain those results.
+ * Finds the operation that ends the longest linearizable prefix.
+ *
+ * The search failed at `stuck`, but the prefix can be longer. The search knows all results in advance,
+ * whereas a prefix omits the results of unfinished operations.
  */
 function findPrefixEnd(
   operations: readonly Operation[],

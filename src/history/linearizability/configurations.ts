@@ -7,10 +7,12 @@ export const USE = 1
 export const MASK = 2
 
 /**
- * A set of search states, called configurations. Each consists of a model state, a bit mask of the running
- * operations that have taken effect, and the optional operations that have taken effect. An operation is
- * optional if it got no response. Configuration A is redundant if it equals configuration B, except that A
- * has applied additional optional operations.
+ * A set of search states, called configurations. Each row has three fields:
+ * - `STATE`: the state of the model.
+ * - `USE`: which operations without a response have taken effect (see `OptionalUses`).
+ * - `MASK`: which of the other running operations have taken effect.
+ *
+ * Suppose that rows A and B differ only in `USE`. If A's operations include all of B's, A is redundant.
  *
  * Row `i` starts at `data[i * stride]`. A redundant row has the state -1.
  */
@@ -45,10 +47,7 @@ export class Configurations {
     return at
   }
 
-  /**
-   * Adds the row that `draft` reserved, unless an existing row makes it redundant. Returns whether it was
-   * added.
-   */
+  /** Adds the row from `draft` to the set. Returns false and adds nothing if the row is redundant. */
   add(): boolean {
     const { data, stride } = this
     const at = this.length * stride

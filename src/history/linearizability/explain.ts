@@ -9,10 +9,7 @@ import type { FastFailure } from './unique-register.ts'
 
 const INVOLVED_MAX = 24
 
-/**
- * Builds the anomaly for a violation that a specialized algorithm found. Includes the longest linearizable
- * prefix of the history if that prefix can be determined.
- */
+/** Converts the failure of a fast check to an anomaly. Adds the longest linearizable prefix, if known. */
 export function explainFault(
   operations: readonly Operation[],
   { explanation, operations: involved }: FastFailure,
@@ -43,7 +40,7 @@ function prefixBefore(operations: readonly Operation[], index: number, unit: str
   }
 }
 
-/** Builds the anomaly for an operation that cannot be linearized, with earlier and concurrent operations. */
+/** Converts a failed search to an anomaly. Includes earlier and concurrent operations as context. */
 export function explainStuck(
   operations: readonly Operation[],
   index: number,
@@ -54,7 +51,7 @@ export function explainStuck(
   }: {
     /** The possible states of the object at the operation's response. Empty if they are unknown. */
     readonly states: readonly unknown[]
-    /** Whether the longest linearizable prefix is known to end just before the operation's response. */
+    /** True if this operation's response is known to be the first invalid event. */
     readonly endsPrefix: boolean
     readonly unit: string
   },

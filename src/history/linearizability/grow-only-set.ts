@@ -39,8 +39,8 @@ export function checkGrowOnlySet(operations: readonly Operation[]): FastCheckRes
   reads.sort(
     (a, b) => a.elements.size - b.elements.size || operations[a.at]!.invokedAt - operations[b.at]!.invokedAt,
   )
-  // `place` is the rank of each operation in the required order. All reads that return the r-th smallest set
-  // get rank 2r + 1. The adds of the elements that are new in that set get rank 2r.
+  // Rank the operations in their required order. Adds get even ranks and reads get odd ranks. For example,
+  // `add 1`, `read [1]`, `add 2` and `read [1, 2]` get the ranks 0, 1, 2 and 3.
   const place = new Int32Array(operations.length).fill(-1)
   let r = -1
   let before: ReadonlySet<string> | undefined
@@ -72,7 +72,7 @@ export function checkGrowOnlySet(operations: readonly Operation[]): FastCheckRes
   return checkRealTime(operations, place)
 }
 
-/** Finds two operations whose real-time order contradicts the required order, which `place` contains. */
+/** Checks that the ranks in `place` agree with the real-time order of the operations. */
 function checkRealTime(operations: readonly Operation[], place: Int32Array): FastFailure | null {
   const sorted = [...operations.keys()].filter((i) => place[i]! >= 0).sort((a, b) => place[a]! - place[b]!)
   let latest = -1 // of the operations that must precede the current one, the last to start

@@ -7,9 +7,9 @@ const WORK_MAX = 20_000_000
  * Returns the index of the first operation whose response makes the history non-linearizable. Returns
  * undefined if `holds` cannot tell whether a prefix is linearizable, or if the work limit is reached.
  *
- * Every prefix of a linearizable history is linearizable, so a binary search works. The result is usually the
- * last response among the `involved` operations, so the search starts there and moves backwards
- * in doubling steps. The history is known to be linearizable before the position `validBefore`.
+ * Every prefix of a linearizable history is linearizable, so a binary search works. It starts at the most
+ * likely result, the last response of the `involved` operations. From there, it moves backwards in doubling
+ * steps. Positions before `validBefore` are assumed to be valid.
  */
 export function endOfLongestPrefix(
   operations: readonly Operation[],
@@ -42,10 +42,7 @@ export function endOfLongestPrefix(
   return responses[bad]?.index
 }
 
-/**
- * Returns the history up to position `until`. Operations that were still running at that point are returned
- * without their response.
- */
+/** Cuts off the history after position `until`. Unfinished operations lose their response. */
 function prefixOf(operations: readonly Operation[], until: number): Operation[] {
   const prefix: Operation[] = []
   for (const operation of operations) {

@@ -31,9 +31,9 @@ export interface Model<State = unknown> {
    */
   partition?(operation: ModelOperation & { readonly key: unknown }): unknown
   /**
-   * Splits multi-step operations, such as `drain`, into steps. Each step is a copy of the operation with the
-   * additional fields `partOf` and `after`. `unit` is the word before a position in error messages. Default:
-   * each operation is one step.
+   * Splits an operation into several steps, for example a `drain` into dequeues. In each step, set `partOf`
+   * to the original operation and `after` to the previous step. Default: each operation is one step.
+   * @param unit the name of a position in error messages, such as `line`
    */
   steps?(operations: readonly Operation[], unit: string): readonly Operation[]
   /**
@@ -44,9 +44,8 @@ export interface Model<State = unknown> {
   /** The allowed operation names. Default: all names are allowed. */
   readonly operations?: readonly string[]
   /**
-   * Returns true if this operation cannot have changed the state, such as a read or a failed compare-and-set.
-   * This makes the search much faster, but a wrong `true` can cause a wrong verdict. Default: false for all
-   * operations.
+   * Speeds up the search. Return true for operations that never change the state, such as a read or a failed
+   * compare-and-set. A wrong `true` can cause a wrong verdict. Default: always false.
    */
   readOnly?(operation: ModelOperation): boolean
   /** Set to true if the effect of an operation depends on its process, as with locks. Default false. */

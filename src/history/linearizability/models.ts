@@ -115,10 +115,7 @@ export const queue: Model<readonly unknown[]> = {
 interface Bag {
   /** The serialized values, sorted. */
   readonly items: readonly string[]
-  /**
-   * The number of items that were removed by dequeues that got no response. The model does not know which
-   * items they removed.
-   */
+  /** The number of unknown items that are already gone. Dequeues without a response removed them. */
   readonly taken: number
 }
 
@@ -205,7 +202,7 @@ export const set: Model<ReadonlySet<string>> = {
   },
 }
 
-/** Returns the serialized elements of a list or set, an empty set for null, and otherwise undefined. */
+/** Serializes each element of a list or set. Treats null as empty. Returns undefined for other types. */
 export function elementsOf(value: unknown): Set<string> | undefined {
   if (value === null || value === undefined) return new Set()
   if (Array.isArray(value) || value instanceof Set) return new Set([...value].map(canonical))

@@ -3,7 +3,7 @@ import { HoldfastError } from '../../core/errors.ts'
 import { formatHistoryValue } from '../format-value.ts'
 import type { Model, ModelOperation } from './model.ts'
 
-/** The values of the keys that have been written. A key that is an object is stored in serialized form. */
+/** The current value of each written key. Object keys are serialized. */
 type Registers = ReadonlyMap<unknown, unknown>
 
 /**

@@ -6,9 +6,9 @@ import type { Operation } from './operation.ts'
 const UNSEEN = Symbol('unseen')
 
 /**
- * Reduces the states of a register model by merging all unobserved values into one state. A value is observed
- * if a read returned it, if a compare-and-set expected it, or if it is a prefix of such a value and the
- * history contains appends.
+ * Speeds up the search by merging all unobserved values of a register into one state. The observed values are
+ * the results of reads and the expected values of compare-and-sets. If the history has appends, prefixes
+ * count too, because "a" can still become "ab".
  *
  * No result in the history can distinguish the merged values, so the verdict does not change. The search
  * becomes much smaller, because the order of appends to an unobserved value no longer matters.
@@ -63,7 +63,6 @@ export function observedOnly(model: Model, operations: readonly Operation[]): Mo
   }
 }
 
-/** Formats a state of the model that `observedOnly` returns, for messages. */
 export function showObserved(state: unknown, show: (state: unknown) => string): string {
   return state === UNSEEN ? 'a value that nobody read' : show(state)
 }

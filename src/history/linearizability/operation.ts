@@ -23,9 +23,7 @@ export interface Operation {
    */
   readonly invokedAt: number
   readonly completedAt: number
-  /**
-   * The line numbers of the invocation and the response, or their indices if the history is not from a file.
-   */
+  /** Line numbers for messages. If the history is not from a file, these are event indices. */
   readonly invokedLine: number
   readonly completedLine: number
   /** For a step of a multi-step operation: `partOf` is that operation, and `after` is the previous step. */

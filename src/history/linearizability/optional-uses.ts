@@ -1,8 +1,9 @@
 /**
- * Tracks which optional operations the search has applied. An operation is *optional* if it got no response,
- * because it may never have taken effect. Identical operations form a *class*. A *use* is a list with the
- * number of applied operations of each class. Equal lists get the same id, and id 0 means that no operation
- * was applied.
+ * Tracks which optional operations the search has applied. An operation is optional if it got no response,
+ * because it may never have taken effect.
+ *
+ * Identical operations share a counter. For example, `[2, 0]` can mean that `write 1` was applied twice and
+ * `write 2` never. A `use` is the id of such a list. Id 0 means that all counters are zero.
  */
 export class OptionalUses {
   readonly #counts: Uint32Array[]
@@ -22,7 +23,7 @@ export class OptionalUses {
     return (this.#counts[use] as Uint32Array)[operation] as number
   }
 
-  /** Takes the list of counts with the id `use`, adds 1 for `operation`, and returns the id of the result. */
+  /** Increments the counter of `operation` in a copy of the list `use`. Returns the id of the copy. */
   plus(use: number, operation: number): number {
     const at = use * this.#classes + operation
     const known = this.#next.get(at)
@@ -40,10 +41,7 @@ export class OptionalUses {
     return number
   }
 
-  /**
-   * Returns whether each count in `a` is at most the same count in `b`. If so, every optional operation that
-   * is still available after `b` is also available after `a`.
-   */
+  /** Returns true if `b` has applied every operation at least as often as `a` has. */
   within(a: number, b: number): boolean {
     if (a === b || a === 0) return true
     if (b === 0) return false

@@ -6,9 +6,9 @@ import type { Operation } from './operation.ts'
  * empty. The steps share the drain's time interval and take effect in order. Other operations may run between
  * them. See `docs/design/0019-draining-a-queue.md`.
  *
- * A drain without a response is replaced with dequeues that also have no response, one for each value that
- * could still be in the queue. Only the earliest such drain is expanded, because it can remove every value
- * that a later drain could remove.
+ * A drain without a response may have removed all remaining values. It therefore becomes one optional
+ * dequeue per remaining value. Only the earliest such drain is expanded, because later drains would add
+ * no new possibilities.
  * @throws HISTORY_MALFORMED if the result of a drain is not a list of values
  */
 export function stepsOfDrains(operations: readonly Operation[], unit: string): readonly Operation[] {

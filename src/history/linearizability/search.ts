@@ -28,9 +28,9 @@ export type SearchResult =
   | { readonly kind: 'linearizable' }
   | {
       readonly kind: 'stuck'
-      /** The index of the first operation that cannot be linearized. */
+      /** The index of the operation at which the search failed. */
       readonly operation: number
-      /** Some of the states that the object could have at that operation's response. */
+      /** Examples of the object's possible states when the search failed. */
       readonly states: readonly unknown[]
     }
   | { readonly kind: 'gave-up'; readonly reason: string }
@@ -56,7 +56,7 @@ export function searchLinearization(
 const NO_STEP = -2
 const FIRST_STEP = -1
 
-/** Returns the index of each step's previous step, or undefined if no operation has several steps. */
+/** Links each step to the step before it. Returns undefined if there are no multi-step operations. */
 function previousSteps(operations: readonly Operation[]): Int32Array | undefined {
   if (!operations.some(({ after }) => after !== undefined)) return undefined
   const places = new Map(operations.map((operation, i) => [operation, i]))
@@ -78,16 +78,13 @@ class LinearizationSearch {
   readonly #limits: SearchLimits
   readonly #configurationsMax: number
 
-  /**
-   * The operations in flight, ordered by completion time. Operations that never get a response are not
-   * included.
-   */
+  /** The running operations, ordered by completion time. Excludes operations without a response. */
   readonly #inFlight: number[] = []
-  /** For each group of identical operations that get no response: how many have been invoked so far. */
+  /** Counts the invocations that never get a response. Identical operations share a counter. */
   readonly #available: Uint32Array
   /** 1 for each operation that has completed. */
   readonly #ended: Uint8Array
-  /** Marks the groups of identical operations that the current call of `#expand` has already tried. */
+  /** Prevents one call of `#expand` from trying two identical operations. */
   readonly #tried: Int32Array
   #expansion = 0
   #current: Configurations
@@ -168,8 +165,8 @@ class LinearizationSearch {
   }
 
   /**
-   * Fills `#next` with the configurations in which the operation in `slot` has taken effect.
-   * Returns a reason if a limit was reached.
+   * Handles the response of the operation in `slot`. The operation must have taken effect by now, so only
+   * matching search states are copied to `#next`. Returns a reason if a limit was reached.
    */
   #complete(slot: number): string | undefined {
     const current = this.#current
@@ -235,10 +232,7 @@ class LinearizationSearch {
     }
   }
 
-  /**
-   * Returns true if `operation` is a step of a multi-step operation, and the previous step has not taken
-   * effect in the search state at offset `at`.
-   */
+  /** Keeps the steps of an operation in order. Returns true until the previous step has taken effect. */
   #mustWait(operation: number, data: Int32Array, at: number): boolean {
     if (this.#previousStep === undefined) return false
     const before = this.#previousStep[operation]!

@@ -18,9 +18,8 @@ interface StackValue {
  * - a value was popped while another value was certainly above it;
  * - a pop returned "empty" while a value was certainly on the stack.
  *
- * The list is incomplete, so undefined does not prove that the history is linearizable. A pop without a
- * response may have removed any value that no other pop returned. The check therefore does not assume that
- * such a value is still on the stack.
+ * Other violations exist, so undefined does not prove that the history is linearizable. If any pop got no
+ * response, the last two checks ignore values that were never returned. That pop may have removed them.
  */
 export function stackFault(operations: readonly Operation[]): FastFailure | undefined {
   const numbers = new ValueIds(operations.length)
@@ -63,7 +62,6 @@ function earliestRemoval(operations: readonly Operation[], { pop }: StackValue):
   return pop < 0 ? Number.POSITIVE_INFINITY : operations[pop]!.invokedAt
 }
 
-/** Sorts values by the completion of their push. */
 function byPushCompletion(operations: readonly Operation[], entries: readonly StackValue[]): StackValue[] {
   return [...entries].sort((a, b) => operations[a.push]!.completedAt - operations[b.push]!.completedAt)
 }
@@ -99,11 +97,10 @@ function findFalseEmpty(
 }
 
 /**
- * Finds two values `a` and `b` such that `a` was pushed before `b`, but `a` was popped while `b` was still on
- * the stack.
+ * Finds a pop that took a value from below the top of the stack.
  *
- * Visits the pops in order of invocation. A Fenwick tree holds the values whose push has completed by then.
- * Among the values that were pushed after `a`, the tree finds the value that stays on the stack longest.
+ * Visits the pops in order of invocation. A Fenwick tree holds the values pushed so far. For each pop, the
+ * tree looks at the newer values and returns the last one to leave the stack.
  */
 function poppedFromBelow(
   operations: readonly Operation[],

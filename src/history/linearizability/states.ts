@@ -5,17 +5,11 @@ import type { Model, ModelOperation } from './model.ts'
 export const REFUSED = -1
 
 const UNKNOWN = -2
-/**
- * If there are at most this many distinct operations, state transitions are cached in one array per state.
- * Otherwise they are cached in a map.
- */
+/** Up to this many distinct operations, the transition cache uses arrays. Above it, it uses a map. */
 const ROW_MAX = 512
 const STATES_MAX = 50_000
 
-/**
- * Assigns ids to model states, so that equal states have equal ids. Caches transitions, so that the model is
- * called only once for each combination of a state and a distinct operation.
- */
+/** Assigns ids to model states, and caches the results of `model.step`. Equal states share an id. */
 export class States {
   readonly #model: Model
   readonly #classes: readonly ModelOperation[]
@@ -38,9 +32,7 @@ export class States {
     return this.#states[number]
   }
 
-  /**
-   * Returns the id of the state after the operation, or `REFUSED` if the operation's result is impossible.
-   */
+  /** Returns the id of the next state, or `REFUSED` if the operation's result is impossible. */
   step(state: number, operation: number): number {
     if (this.#classes.length <= ROW_MAX) {
       const row = this.#rows[state] as Int32Array

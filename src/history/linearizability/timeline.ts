@@ -7,10 +7,7 @@ import type { Operation } from './operation.ts'
 interface Classes {
   readonly classes: readonly ModelOperation[]
   readonly classOf: Int32Array
-  /**
-   * The classes (groups of identical operations) whose operations got no response. `optionalOf` maps each
-   * operation to the index of its class in this list, or to -1 if the operation got a response.
-   */
+  /** The classes of operations without a response. `optionalOf[operation]` is an index here, or -1. */
   readonly optionalClasses: readonly number[]
   readonly optionalOf: Int32Array
 }
@@ -50,8 +47,8 @@ export interface Timeline {
   readonly events: Int32Array
   readonly completedAt: Float64Array
   /**
-   * For each operation: its bit in the search's bit mask, or -1 if the operation got no response. A bit is
-   * reused after its operation has completed.
+   * Assigns each operation a bit in the search's bit mask. The bit is reused after the operation completes.
+   * Operations without a response get -1.
    */
   readonly slotOf: Int32Array
   readonly slots: number

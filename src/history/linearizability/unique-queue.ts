@@ -7,10 +7,7 @@ import { sortedBy, ValueIds } from './unique-values.ts'
 /** The values of a queue, in columns that are indexed by value id. Times are positions in the history. */
 interface Values {
   readonly count: number
-  /**
-   * The indices of the operations that enqueued and dequeued each value. `dequeueOf` is -1 if the value was
-   * never dequeued.
-   */
+  /** The index of each value's enqueue and dequeue. A missing dequeue is -1. */
   readonly enqueueOf: Int32Array
   readonly dequeueOf: Int32Array
   /** The interval of each enqueue. The end is infinite if the enqueue got no response. */
@@ -36,9 +33,8 @@ interface EmptyDequeue {
  * - two values are dequeued out of order (checked only with `ordered`);
  * - a dequeue returns "empty" although the queue was never empty during that operation.
  *
- * A dequeue without a response may have removed a value that no other dequeue returned. The rest of the
- * history determines which values must have been removed, and by when. If an "empty" result is still
- * unexplained after these removals, the general search must decide.
+ * A dequeue without a response can explain a missing value (see `assignLostDequeues`). If an "empty" result
+ * remains unexplained after all missing values are assigned, the general search must decide.
  *
  * For the steps of a drain, the checks in `checkDrainOrder` are sufficient, because all steps share one time
  * interval. `docs/design/0019-draining-a-queue.md` has the argument.
@@ -130,8 +126,8 @@ function take(values: Values, v: number, i: number, { invokedAt, completedAt }: 
 }
 
 /**
- * Checks that the values of each drain could have been enqueued in the returned order. Also narrows the
- * interval of the drain's final "empty" step, which must follow the enqueues of all drained values.
+ * Checks that each drain returned its values in queue order. Also updates `empties`, because a drain can find
+ * the queue empty only after all its values were enqueued.
  */
 function checkDrainOrder(
   operations: readonly Operation[],
@@ -163,9 +159,8 @@ function checkDrainOrder(
 }
 
 /**
- * Accounts for values that disappeared from the queue. A dequeue that got no response may have removed such
- * a value, so each value is paired with one of these dequeues, earliest deadline first. Returns false if a
- * value cannot be paired. The history is then not linearizable.
+ * Explains missing values by assigning each of them to a dequeue without a response. Handles the earliest
+ * deadline first. Returns false if too few such dequeues started in time, which makes the history invalid.
  */
 function assignLostDequeues(
   operations: readonly Operation[],
@@ -180,8 +175,8 @@ function assignLostDequeues(
     readonly ordered: boolean
   },
 ): boolean {
-  // A value that was enqueued before `from` must have left the queue by `until`, because by then a later
-  // value had been dequeued or the queue had been empty.
+  // Each deadline means that all values enqueued before `from` must be gone by `until`. An "empty" result
+  // sets a deadline. In an ordered queue, each dequeued value sets one too.
   const deadlines: { from: number; until: number }[] = empties.map(({ from, until }) => ({ from, until }))
   const left: { value: number; from: number; until: number }[] = []
   for (let v = 0; v < values.count; v++) {
@@ -211,10 +206,7 @@ function assignLostDequeues(
   return true
 }
 
-/**
- * Finds two values `a` and `b` such that `a` was enqueued first, but `b` was dequeued while `a` was still in
- * the queue.
- */
+/** Finds a value that was dequeued while an older value was still in the queue. */
 function outOfOrder(operations: readonly Operation[], values: Values): FastCheckResult {
   const { count, enqueueOf, dequeueOf, enqueueStart, enqueueEnd, dequeueStart, dequeueEnd } = values
   const byAnswer = sortedValues(count, enqueueEnd, (v) => enqueueEnd[v] !== Number.POSITIVE_INFINITY)

@@ -31,8 +31,7 @@ export function checkUniqueRegister(
   const count = operations.length
   const numbers = new ValueIds(count)
   const writeOf = new Int32Array(count + 1).fill(-1)
-  // A cluster is a write together with the reads of its value. Cluster 0 is for the initial value, which is
-  // treated as if it was written before all operations.
+  // A cluster is a write and all reads of its value. Cluster 0 belongs to the initial value.
   numbers.add(initial ?? null, 0)
   let clusters = 1
   for (let i = 0; i < count; i++) {
@@ -87,8 +86,8 @@ export function checkUniqueRegister(
 }
 
 /**
- * For each written value: the time interval (zone) between the earliest response and the latest invocation of
- * the operations that wrote or read it. Each array has one entry per value.
+ * One time interval (zone) per value, computed from the value's write and reads. The zone lies between their
+ * earliest response and their latest invocation.
  */
 interface Zones {
   readonly writeOf: Int32Array
@@ -109,8 +108,7 @@ function findZoneConflict(
 ): FastFailure | null {
   const { writeOf, low, high, lowOf, highOf, read } = zones
   const clusters = low.length
-  // Sort the time intervals by their start. Skip a write if it got no response and its value was never read,
-  // because it may not have happened.
+  // Sort the intervals by start time. Skip unread writes without a response: they may not have happened.
   let zoneCount = 0
   const order = new Int32Array(clusters)
   const begin = new Float64Array(clusters)

@@ -21,10 +21,7 @@ export interface SentQuery {
   readonly after: StatementKind | undefined
 }
 
-/**
- * Describes the argument of `query`. Returns undefined for a query that uses neither a promise nor a callback
- * for its result, such as a cursor.
- */
+/** Parses the argument of `query`. Returns undefined if the query cannot be recorded, such as a cursor. */
 export function describeQuery(query: unknown): SentQuery | undefined {
   if (typeof query === 'string')
     return { kind: statementKindOf(query), text: query, before: undefined, after: undefined }

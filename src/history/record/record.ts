@@ -38,8 +38,8 @@ export interface Recording {
   /** Returns the history so far as JSON lines, for `holdfast check`. */
   toJsonLines(): string
   /**
-   * The number of statements that could not be recorded. These are deletes, and writes that did not return
-   * the key column and the version column.
+   * The number of writes that are missing from the history. A DELETE is never recorded. Other writes are
+   * recorded only if they return the key and version columns.
    */
   readonly unrecordedWrites: number
   /** Stops recording and restores the pool. The recorded history remains available. */
@@ -309,7 +309,6 @@ class Recorder {
 }
 
 interface ObservedQuery extends SentQuery {
-  /** Whether the SQL text mentions a recorded table. */
   readonly mentionsTable: boolean
   /** Whether the statement ran outside an explicit transaction. */
   readonly autocommit: boolean

@@ -14,8 +14,7 @@ export function statementKindOf(text: string): StatementKind {
     .slice(start, start + 60)
     .toLowerCase()
     .split(/[\s;]+/, 3)
-  // COMMIT PREPARED and ROLLBACK PREPARED end a transaction that was prepared earlier, not the current
-  // transaction of this connection.
+  // COMMIT PREPARED and ROLLBACK PREPARED do not end the connection's current transaction.
   if (words[1] === 'prepared') return 'statement'
   switch (words[0]) {
     case 'begin':

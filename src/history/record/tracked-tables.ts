@@ -54,7 +54,7 @@ export async function readTrackedTables(
   )
 }
 
-/** Returns the recorded tables whose key and version are in a result, with the indices of these columns. */
+/** Locates each table's key and version columns in a result. Skips a table if either is missing. */
 export function findTrackedColumns(
   tables: ReadonlyMap<number, TrackedTable>,
   fields: NonNullable<RecordedResult['fields']>,

@@ -7,12 +7,9 @@ const TOP = 16
 const LABEL_MAX = 26
 const NAME_MAX = 14
 const MARGIN = 8
-/**
- * If a drawing is wider than this many pixels, the page initially shows its right end, because the failing
- * operation is there.
- */
+/** Above this width in pixels, a timeline starts scrolled to the right, to show the failing operation. */
 export const WIDE = 700
-/** The estimated width of one character in the widest font, the bold font of process names. */
+/** The estimated width of a bold character, in pixels. */
 const CHARACTER = 6.8
 
 /**

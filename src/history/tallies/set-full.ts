@@ -7,19 +7,15 @@ import type { Tally } from './check-tally.ts'
 
 interface Element {
   readonly add: Operation
-  /**
-   * The earliest position in the history at which the element is known to be in the set, because its add
-   * completed or a read returned it.
-   */
+  /** The position of the first proof that the element is in the set: a completed add or a read. */
   knownAt: number
   /** The most recently started read that contained the element. */
   lastSeen: Operation | undefined
 }
 
 /**
- * Checks that a set loses no elements. An element is lost if the last read misses it, although the element
- * was known to be in the set before that read started. Earlier reads may be stale. To forbid stale reads, use
- * the model `set`.
+ * Checks that a set loses no elements. The last read must contain every element that was added or seen before
+ * this read started. Earlier reads may be stale. To forbid stale reads, use the model `set`.
  */
 export const setFull: Tally = {
   name: 'set-full',

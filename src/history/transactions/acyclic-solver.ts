@@ -19,10 +19,7 @@ export interface Alternatives {
   /** The fixed edges, grouped by source node. They must be acyclic. */
   readonly start: Int32Array
   readonly to: Int32Array
-  /**
-   * A topological order of the fixed edges. The solver first tries the alternatives that agree with this
-   * order.
-   */
+  /** A topological order of the fixed edges. The solver uses it as its first guess. */
   readonly order: Int32Array
   readonly pairs: number
   /** Calls `emit` for every edge of one alternative. `literal` is the number of that alternative. */
@@ -96,10 +93,7 @@ class Solver {
   /** The assigned literals in order. The first `#propagated` literals have been propagated. */
   readonly #trail: number[] = []
   #propagated = 0
-  /**
-   * For each literal in `#trail`: the argument for `#order.undoTo` that removes the literal's edges, or -1 if
-   * the edges are not inserted yet.
-   */
+  /** For each literal in `#trail`: a checkpoint for `#order.undoTo`, or -1 until its edges are added. */
   readonly #trailEdges: number[] = []
   readonly #levelStart: number[] = []
   readonly #watches: number[][][]
@@ -120,10 +114,7 @@ class Solver {
     for (let v = 0; v < pairs; v++) this.#heap.push(v)
   }
 
-  /**
-   * Assigns a value to the unassigned variable that took part most often in recent conflicts. Returns false
-   * if all variables are assigned.
-   */
+  /** Guesses a value for the most active unassigned variable. Returns false if all are assigned. */
   decide(): boolean {
     let v = this.#heap.pop()
     while (v !== -1 && this.#value[v] !== 0) v = this.#heap.pop()
@@ -155,10 +146,7 @@ class Solver {
     return undefined
   }
 
-  /**
-   * Learns a clause from the conflict, undoes the decisions that the clause makes obsolete, and assigns the
-   * literal that the clause implies.
-   */
+  /** Learns a clause that prevents this conflict. Then backtracks and satisfies the new clause. */
   learn(conflict: readonly number[]): void {
     const clause = this.#analyze(conflict)
     let target = 0
@@ -218,7 +206,7 @@ class Solver {
     this.#trailEdges.push(-1)
   }
 
-  /** Visits the clauses that watch a literal that has just become false. Returns a conflict, if any. */
+  /** Updates the clauses that watch `falsified`, which has just become false. Returns any conflict. */
   #updateWatches(falsified: number): readonly number[] | undefined {
     const list = this.#watches[falsified]!
     let kept = 0
@@ -242,10 +230,7 @@ class Solver {
     return undefined
   }
 
-  /**
-   * Replaces the clause's second watched literal with a literal that is not false. Returns false if the
-   * clause has no such literal.
-   */
+  /** Tries to replace the watched literal `clause[1]`. Fails if all unwatched literals are false. */
   #moveWatch(clause: number[]): boolean {
     for (let k = 2; k < clause.length; k++) {
       const literal = clause[k]!
@@ -259,8 +244,8 @@ class Solver {
   }
 
   /**
-   * Returns the clause to learn from a conflict, by the standard method "first unique implication point". The
-   * first literal of the clause is the literal that must become true after backtracking.
+   * Derives a clause from the conflict, using the first unique implication point (first-UIP learning). The
+   * clause's first literal must become true after backtracking.
    */
   #analyze(conflict: readonly number[]): number[] {
     const seen = this.#seen

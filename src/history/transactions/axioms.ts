@@ -23,16 +23,12 @@ import type { DirectViolation, Reads } from './reads.ts'
 export interface AxiomInput {
   readonly history: TransactionHistory
   readonly reads: Reads
-  /**
-   * The check adds an edge to this list whenever the level requires one transaction to commit before another.
-   */
+  /** Output: an edge A → B is added if A must commit before B. */
   readonly edges: Edges
   readonly sessionOrder: boolean
   /** The anomaly type of the entries in `findings`. */
   readonly type: string
-  /**
-   * The check adds a violation to this list if a transaction read the initial state but had to see a write.
-   */
+  /** Output: reads that returned the initial state although a write was visible. */
   readonly findings: DirectViolation[]
 }
 
@@ -60,8 +56,7 @@ export function forceReadCommitted(input: AxiomInput): void {
 export function forceReadAtomic(input: AxiomInput): void {
   const { history: h, reads, sessionOrder } = input
   const index = new ReadIndex(input)
-  // `slots` assigns an index to each pair (key, session), and `lastWriter` has the latest writer for each
-  // pair.
+  // Tracks the latest writer of each key in each session. `slots` provides the index into `lastWriter`.
   const slots = new PairTable()
   const lastWriter: number[] = []
   for (let reader = 0; reader < h.transactions; reader++) {
@@ -103,10 +98,7 @@ class ReadIndex {
     this.#previousRead = new Int32Array(h.kind.length)
   }
 
-  /**
-   * Adds the reads of a transaction to the index, and returns how many were added. Load transactions in
-   * ascending order.
-   */
+  /** Indexes a transaction's reads and returns their count. Load transactions in ascending order. */
   load(reader: number): number {
     const { history: h, reads } = this.#input
     this.#end = h.first[reader + 1]!
@@ -121,7 +113,7 @@ class ReadIndex {
     return this.#count
   }
 
-  /** Calls `force` for each read of a key that `writer` wrote. Skips the reads before `firstRead`. */
+  /** Records that `writer` is visible to the current transaction's reads, starting at `firstRead`. */
   forceVisible(writer: number, firstRead: number): void {
     const input = this.#input
     const { history: h, reads } = input
@@ -157,8 +149,7 @@ export function forceCausal(input: AxiomInput, happensBefore: Outgoing): string 
     return `the vector clocks for ${width} sessions and ${h.transactions} transactions exceed the memory limit of the causal check`
   }
   const { slots, slotsOfKey, writerPositions } = indexWriters(input, lanes)
-  // Row t is the vector clock of transaction t. For each lane (usually a session), it holds the position of
-  // the last transaction that happens before t.
+  // Row t is the vector clock of transaction t. It records how far t has seen into each session.
   const clock = new Int32Array(width * h.transactions).fill(-1)
   for (const t of topologicalOrder(happensBefore)) {
     if (laneOf[t]! < 0) continue
@@ -172,7 +163,7 @@ export function forceCausal(input: AxiomInput, happensBefore: Outgoing): string 
         const seenBySource = source >= 0 ? clock[reads.transactionOf[source]! * width + lane]! : -1
         if (seenByReader <= seenBySource) continue
         const lastVisible = lastAtMost(writerPositions[slot]!, seenByReader)
-        // No edge is needed if the writer already happens before the transaction whose value was read.
+        // Skip the edge if the graph already implies this order.
         if (lastVisible > seenBySource) force(input, members[lane]![lastVisible]!, read)
       }
     }
@@ -188,11 +179,11 @@ export function forceCausal(input: AxiomInput, happensBefore: Outgoing): string 
   return undefined
 }
 
-/** A lane is a sequence of transactions that has one entry in each vector clock. Usually it is a session. */
+/** A lane is one component of the vector clocks. Usually, each session has one lane. */
 interface ClockLanes {
   /** The lane (index in the vector clocks) of each transaction, or -1 if the transaction did not commit. */
   readonly laneOf: Int32Array
-  /** The position of each transaction in its lane, which is usually its session. */
+  /** The position of each transaction within its lane. */
   readonly position: Int32Array
   readonly members: readonly (readonly number[])[]
 }
@@ -218,10 +209,7 @@ function assignLanes({ history: h, reads, sessionOrder }: AxiomInput): ClockLane
   return { laneOf, position, members }
 }
 
-/**
- * For each key and each lane (usually a session), lists the positions of the transactions that wrote the key,
- * in ascending order.
- */
+/** Builds an index to find the writers of a key within a session. Their positions are sorted. */
 function indexWriters({ history: h, reads }: AxiomInput, { laneOf, position }: ClockLanes) {
   const slots = new PairTable()
   const writerPositions: number[][] = []
@@ -251,8 +239,8 @@ function lastAtMost(sorted: number[], limit: number): number {
 }
 
 /**
- * Records that `writer` must commit before the transaction whose value `read` returned. Call it only if
- * `writer` wrote the same key and is visible to the read.
+ * Adds an edge from `writer` to the source of the value in `read`. `writer` must commit first, or the read
+ * would be stale. Requires that `writer` wrote the same key and is visible to the read.
  */
 function force(input: AxiomInput, writer: number, read: number): void {
   const { history: h, reads, edges, type, findings } = input

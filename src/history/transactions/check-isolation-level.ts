@@ -8,8 +8,8 @@
  * 4. Read atomic, causal and the axiomatic form of read committed add the edges that their axiom forces
  *    (`axioms.ts`). These levels hold exactly if the result is acyclic.
  * 5. The other levels forbid certain classes of cycles (`cycles.ts`). From snapshot isolation upwards, a
- *    graph without such cycles is not yet a proof if keys are open: every order of their versions could
- *    still close a cycle. `order-search.ts` then searches for an order that does not.
+ *    graph without such cycles proves the level only if no key is open. For open keys, `order-search.ts`
+ *    must also find a version order without forbidden cycles.
  */
 import type { Conclusion, ExplainedStep } from '../verdict.ts'
 import { type AxiomInput, forceCausal, forceReadAtomic, forceReadCommitted } from './axioms.ts'
@@ -25,7 +25,6 @@ import { type OrderSearchResult, searchOrder } from './order-search.ts'
 import { type DirectViolation, type Reads, resolveReads } from './reads.ts'
 import { orderVersions } from './versions.ts'
 
-/** An anomaly with the numbers of its transactions and, if it is a cycle, its steps. */
 export interface TransactionAnomaly {
   readonly type: string
   readonly explanation: string
@@ -114,10 +113,7 @@ interface LevelCheck {
 const NO_READERS = (): Int32Array => new Int32Array(0)
 const HAPPENS_BEFORE = (1 << SO) | (1 << WR)
 
-/**
- * A history without anomalies can still lack the information to prove the level. Returns a message that
- * explains what is missing, or undefined.
- */
+/** Returns a reason if the history has too little information to prove the isolation level. */
 function missingEvidence({ history, reads, rules }: LevelCheck, level: Level): string | undefined {
   if (reads.ambiguous > 0)
     return `${reads.ambiguous} reads saw a value that several transactions wrote, so the writer is unknown`
@@ -146,10 +142,7 @@ function axiomViolationType({ method }: LevelRules): string {
   return method === 'read-atomic' ? 'fractured-read' : 'causal-violation'
 }
 
-/**
- * Reports cycles of any anomaly type that consist of edges of the given kinds. Returns whether a cycle
- * exists.
- */
+/** Reports cycles among the edges of the given kinds. Returns true if a cycle exists. */
 function reportAnyCycles(check: LevelCheck, kinds: number): boolean {
   const found = smallestComponents(check.graph, kinds)
   for (const component of found) {
@@ -167,7 +160,6 @@ function axiomCycleType(steps: readonly CycleEdge[], rules: LevelRules): string 
   return has(SO) ? 'G1c-process' : 'G1c'
 }
 
-/** Reports the cycles that the isolation level forbids. */
 function reportForbiddenCycles(check: LevelCheck): void {
   const { history, rules, graph, anomalies } = check
   const found = smallestComponents(graph, relevantKinds(rules))

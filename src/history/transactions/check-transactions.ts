@@ -148,10 +148,7 @@ function toPublicAnomaly(
 
 const SHOWN_MAX = 24
 
-/**
- * Formats the micro-operations of a transaction. For a large transaction, shows only the operations on keys
- * that occur in the cycle.
- */
+/** Formats a transaction's reads and writes. If there are many, omits keys outside the cycle. */
 function showOperations(
   h: TransactionHistory,
   t: number,

@@ -39,7 +39,7 @@ interface CycleClass {
   readonly startKind: number
   /** A bit mask of the edge kinds that are allowed after the first edge of the cycle. */
   readonly rest: number
-  /** Whether the edges after the first edge must include an rw edge. */
+  /** True if the cycle needs a second rw edge. */
   readonly moreRw: boolean
   readonly adjacentAllowed: boolean
 }
@@ -136,8 +136,8 @@ interface LocalGraph {
 }
 
 /**
- * Copies a component into a separate graph, with nodes numbered from 0. The extra nodes that `openKeyEdges`
- * added are replaced with the rw edges that they represent.
+ * Copies a component into a separate graph, with nodes numbered from 0. Replaces the extra nodes from
+ * `openKeyEdges` with direct rw edges.
  */
 function extractComponent({ edges, keyNodesFrom }: DependencyGraph, component: GraphComponent): LocalGraph {
   const number = new Map<number, number>()
@@ -217,9 +217,7 @@ function hasCycle(graph: LocalGraph, kinds: number): boolean {
   return components({ nodes: size, start, to: to.subarray(0, filled) }).length > 0
 }
 
-/**
- * Returns the shortest cycle that matches `shape`. `extra` is a bit mask of additional allowed edge kinds.
- */
+/** Returns the shortest cycle that matches `shape`. The bit mask `extra` allows more edge kinds. */
 function shortest(graph: LocalGraph, shape: CycleClass, extra: number): CycleEdge[] | undefined {
   const size = graph.nodes.length
   const allowed = shape.rest | extra
@@ -246,8 +244,10 @@ function shortest(graph: LocalGraph, shape: CycleClass, extra: number): CycleEdg
 }
 
 /**
- * A breadth-first search from the end of an edge back to its start. A search state is encoded as `4 * node`,
- * plus 1 if the last edge was rw, plus 2 if any edge after the starting edge was rw.
+ * Finds a cycle through a given edge by breadth-first search. Each search state is one integer:
+ * - bit 0: the last edge was rw;
+ * - bit 1: the path has an rw edge besides the given edge;
+ * - higher bits: the current node.
  */
 class CycleSearch {
   visitsLeft = VISITS_MAX

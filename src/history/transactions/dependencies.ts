@@ -20,9 +20,8 @@ export function sessionEdges(h: TransactionHistory, committed: Uint8Array, edges
 }
 
 /**
- * Orders each transaction after the transactions that completed before it started. To keep the number of
- * edges linear, the edges pass through a chain of extra nodes, one per instant, numbered from `base`.
- * Returns the number of extra nodes.
+ * Adds a path from A to B if A completed before B started. Direct edges would need quadratic space, so the
+ * paths share one extra node per completion time. These nodes are numbered from `base`. Returns their count.
  */
 export function realTimeEdges(
   h: TransactionHistory,
@@ -56,10 +55,7 @@ export function realTimeEdges(
   return completed.length
 }
 
-/**
- * Returns true if the history records start and completion times. Also returns true if fewer than two
- * transactions committed, because times do not matter then.
- */
+/** Returns true if start and completion times are recorded. A single transaction needs no times. */
 export function hasRealTimes(h: TransactionHistory, committed: Uint8Array): boolean {
   let count = 0
   let sent = false
@@ -98,7 +94,7 @@ export function dataEdges(h: TransactionHistory, reads: Reads, versions: Version
   }
 }
 
-/** For a write that its own transaction later overwrote, returns that transaction's last write of the key. */
+/** If a transaction overwrote its own `write` and committed, returns its final write of that key. */
 function replacementOf(h: TransactionHistory, reads: Reads, write: number): number {
   const t = reads.transactionOf[write]!
   if (reads.committed[t] === 0) return -1
@@ -109,10 +105,11 @@ function replacementOf(h: TransactionHistory, reads: Reads, write: number): numb
 }
 
 /**
- * Adds edges for the keys whose version order is only partly known. These edges hold in every possible order.
- * Such a key has several chains, which are sequences of consecutive versions. If one chain is known to be
- * first, its last writer and the readers of its last version precede all other chains. Otherwise the readers
- * of the initial state precede all chains.
+ * Adds the edges that are certain even if a key's version order is partly unknown.
+ *
+ * Such a key has several chains of consecutive versions. If the first chain is known, the writer and readers
+ * of its last version precede the other chains. If the first chain is unknown, the readers of the initial
+ * state precede all chains.
  *
  * To keep the number of edges linear, a key may get an extra node, numbered from `base`. Returns the number
  * of these key nodes.

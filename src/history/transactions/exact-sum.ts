@@ -27,10 +27,7 @@ function sumOfDecimals(numbers: readonly (number | bigint)[]): string {
   return `${units < 0n ? '-' : ''}${whole}${fraction === '' ? '' : `.${fraction}`}`
 }
 
-/**
- * Converts a number to the form `units / 10^scale`. `String(number)` returns the decimal value that was
- * originally written, if that value had at most 15 significant digits.
- */
+/** Splits a number such as 1.25 into `{ units: 125n, scale: 2 }`. Exact up to 15 significant digits. */
 function decimalOf(number: number | bigint): { units: bigint; scale: number } {
   const [mantissa, exponent] = String(number).split('e') as [string, string?]
   const [whole, fraction = ''] = mantissa.split('.') as [string, string?]

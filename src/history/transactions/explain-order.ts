@@ -8,32 +8,24 @@ import { smallestCore } from './smallest-core.ts'
 export interface ImpossibleOrder {
   readonly text: string
   readonly transactions: readonly number[]
-  /** Each possible order of the relevant versions, with the cycle that it closes. */
+  /** Each possible version order, with the resulting cycle. */
   readonly cases: readonly { readonly when: string; readonly cycle: readonly CycleEdge[] }[]
 }
 
 interface FailedSearch {
   readonly conflicting: readonly ChainPair[]
   readonly pruned: readonly ChainPair[]
-  /**
-   * A sentence about the size of the search. It is shown if the conflict cannot be reduced to a few pairs of
-   * versions.
-   */
+  /** Search statistics for the user. Shown only if no small counterexample is found. */
   readonly summary: string
 }
 
-/**
- * The explanation lists each possible order only if at most this many pairs of versions cause the conflict.
- */
+/** With more conflicting pairs of versions than this, the explanation does not list their orders. */
 const CORE_EXPLAINED_MAX = 8
-/** If the conflict cannot be reduced to a few pairs of versions, the explanation names at most this many. */
+/** Limits the pairs of versions in the explanation if no small counterexample is found. */
 const INVOLVED_PAIRS_MAX = 32
 const CHAIN_MAX = 32
 
-/**
- * Explains why every version order has a cycle. The explanation uses a *core*: a few pairs of versions that
- * cause a cycle however they are ordered.
- */
+/** Explains why every version order has a cycle, if possible with a small counterexample (`core`). */
 export function explainImpossibleOrder(polygraph: Polygraph, search: FailedSearch): ImpossibleOrder {
   const { input } = polygraph
   const candidates = [...search.conflicting, ...search.pruned.toReversed()]
@@ -81,10 +73,7 @@ function casesOf(polygraph: Polygraph, pairs: readonly ChainPair[]): ImpossibleO
   return (cases ?? []).map(({ chosen, cycle }) => ({ cycle, when: chosen.map(showLiteral).join(' and ') }))
 }
 
-/**
- * Returns the transactions that wrote the versions from `head` to `tail`. If there are many versions, returns
- * only the first and the last writer.
- */
+/** Returns the writers of the versions from `head` to `tail`. A long list is cut to its two ends. */
 function writersOf({ reads, versions }: PolygraphInput, head: number, tail: number): number[] {
   const writes: number[] = []
   for (let op = head; op !== tail && op !== -1 && writes.length <= CHAIN_MAX; op = versions.next[op]!)
@@ -92,10 +81,7 @@ function writersOf({ reads, versions }: PolygraphInput, head: number, tail: numb
   return (writes.length > CHAIN_MAX ? [head, tail] : [...writes, tail]).map((op) => reads.transactionOf[op]!)
 }
 
-/**
- * For an rw edge, returns the transactions that wrote the versions that `from` read. The explanation needs
- * them, because the edge depends on their writes.
- */
+/** An rw edge means that `from` read an older version. Returns the writers of such versions. */
 function writersReadIn({ history: h, reads }: PolygraphInput, { from, kind, via }: CycleEdge): number[] {
   if (kind !== RW || via < 0) return []
   const writers: number[] = []

@@ -11,8 +11,8 @@ export interface Graph {
 }
 
 /**
- * Returns a graph whose cycles are exactly the forbidden cycles. If `edgeNumbers` is given, only those edges
- * are used. For serializability, the result is the dependency graph itself.
+ * Transforms the graph so that only the forbidden cycles remain. If `edgeNumbers` is given, only those edges
+ * are used. Serializability forbids all cycles, so it needs no transformation.
  *
  * Snapshot isolation forbids only cycles without adjacent rw edges (Cerone and Gotsman, "Analysing Snapshot
  * Isolation", 2016). Each node u is therefore split in two: rw edges enter 2u + 1, and other edges enter 2u.
@@ -52,7 +52,7 @@ export function hasForbiddenCycle(dependencies: DependencyGraph, edgeNumbers?: r
   return components(forbiddingGraph(dependencies, edgeNumbers)).length > 0
 }
 
-/** Emits the edges that represent the dependency u → v in the result of `forbiddingGraph`. */
+/** Translates the dependency u → v into one or two edges for `forbiddingGraph`. */
 export function expandEdge(
   { keyNodesFrom, snapshot }: DependencyGraph,
   u: number,
@@ -87,8 +87,8 @@ export function transitiveClosure(graph: Graph, order: Int32Array): (u: number, 
 }
 
 /**
- * Removes the nodes that are not transactions from a cycle, and joins the edges around them. Such nodes
- * represent points in time or keys. The cycle must start at a transaction.
+ * Shortens a cycle so that it contains only transactions. For example, A → (point in time) → B becomes A → B.
+ * The cycle must start at a transaction.
  */
 export function skipVirtualNodes(steps: readonly CycleEdge[], transactions: number): CycleEdge[] {
   const joined: CycleEdge[] = []

@@ -22,10 +22,7 @@ export const ALL_KINDS = 0xff
 
 export interface DependencyGraph {
   readonly edges: Edges
-  /**
-   * The number of nodes. The transactions have the lowest numbers. They are followed by extra nodes for
-   * points in time, and then by extra nodes for keys.
-   */
+  /** The node count. Transactions are numbered first, then points in time, then keys. */
   readonly nodes: number
   /** The number of the first node that represents a key (see `openKeyEdges`). */
   readonly keyNodesFrom: number
@@ -34,8 +31,10 @@ export interface DependencyGraph {
 }
 
 /**
- * A list of edges. `via` is the micro-operation that explains an edge: the observed write for wr, the newer
- * write for ww and rw, and the read for co.
+ * A list of edges. `via` is the operation that caused an edge:
+ * - wr: the write that was read;
+ * - ww and rw: the newer write;
+ * - co: the read.
  */
 export class Edges {
   readonly from = new IntVector(4096)
@@ -152,10 +151,7 @@ export function components(graph: { nodes: number; start: Int32Array; to: Int32A
   return found
 }
 
-/**
- * Returns a topological order of the nodes. If several nodes can come next, the node with the lowest `rank`
- * is chosen. If the graph has a cycle, the order is incomplete.
- */
+/** Sorts the nodes topologically. The lowest `rank` wins a tie. A cycle makes the result incomplete. */
 export function topologicalOrder(
   graph: { nodes: number; start: Int32Array; to: Int32Array },
   rank?: ArrayLike<number>,

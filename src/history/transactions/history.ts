@@ -44,8 +44,8 @@ export interface TransactionHistory {
   readonly kind: Uint8Array
   readonly key: Int32Array
   /**
-   * For each read or write: the id of its (key, value) pair, or `NIL` or `NOT_RECORDED`. For a `READ_LIST`,
-   * it is the index of the list.
+   * The value of each operation, as an id in `values`. A read can also have `NIL` or `NOT_RECORDED`. A
+   * `READ_LIST` has an index into `listFirst` instead.
    */
   readonly value: Int32Array
   /** The database's version number for each micro-operation, or NaN. Undefined if none was recorded. */

@@ -17,10 +17,7 @@ export class IncrementalOrder {
   readonly #graph: OrderedGraph
   readonly #position: Int32Array
   readonly #back: { readonly start: Int32Array; readonly to: Int32Array }
-  /**
-   * The added edges of each node. `#out` stores the target and the label of each outgoing edge. `#into`
-   * stores the source of each incoming edge.
-   */
+  /** The added edges, by node. `#out` holds pairs of target and label. `#into` holds sources. */
   readonly #out: number[][]
   readonly #into: number[][]
   readonly #added: number[] = []
@@ -45,7 +42,7 @@ export class IncrementalOrder {
     this.#parentLabel = new Int32Array(nodes)
   }
 
-  /** Pass this value to `undoTo` to remove the edges that are added from now on. */
+  /** A checkpoint. Pass it to `undoTo` later to remove all newer edges. */
   get edges(): number {
     return this.#added.length
   }
@@ -79,7 +76,7 @@ export class IncrementalOrder {
     this.#added.length = edges
   }
 
-  /** Collects the nodes that v reaches, up to position `high`. If v reaches u, returns the cycle's labels. */
+  /** Searches forwards from v, up to position `high`. If it reaches u, returns the cycle's labels. */
   #lookAhead(u: number, v: number, high: number, label: number): number[] | undefined {
     const [ahead, position, mark, parent, parentLabel] = [
       this.#ahead,
@@ -118,7 +115,7 @@ export class IncrementalOrder {
     return undefined
   }
 
-  /** Collects the nodes at position `low` or later that reach u. */
+  /** Searches backwards from u, down to position `low`. Stores the visited nodes in `#behind`. */
   #lookBehind(u: number, low: number): void {
     const [behind, position, mark, back] = [this.#behind, this.#position, this.#mark, this.#back]
     const generation = ++this.#generation

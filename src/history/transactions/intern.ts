@@ -54,10 +54,7 @@ export class PairTable {
   #tokens = new Float64Array(1024)
   #slots = new Int32Array(4096).fill(-1)
   #slotted = 0
-  /**
-   * For each small integer value: the id of the first pair with that value. If each value occurs with only
-   * one key, this array makes hashing unnecessary.
-   */
+  /** A shortcut that avoids hashing. Maps a small integer value to the first pair with that value. */
   #direct = new Int32Array(1024).fill(-1)
   size = 0
 

@@ -51,10 +51,7 @@ export interface LevelRules {
   readonly realTime: boolean
 }
 
-/**
- * Forbidden at every level: values that were never written, duplicates, and reads that miss an earlier write
- * of the same transaction.
- */
+/** Forbidden at every level. `internal` means that a transaction did not see its own write. */
 const NEVER = ['garbage', 'duplicate', 'internal']
 const COMMITTED = [...NEVER, 'G1a', 'G1b', 'future-read', 'incompatible-order']
 const ATOMIC = [...COMMITTED, 'non-repeatable-read']

@@ -6,8 +6,8 @@ import { resolveReads } from './reads.ts'
  * Finds long forks: two transactions read the same keys, and each sees a write that the other misses (Sovran
  * et al., "Transactional storage for geo-replicated systems", SOSP 2011).
  *
- * Each key is written once. It is therefore enough to sort the readers by the number of writes that they saw,
- * and to check that each reader saw all writes that the previous reader saw.
+ * Each key is written once, so the set of visible writes can only grow. The check sorts the readers by the
+ * size of that set. Each set must then include the previous set.
  */
 export function findLongForks(h: TransactionHistory): TransactionAnomaly[] {
   const { source } = resolveReads(h)

@@ -4,8 +4,8 @@ import type { Reads } from './reads.ts'
 import type { Versions } from './versions.ts'
 
 /**
- * Returns the transactions that read the version that `write` created. Pass `NIL` for the initial state.
- * Works only for keys whose version order is partly unknown.
+ * Returns the transactions that read the value of `write`. Pass `NIL` for the initial state. Works only for
+ * the keys in `versions.open`.
  */
 export type ReadersOf = (write: number, key: number) => Int32Array
 

@@ -12,10 +12,7 @@ export interface CandidateEdge {
 
 /** One way to order some pairs of versions, and the forbidden cycle that results. */
 interface OrderCase {
-  /**
-   * The chosen order of each pair. For pair p, `2 * p` is its first possible order and `2 * p + 1` its
-   * second.
-   */
+  /** The chosen orders. The two possible orders of pair p are encoded as `2 * p` and `2 * p + 1`. */
   readonly chosen: readonly number[]
   readonly cycle: readonly CycleEdge[]
 }
@@ -26,9 +23,7 @@ interface CaseInput {
   readonly graph: Graph
   readonly transactions: number
   readonly pairs: number
-  /**
-   * Returns the edges that result from one order of a pair. `literal` is encoded as in `OrderCase.chosen`.
-   */
+  /** Returns the edges that one choice adds. See `OrderCase.chosen` for the encoding of `literal`. */
   edgesOf(literal: number): readonly CandidateEdge[]
 }
 
@@ -36,9 +31,10 @@ interface CaseInput {
 const CASES_MAX = 16
 
 /**
- * Enumerates the orders of a few pairs of versions and returns the shortest forbidden cycle of each order. To
- * keep the list short, no further pairs are ordered once there is a cycle, and pairs that close a cycle
- * immediately are tried first. Returns undefined if there are too many cases.
+ * Lists the ways to order some pairs of versions, each with its shortest forbidden cycle. Returns undefined
+ * if there are too many cases.
+ *
+ * To keep the list short, each case ends at its first cycle. Pairs that cause a cycle are tried first.
  */
 export function orderCases(input: CaseInput): readonly OrderCase[] | undefined {
   const cases: OrderCase[] = []
@@ -74,9 +70,7 @@ function countCycles(alternatives: readonly { readonly cycle: readonly CycleEdge
   return alternatives.filter(({ cycle }) => cycle !== undefined).length
 }
 
-/**
- * Returns the shortest cycle through `edge`. The cycle can use the edges of `graph` and the `chosen` edges.
- */
+/** Returns the shortest cycle through `edge`, as if the `chosen` edges were part of the graph. */
 function shortestCycleThrough(
   edge: CandidateEdge,
   chosen: readonly CandidateEdge[],

@@ -26,17 +26,15 @@ import type { OpenKey } from './versions.ts'
 
 export type OrderSearchResult =
   | { readonly kind: 'valid' }
-  /** The inferred edges, which are now in the graph, close a forbidden cycle. */
+  /** The search added inferred edges to the graph, and these edges caused a forbidden cycle. */
   | { readonly kind: 'cycle' }
   | ({ readonly kind: 'invalid' } & ImpossibleOrder)
   | { readonly kind: 'unknown'; readonly reason: string }
 
 const PAIRS_MAX = 3_000_000
-/**
- * If the transitive closure needs more memory than this, the search does not use it to infer version orders.
- */
+/** The memory limit of the transitive closure. For larger graphs, the search skips pruning. */
 const CLOSURE_BYTES_MAX = 1 << 28
-/** To explain a failure, the search remembers at most this many pairs of versions whose order it inferred. */
+/** Limits how many inferred orders are kept for explaining a failure. */
 const PRUNED_KEPT_MAX = 50_000
 const TIME_UP = {
   kind: 'unknown',
@@ -53,10 +51,7 @@ class OrderSearch {
   readonly #input: PolygraphInput
   readonly #polygraph: Polygraph
   readonly #initialEdges: number
-  /**
-   * The pairs of version chains whose order is still unknown. For each pair, `#pairKey` holds an index into
-   * `versions.open`, and `#pairA` and `#pairB` hold the indices of the two chains.
-   */
+  /** The undecided pairs, in three columns: an index into `versions.open`, and two chain indices. */
   readonly #pairKey = new IntVector()
   readonly #pairA = new IntVector()
   readonly #pairB = new IntVector()
@@ -81,10 +76,7 @@ class OrderSearch {
     return this.#impossible(choice.pairs.map(pairAt), choice.conflicts)
   }
 
-  /**
-   * Collects the pairs of version chains whose order cannot be inferred. Returns a result if the search must
-   * end now, and otherwise undefined.
-   */
+  /** Collects the undecided pairs of version chains. Returns undefined if the search can continue. */
   #collectPairs(): OrderSearchResult | undefined {
     const { versions, expired } = this.#input
     const { graph, order } = this.#polygraph
@@ -143,9 +135,7 @@ class OrderSearch {
     return undefined
   }
 
-  /**
-   * A pair has two possible orders. If exactly one of them causes a cycle, adds the edges of the other order.
-   */
+  /** Tries both orders of a pair. If only one order avoids a cycle, adds its edges to the graph. */
   #prune(pair: ChainPair, reaches: Reachability): 'open' | 'decided' | 'impossible' {
     const { graph } = this.#input
     const firstFails = this.#closesCycle(pair, true, reaches)
@@ -179,7 +169,7 @@ class OrderSearch {
     return pairOf(this.#input.versions.open[this.#pairKey.at(p)]!, this.#pairA.at(p), this.#pairB.at(p))
   }
 
-  /** Guesses that the transactions committed in the topological order of the edges that are known so far. */
+  /** Guesses the commit order by sorting the current graph topologically. */
   #tryTopologicalOrder(): boolean {
     const { graph, order } = this.#polygraph
     const { snapshot } = this.#input.graph
@@ -203,10 +193,7 @@ class OrderSearch {
     })
   }
 
-  /**
-   * Orders the versions of each key by the guessed commit order of their writers. Returns true if no
-   * forbidden cycle results.
-   */
+  /** Returns true if the guessed commit order causes no forbidden cycle. Leaves the graph unchanged. */
   #verifyGuess(positionOf: (transaction: number) => number): boolean {
     const { reads, versions, graph } = this.#input
     const certain = graph.edges.length

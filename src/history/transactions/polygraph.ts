@@ -34,13 +34,10 @@ export interface ChainPair {
 
 type EmitEdge = (from: number, to: number, kind: number, via: number) => void
 
-/**
- * A graph of the known dependencies. In addition, each pair of version chains has two alternative sets of
- * edges, one set for each order of the pair.
- */
+/** A dependency graph with undecided edges. These edges depend on the chosen version order. */
 export class Polygraph {
   readonly input: PolygraphInput
-  /** The `forbiddingGraph` of the known dependencies and its topological order, as of the last `rebuild`. */
+  /** `rebuild` computes this graph and its topological order from the known dependencies. */
   graph!: Graph
   order!: Int32Array
 
@@ -92,8 +89,8 @@ export class Polygraph {
 }
 
 /**
- * Estimates when each transaction committed. Uses its completion time if that was recorded, otherwise its
- * start time, and otherwise its position in its session.
+ * Estimates when each transaction committed. Uses the first available value: completion time, start time, or
+ * position in the session.
  */
 export function commitRanks(h: TransactionHistory, nodes: number, doubled: boolean): Float64Array {
   const ranks = new Float64Array(nodes)

@@ -23,10 +23,7 @@ import {
 
 /** A marker in `source`. It means that several transactions wrote the value that was read. */
 const AMBIGUOUS = -3
-/**
- * A marker in `source` for an operation that did not read from another transaction or from the initial state,
- * or whose result cannot be used.
- */
+/** A marker in `source` for writes, unusable reads, and reads of the transaction's own writes. */
 const NOTHING = -4
 
 /** A violation that is visible without a cycle. `type` is its name in the literature or in Elle. */
@@ -45,16 +42,16 @@ export interface Reads {
   readonly transactionOf: Int32Array
   /** For each micro-operation: the write that it read, or `NIL`, `AMBIGUOUS` or `NOTHING`. */
   readonly source: Int32Array
-  /** 1 for each write that is the last write of its key in a committed transaction. */
+  /** 1 if the write is committed and its own transaction did not overwrite it. */
   readonly installed: Uint8Array
   /**
-   * For each key that holds a list: the last append of each committed transaction, ordered as in the longest
-   * list that was read.
+   * The version order of each list, taken from its longest read. Includes only the last append of
+   * each committed transaction.
    */
   readonly listOrder: ReadonlyMap<number, readonly number[]> | undefined
   /**
-   * Pairs of appends that show interleaved transactions. The two appends are adjacent in a list and come from
-   * different transactions, and the first transaction later appended to the same list again.
+   * Evidence that two transactions were interleaved. For example, A appends 1, B appends 2, and A appends 3.
+   * The pair then consists of the appends of 1 and 2.
    */
   readonly interleaved: readonly (readonly [number, number])[]
   readonly findings: readonly DirectViolation[]
@@ -79,10 +76,7 @@ class ReadResolver {
   readonly #findings: DirectViolation[] = []
   readonly #findingCounts = new Map<string, number>()
   #ambiguous = 0
-  /**
-   * For each key: its latest read and its latest write so far. Reads of a transaction's own writes are
-   * ignored.
-   */
+  /** The latest read and write of each key. Ignores reads of a transaction's own writes. */
   readonly #lastRead: Int32Array
   readonly #lastWrite: Int32Array
   /** For each key: the longest list that was read, or -1. */
@@ -155,8 +149,8 @@ class ReadResolver {
   }
 
   /**
-   * Returns the write whose value `read` returned, -1 if there is no such write, or `MANY` if there are
-   * several. Uses version numbers, if they were recorded, to choose between writes of the same value.
+   * Finds the write that `read` saw, or returns -1. If several writes have the same value, the version number
+   * decides. Returns `MANY` if the write is still ambiguous.
    */
   #writeSeenBy(read: number): number {
     const h = this.#history
@@ -173,8 +167,7 @@ class ReadResolver {
     const list = h.value[op]!
     const from = h.listFirst[list]!
     const resolved = this.#observeElements(t, op)
-    // The list must end with the transaction's own appends. The elements before them are what it read from
-    // other transactions.
+    // The list must end with the transaction's own appends. Earlier elements come from other transactions.
     let externalEnd = h.listFirst[list + 1]!
     for (let own = op - 1; own >= h.first[t]!; own--) {
       if (h.kind[own] !== WRITE || h.key[own] !== key) continue
@@ -216,8 +209,8 @@ class ReadResolver {
   }
 
   /**
-   * Reports a violation if `read` is not allowed to see `write`. With `mustBeFinal`, the write must be its
-   * transaction's last write of the key. An element in the middle of a list does not have to be.
+   * Reports a violation if `read` is not allowed to see `write`. Set `mustBeFinal` to also report
+   * intermediate values (G1b). Do not set it for elements in the middle of a list.
    */
   #observe(t: number, read: number, write: number, mustBeFinal: boolean): void {
     const h = this.#history
@@ -234,10 +227,7 @@ class ReadResolver {
       this.#report('future-read', [t], `read ${this.#show(write)} before writing it.`)
   }
 
-  /**
-   * Records which write `read` saw. Reports a non-repeatable read if the same transaction saw a different
-   * write of the key before.
-   */
+  /** Records that `read` saw `write`, and checks for a non-repeatable read. */
   #setSource(t: number, read: number, write: number): void {
     const h = this.#history
     const key = h.key[read]!
@@ -261,8 +251,7 @@ class ReadResolver {
       const longest = this.#longestList[h.key[op]!]!
       if (h.status[t] !== OK || h.kind[op] !== READ_LIST || longest === -1) continue
       const list = h.value[op]!
-      // `list` can be longer than `longest`, because a list is not chosen as `longest` if the writer of one
-      // of its elements is unknown.
+      // `list` can be longer than `longest`, because `longest` ignores lists with unknown writers.
       const length = Math.min(listLength(h, list), listLength(h, longest))
       const from = h.listFirst[list]!
       const longestFrom = h.listFirst[longest]!
@@ -300,7 +289,7 @@ class ReadResolver {
     return { order, interleaved }
   }
 
-  /** The writer's previous append to the same key must occur earlier in the list. */
+  /** Checks that the list has a transaction's appends in their original order. */
   #checkAppendOrder(write: number, listed: Uint8Array): void {
     const h = this.#history
     const writer = this.#writes.transactionOf[write]!
@@ -314,9 +303,7 @@ class ReadResolver {
     }
   }
 
-  /**
-   * Records a violation. Its message starts with the name of the last of `transactions`, followed by `text`.
-   */
+  /** Records a violation. `text` is prefixed with the name of the last transaction. */
   #report(type: string, transactions: readonly number[], text: string): void {
     const count = this.#findingCounts.get(type) ?? 0
     if (count === EXAMPLES_MAX) return
@@ -337,7 +324,7 @@ function listLength(h: TransactionHistory, list: number): number {
 
 interface WriteIndex {
   readonly transactionOf: Int32Array
-  /** 1 for each write that is the last write of its key in its transaction. */
+  /** 1 if the write was not overwritten by its own transaction. */
   readonly isFinal: Uint8Array
   /** For each value: its write, `MANY`, or -1 if it was never written. */
   readonly writeOf: Int32Array
@@ -360,7 +347,7 @@ function indexWrites(h: TransactionHistory): WriteIndex {
       const value = h.value[op]!
       const other = writeOf[value]!
       if (other === -1) writeOf[value] = op
-      // A rolled-back write counts as the source of a value only if no other write can explain the value.
+      // If several writes have this value, prefer a write that was not rolled back.
       else if (other !== MANY && h.status[t] !== FAIL)
         writeOf[value] = h.status[transactionOf[other]!] === FAIL ? op : MANY
     }

@@ -4,7 +4,7 @@ import { searchLinearization } from '../linearizability/search.ts'
 import type { IsolationOptions, TransactionAnomaly, TransactionVerdict } from './check-isolation-level.ts'
 import { FAIL, NIL, NOT_RECORDED, OK, READ_LIST, type TransactionHistory, WRITE } from './history.ts'
 
-/** These limits make a search that is too large end with `unknown` after seconds instead of hours. */
+/** With these limits, a large search returns `unknown` after seconds instead of running for hours. */
 const CONFIGURATIONS_MAX = 20_000
 const EXPIRY_CHECKS_MAX = 2_000
 const KEYS_MAX = 256
@@ -19,7 +19,7 @@ const TRANSACTIONS_MAX = 50_000
  * proves only that `strict-serializable` is violated. For weaker levels, or if the search reaches a limit,
  * the function returns the argument `undecided`.
  *
- * Groups of keys that no transaction connects are checked separately (Herlihy and Wing 1990, theorem 1).
+ * Independent groups of keys are checked separately (Herlihy and Wing 1990, theorem 1).
  */
 export function decideByRealTime(
   h: TransactionHistory,
@@ -130,7 +130,7 @@ function elements(h: TransactionHistory, list: number): number[] {
 
 type State = readonly (number | readonly number[])[]
 
-/** Returns a model whose state has the value or list of each key. One step runs a whole transaction. */
+/** Models a database with the given keys. Each step runs a whole transaction. */
 function multiKeyModel(h: TransactionHistory, keys: readonly number[]): Model<State> {
   const place = new Map(keys.map((key, at) => [key, at]))
   const lists = h.listFirst.length > 1

@@ -76,7 +76,7 @@ class SetDependencies {
   readonly #transactionOf: Int32Array
   /** For each element: the micro-operation that added it, or -1. */
   readonly #additionOf: Int32Array
-  /** For each element that several transactions added: the operations that added it. */
+  /** The additions of each element, if more than one transaction added it. */
   readonly #repeated = new Map<number, readonly number[]>()
   /** For each key: the additions of committed transactions. */
   readonly #additions: number[][]
@@ -147,10 +147,7 @@ class SetDependencies {
     }
   }
 
-  /**
-   * Marks transaction `t` as committed. If `t` read an element from a transaction with an unknown outcome,
-   * marks that transaction as committed too.
-   */
+  /** Marks `t` as committed. A writer with an unknown outcome is marked too if `t` read from it. */
   #markCommitted(t: number): void {
     const h = this.#history
     this.committed[t] = 1
@@ -165,9 +162,7 @@ class SetDependencies {
     }
   }
 
-  /**
-   * Records an anomaly. Its message starts with the name of the last of `transactions`, followed by `text`.
-   */
+  /** Records an anomaly. `text` is prefixed with the name of the last transaction. */
   #report(type: string, transactions: readonly number[], text: string): void {
     if (!this.#rules.findings.includes(type)) return
     if (this.anomalies.filter((anomaly) => anomaly.type === type).length >= EXAMPLES_MAX) return

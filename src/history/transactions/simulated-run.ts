@@ -4,9 +4,9 @@
  * real-time order. A frequently written key has too many pairs of versions for the solver, but a replay often
  * succeeds in one pass.
  *
- * A transaction can run if the versions that it read are current, and if it replaces no version that another
- * transaction still has to read. If several transactions can run, the search tries them in order of estimated
- * commit time and backtracks at a dead end (Wing and Gong, 1993, with Lowe's memoization).
+ * A transaction can run when all its reads match the current versions. It must also wait for other readers
+ * before it overwrites a version. If several transactions can run, the search tries them in order of
+ * estimated commit time and backtracks at a dead end (Wing and Gong, 1993, with Lowe's memoization).
  *
  * The caller must verify the result. A failed replay proves nothing, because the level may ignore sessions
  * and real time. The cost is linear if few transactions were concurrent.
@@ -32,7 +32,7 @@ interface SimulatedRunInput {
   expired(): boolean
 }
 
-/** Limits how often the search examines events: on average per event, and in total. */
+/** Limits on the work of the search: the average visits per event, and the total visits. */
 const VISITS_PER_EVENT = 2_000
 const VISITS_MAX = 100_000_000
 /** The search remembers at most this many dead-end states. */
@@ -63,15 +63,14 @@ class Simulation {
   readonly #to: Int32Array
   readonly #before: Int32Array
   /**
-   * The versions that each transaction reads and writes, for the keys whose version order is partly unknown.
-   * A version is identified by its write. The initial version of a key is `ops + key`, where `ops` is the
-   * number of micro-operations.
+   * The versions that each transaction reads and writes. Covers only the keys in `versions.open`. A version's
+   * id is the index of its write. Initial versions are numbered after the last operation.
    */
   readonly #readsOf: readonly (readonly number[])[]
   readonly #writesOf: readonly (readonly number[])[]
   readonly #keyOf: Int32Array
   readonly #pendingReads: Int32Array
-  /** 1 for events that cannot block other events, so the search never needs to try an alternative. */
+  /** 1 if the event cannot block other events. The search runs it without trying alternatives. */
   readonly #safe: Uint8Array
   readonly #current: Int32Array
   readonly #overwritten: Uint8Array
@@ -220,10 +219,7 @@ class Simulation {
     return options.sort((a, b) => rank[a % this.#nodes]! - rank[b % this.#nodes]! || a - b)
   }
 
-  /**
-   * Returns whether the event is allowed to write the key now. If the event starts a snapshot transaction,
-   * returns whether it can reserve the key for a later write.
-   */
+  /** Returns true if the event can write the key now, or reserve it at the start of a snapshot. */
   #isFree(key: number, event: number): boolean {
     const t = event % this.#nodes
     const claim = this.#claimedBy[key]!

@@ -3,15 +3,13 @@ import { type Alternatives, chooseAcyclic } from './acyclic-solver.ts'
 /** Limits the number of solver runs and their total size. Each run costs at least one step per node. */
 const SEARCHES_MAX = 400
 const NODES_SEARCHED_MAX = 20_000_000
-/**
- * If the solver has no result after this many conflicts, the tested subset of pairs is treated as solvable.
- */
+/** Each solver run gives up after this many conflicts. Its input then counts as solvable. */
 const CONFLICTS_MAX = 5_000
 
 /**
- * Takes pairs of versions that cannot be ordered without a cycle, and shrinks this unsolvable set by delta
- * debugging (Zeller and Hildebrandt 2002). It removes pairs, large blocks first, as long as the rest stays
- * unsolvable. `candidates` lists the most likely causes first.
+ * Shrinks an unsolvable problem to get a short explanation (delta debugging, Zeller and Hildebrandt 2002).
+ * Removes pairs of versions as long as the remaining pairs are unsolvable. `candidates` must list the most
+ * likely causes first.
  *
  * The result is always unsolvable. It is also minimal, unless a limit or the timeout ended the shrinking.
  * Returns undefined if the solver cannot prove that the complete list of `candidates` is unsolvable.
@@ -38,7 +36,6 @@ export function smallestCore(
   return core
 }
 
-/** Returns a short prefix of `candidates` that is unsolvable. */
 function unsolvablePrefix(
   candidates: readonly number[],
   impossible: (pairs: readonly number[]) => boolean,

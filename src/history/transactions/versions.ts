@@ -9,7 +9,7 @@ import type { DirectViolation, Reads } from './reads.ts'
 export interface Versions {
   /** For each committed version: the version that directly follows it, or -1 if none is known. */
   readonly next: Int32Array
-  /** For each key: the version that replaced the initial state, or -1 if it is unknown or does not exist. */
+  /** The first written version of each key, or -1 if none is known. */
   readonly initial: Int32Array
   readonly open: readonly OpenKey[]
   readonly findings: readonly DirectViolation[]
@@ -17,9 +17,7 @@ export interface Versions {
 
 export interface OpenKey {
   readonly key: number
-  /**
-   * The first write of each chain (a sequence of consecutive versions). `tails` holds the last write of each.
-   */
+  /** The first and last write of each chain of consecutive versions. */
   readonly heads: readonly number[]
   readonly tails: readonly number[]
   /** True if chain 0 is known to follow the initial state directly, before all other chains. */
@@ -87,9 +85,9 @@ export function orderVersions(h: TransactionHistory, reads: Reads, infer: boolea
 }
 
 /**
- * Under snapshot isolation and stronger levels, a transaction that reads a version and writes the same key
- * must create the very next version. This function records that order. It reports a lost update if two
- * transactions read the same version and both write the key.
+ * Infers the version order from read-modify-write transactions. If a transaction reads version A and writes
+ * version B, then B directly follows A. This holds for snapshot isolation and stronger levels. Reports a lost
+ * update if two transactions read and replace the same version.
  */
 function inferFromReads(h: TransactionHistory, reads: Reads, chains: Chains): void {
   const { installed, transactionOf, source } = reads
@@ -154,10 +152,7 @@ function groupByKey(h: TransactionHistory, installed: Uint8Array): { start: Int3
   return { start, op }
 }
 
-/**
- * Sorts writes by version number. Returns undefined if a write has no number, or if two writes have the same
- * number. The second case is also reported as a violation.
- */
+/** Sorts writes by version number. Returns undefined if a number is missing or duplicated. */
 function byVersionNumber(
   h: TransactionHistory,
   reads: Reads,
