@@ -4,8 +4,8 @@ import { decodeRefusal, decodeResult, decodeStepState, UNDONE_MARK } from './res
 import { describeStepCall, forwardOf, type StepCall, type StepPhase } from './step.ts'
 
 /**
- * Returns the rows that a call tries to insert. An `undo` or `cancel` also tries to insert the row of its
- * `do` or `try`, marked as undone.
+ * Returns the rows that a call tries to insert. A compensation also tries to insert the row of the original
+ * step, marked as undone. That row blocks the step if it arrives late.
  */
 export function stepRowsToInsert(
   phase: StepPhase,
@@ -28,8 +28,8 @@ export type BarrierVerdict =
   | { readonly kind: 'again' }
 
 /**
- * Decides how to handle a call, based only on which rows it has inserted. Returns undefined if the decision
- * also depends on the existing rows.
+ * Tries to decide how to handle a call without reading the step's existing rows. Returns undefined if the
+ * inserted rows are not enough to decide.
  */
 export function verdictFromInserts(
   phase: StepPhase,

@@ -1,4 +1,4 @@
-/** The validation that local, HTTP and Thrift step calls share. */
+/** Validation for local, HTTP and Thrift step calls. */
 import * as v from 'valibot'
 import { isSchema } from '../core/arguments.ts'
 import {

@@ -3,10 +3,7 @@ import { HoldfastError } from '../core/errors.ts'
 import { type Sql, type Store, sql, type Transaction } from '../store/index.ts'
 import { describeStepCall, type StepCall, type StepPhase } from './step.ts'
 
-/**
- * A call updates the timestamp of the gate row (the row with the saga's highest epoch) if the timestamp is
- * older than this. Pruning then keeps the gate rows of active sagas.
- */
+/** How often to refresh the timestamp of a saga's epoch row, so that the row is not pruned while in use. */
 const REFRESH_MS = 3_600_000
 
 /** Returns the value of the `phase` column. It is unambiguous, because a phase never contains a slash. */
@@ -15,10 +12,10 @@ export function stepRowKey(step: string, phase: StepPhase): string {
 }
 
 /**
- * Locks the saga's gate row, which stores its highest epoch, and inserts the `rows` that do not exist yet.
- * Returns the inserted phases.
+ * Checks the call's epoch and inserts `rows`, skipping existing rows. Returns the inserted phases. The saga's
+ * highest epoch is stored in a separate row, called the gate.
  *
- * A single upsert does both. It inserts the gate, or updates it unless the stored epoch is newer. Either way,
+ * One upsert does all this. It inserts the gate, or updates it unless the stored epoch is newer. Either way,
  * the gate stays locked until COMMIT. If a stale attempt waits here for a newer attempt, PostgreSQL checks
  * the WHERE clause again after the wait, so the stale attempt is rejected. At stricter isolation levels it
  * fails with a serialization failure (40001) and is retried. The same WHERE clause skips existing step rows,
@@ -95,10 +92,7 @@ export async function deleteStepRows(
   )
 }
 
-/**
- * Returns the stored results of the given phases, and omits phases without a row. The caller must first lock
- * the saga with `passGate`.
- */
+/** Reads the stored results of the given phases. Call `passGate` first, to lock the saga. */
 export async function findPhaseRows(
   tx: Transaction,
   scope: string,

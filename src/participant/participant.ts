@@ -43,9 +43,9 @@ export interface ParticipantOptions {
   /** Distinguishes participants that share a database. The default name is "default". */
   readonly name?: string
   /**
-   * How long step rows are kept, by the store's clock. After a row is pruned, a duplicate runs again and an
-   * undo has no effect. The value must exceed the duration of the longest saga, including delays. Default 30
-   * days.
+   * How long the participant remembers a step (default 30 days, by the store's clock). After this time, a
+   * duplicate call runs again and a compensation has no effect. Choose a value above the duration of your
+   * longest saga, including delays.
    */
   readonly windowMs?: number
 }
@@ -65,14 +65,14 @@ export interface StepOutcome<Result> {
   /**
    * - `done`: the work ran.
    * - `repeated`: the call was handled earlier, and `result` is the stored result.
-   * - `nothing`: an undo or cancel found no applied step. The step can no longer be applied.
+   * - `nothing`: there was no step to compensate. If the step arrives later, it is rejected.
    */
   readonly kind: 'done' | 'repeated' | 'nothing'
   readonly result: Result | undefined
 }
 
 export interface StepContext extends StepCall {
-  /** In `undo`, `confirm` and `cancel`: the result of `do` or `try`, if there was a result. */
+  /** The result of the step's first phase. Available in the phases `undo`, `confirm` and `cancel`. */
   readonly forward: unknown
   readonly signal: AbortSignal
 }
@@ -107,8 +107,8 @@ export interface Participant {
   ): Promise<StepOutcome<Result>>
 
   /**
-   * Like `run`, but opens its own transaction and retries it after a retriable database error. If `do` or
-   * `try` throws STEP_REFUSED, the refusal is stored after the rollback, so a late duplicate is refused too.
+   * Like `run`, but opens its own transaction and retries it after a retriable database error. Also remembers
+   * a refusal (STEP_REFUSED) in the phases `do` and `try`, so that a late duplicate is refused too.
    */
   transaction<Result>(
     call: StepCall,
@@ -177,8 +177,8 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
       tx.beforeCommit(storeResults, { scope, id: call.saga, phase: stepRowKey(call.step, call.phase), text })
       return { kind: 'done', result: JSON.parse(text) as Result }
     } catch (error) {
-      // If the caller catches this error and commits, the step must not be recorded as done. The delete fails
-      // if the whole transaction has failed, which is harmless because nothing can commit then.
+      // Delete the step's rows, because the caller might catch the error and commit. If the transaction has
+      // already failed, the delete fails too. That is harmless, because the rows cannot commit.
       await deleteStepRows(tx, scope, call, inserted).catch(() => {})
       throw error
     }
@@ -220,8 +220,8 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
       return await store.transaction(
         (tx) =>
           runIn(tx, call, (context) => {
-            // Check the signal again, because it might have aborted during the barrier's statement. In that
-            // case, the caller might already have compensated the step.
+            // The signal might have aborted while the barrier's statement ran. Do not start the work in that
+            // case, because the caller might already have compensated the step.
             given.signal?.throwIfAborted()
             return work(tx, context)
           }),

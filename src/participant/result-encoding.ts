@@ -6,7 +6,7 @@ import { checkArguments, isName, isObject } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { encodeJson } from '../core/json.ts'
 
-/** Marks a `do` or `try` whose compensation arrived first. */
+/** Marks a step as undone if its compensation arrives before the step itself. */
 export const UNDONE_MARK = '!undone'
 const REFUSED_PREFIX = '!refused '
 

@@ -1,4 +1,4 @@
-/** An ordinary step has `do` and `undo`. A reservation has `try`, followed by `confirm` or `cancel`. */
+/** An ordinary step has the phases `do` and `undo`. A reservation has `try`, then `confirm` or `cancel`. */
 export type StepPhase = 'do' | 'undo' | 'try' | 'confirm' | 'cancel'
 
 export const STEP_PHASES: readonly StepPhase[] = ['do', 'undo', 'try', 'confirm', 'cancel']
@@ -17,7 +17,7 @@ export interface StepCall {
 export const SAGA_MAX = 400
 export const STEP_MAX = 150
 
-/** Returns the phase that starts the step: `do` for `do` and `undo`, and `try` for the other phases. */
+/** Returns the step's first phase: `do` for an ordinary step, or `try` for a reservation. */
 export function forwardOf(phase: StepPhase): 'do' | 'try' {
   return phase === 'do' || phase === 'undo' ? 'do' : 'try'
 }
@@ -26,7 +26,6 @@ export function isForward(phase: StepPhase): phase is 'do' | 'try' {
   return phase === 'do' || phase === 'try'
 }
 
-/** Describes a call for error messages. */
 export function describeStepCall({ saga, step, phase }: StepCall): string {
   return `${phase} of step "${step}" of saga "${saga}"`
 }

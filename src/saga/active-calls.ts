@@ -38,7 +38,7 @@ export class ActiveCalls {
     return this.#idle
   }
 
-  /** True if any call other than the caller's own is active or waiting. */
+  /** True if the saga has an active or waiting call besides the current call. */
   get hasOthers(): boolean {
     return this.#busy > 1 || this.#waits.size > 0
   }
@@ -78,7 +78,7 @@ export class ActiveCalls {
     })
   }
 
-  /** Resolves when no call is active except the caller's. */
+  /** Resolves when only the current call is active. */
   async quiet(): Promise<void> {
     while (this.#busy > 1) await new Promise<void>((resolve) => this.#onQuiet.push(resolve))
   }

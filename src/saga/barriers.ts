@@ -5,7 +5,7 @@ import type { Store } from '../store/store.ts'
 const NAME = 'saga'
 
 /**
- * Keeps one participant barrier per store. The barriers detect duplicates of transaction steps that cannot
+ * Keeps one barrier per store, to detect duplicate steps. A transaction step needs a barrier if it cannot
  * commit together with the saga's journal.
  */
 export class Barriers {

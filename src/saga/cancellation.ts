@@ -1,9 +1,8 @@
 /**
  * Decides whether a cancellation request or a timeout aborts a run. That depends on the saga's pivot:
- * - `ahead`: the pivot has not begun, or it has failed. Cancelling aborts all calls, and the saga
- *   compensates.
- * - `begun`: the pivot is running. The request is deferred and takes effect only if the pivot fails.
- *   Otherwise the saga could compensate its earlier steps while the pivot, which has no undo, succeeds.
+ * - `ahead`: the pivot has not begun or has failed. Cancelling aborts all calls and starts compensation.
+ * - `begun`: the pivot is running. The request takes effect only if the pivot fails. Compensating now would
+ *   be unsafe, because the pivot might still succeed and cannot be undone.
  * - `passed`: the pivot has succeeded, or the saga has begun to confirm. Requests are ignored.
  *
  * The compensation itself is in compensate.ts.
@@ -40,7 +39,7 @@ export class Cancellation {
     return this.#controller.signal
   }
 
-  /** The reason to compensate, from the journal or from a cancellation. Undefined if none exists. */
+  /** The reason why the saga must compensate. Undefined if the saga can continue. */
   get cause(): CompensationCause | undefined {
     const row = this.#calls.compensationDecision
     return row === undefined ? this.#cancelled : (JSON.parse(row.result ?? '{}') as CompensationCause)

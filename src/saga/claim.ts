@@ -18,10 +18,7 @@ export interface ClaimedSaga {
 
 export interface Claim {
   readonly claimed: readonly ClaimedSaga[]
-  /**
-   * True if the query found `limit` due sagas, so there might be more. This count includes sagas that were
-   * not loaded because of a concurrency or rate limit.
-   */
+  /** True if more sagas might be due. This can be true even if a concurrency limit left `claimed` empty. */
   readonly hasMore: boolean
 }
 
@@ -39,7 +36,7 @@ export interface PollResult {
   readonly nowMs: number
 }
 
-/** Reads whether these partitions have sagas to load, or events for sagas in memory. */
+/** Checks these partitions for work: sagas that are due, and unread events of loaded sagas. */
 export async function pollPartitions(store: Store, partitions: readonly string[]): Promise<PollResult> {
   const { dialect, table } = store
   const here = inPartitions(store, partitions)
@@ -57,10 +54,7 @@ export async function pollPartitions(store: Store, partitions: readonly string[]
 
 const EVENTS_MAX = 1_000
 
-/**
- * Matches sagas that a runner has in memory. Includes `ended_at_ms is null`, so that the planner can use the
- * partial index `saga_unfinished`.
- */
+/** Matches sagas in a runner's memory. The check of `ended_at_ms` enables the index `saga_unfinished`. */
 const IN_MEMORY = sql.raw('held_epoch is not null and ended_at_ms is null')
 
 /** Reads the events of sagas in memory. They stay unread until `markRead`. */
@@ -98,8 +92,8 @@ export async function markRead(
 }
 
 /**
- * Loads sagas that are due, the most urgent first. The leases are read FOR KEY SHARE, so that nothing is
- * loaded from a partition that has another holder.
+ * Loads due sagas, the most urgent first. Locks the leases FOR KEY SHARE, so that another runner cannot take
+ * over a partition during the load.
  */
 export function claim(
   store: Store,
@@ -212,7 +206,7 @@ async function markHeld(tx: OwnTransaction, ids: readonly string[], epoch: bigin
   )
 }
 
-/** Returns the ids of the sagas that the store records as being in a runner's memory. */
+/** Returns the ids of the sagas that are in a runner's memory, according to the store. */
 export async function readHeld(store: Store, partitions: readonly string[]): Promise<string[]> {
   const rows = await store.read<{ id: string }>(
     sql`select id from ${store.table('saga')} where ${inPartitions(store, partitions)} and ${IN_MEMORY}`,
@@ -221,9 +215,8 @@ export async function readHeld(store: Store, partitions: readonly string[]): Pro
 }
 
 /**
- * Releases sagas that are marked as held but are not in any runner's memory, so that they can be loaded
- * again. Marks the outcome of their unfinished calls as unknown. Without `ids`, releases all held sagas of
- * the partitions, as needed after a takeover.
+ * Makes sagas available for loading again after their runner has crashed or dropped them. Marks the outcome
+ * of their unfinished calls as unknown. After a takeover, omit `ids` to release all sagas of the partitions.
  */
 export async function release(
   store: Store,

@@ -1,5 +1,5 @@
 /**
- * Compensation: runs the `undo` of a saga's calls, in the reverse of the order in which the calls began.
+ * Compensation: runs the `undo` functions of a saga's calls, starting with the newest call.
  *
  * A saga compensates in three situations:
  * - Before its pivot, its code throws or the saga is cancelled. execute.ts calls `compensateSaga`.
@@ -39,22 +39,19 @@ import { decodeSagaValue } from './value.ts'
 export interface Reversal {
   readonly policy: ResolvedPolicy
   readonly timeoutMs: number
-  /** If true, the saga's code does not wait for the compensation of a call whose outcome is unknown. */
+  /** If true, a call with an unknown outcome is compensated in the background while the saga continues. */
   readonly undoLater: boolean
   /** True if no barrier protects the call. A late attempt can then take effect after the compensation. */
   readonly lacksBarrier: boolean
   readonly phase: 'undo' | 'cancel'
   /**
-   * Compensates the call. This field is undefined if the call has no compensation. The argument `result` is
-   * undefined if the call's outcome is unknown. Returns the call's updated row if the compensation has
-   * written that row in its own transaction.
+   * The call's compensation, if it has one. `result` is undefined if the call's outcome is unknown. If the
+   * compensation writes the journal row in its own transaction, it must return that row.
    */
   readonly undo:
     | ((context: AttemptContext, result: unknown, row: CallRow) => Promise<CallRow | undefined>)
     | undefined
-  /**
-   * Runs before `undo`, without a time limit. Returns the result to pass to `undo`, or false to skip `undo`.
-   */
+  /** Runs before `undo`, without a time limit. Returns the `result` for `undo`, or false to skip `undo`. */
   readonly prepare?: (row: CallRow) => Promise<false | { readonly result: unknown }>
   readonly confirm?: (context: AttemptContext, result: unknown) => unknown
 }
@@ -63,7 +60,7 @@ export interface Reversal {
 export const NEVER_ABORTED: AbortSignal = new AbortController().signal
 setMaxListeners(0, NEVER_ABORTED) // all compensations of the process listen to it
 
-/** Records the decision to compensate, then compensates all calls. Returns false if the run ended first. */
+/** Records the decision to compensate, then compensates all calls. Returns false if it could not finish. */
 export async function compensateSaga(run: SagaRun, cause: CompensationCause): Promise<boolean> {
   run.decideToCompensate(cause)
   abandonOpenCalls(run)
@@ -73,9 +70,7 @@ export async function compensateSaga(run: SagaRun, cause: CompensationCause): Pr
   )
 }
 
-/**
- * Compensates calls with an unknown outcome before a saga completes. Returns false if the run ended first.
- */
+/** Compensates all calls with an unknown outcome. Returns false if the saga left memory in the meantime. */
 export async function compensateUnknownCalls(run: SagaRun): Promise<boolean> {
   if (!run.cancellation.pivotPassed) abandonOpenCalls(run)
   return (
@@ -114,9 +109,8 @@ export function callsUnder(run: SagaRun, paths: readonly string[]): CallRow[] {
 }
 
 /**
- * Compensates the given calls whose outcome is unknown, one at a time and newest first. With
- * `includeSucceeded`, also compensates successful calls. Returns false if the saga became stuck or was
- * parked.
+ * Compensates calls one at a time, newest first. Skips successful calls unless `includeSucceeded` is set.
+ * Returns false if the saga became stuck or was parked.
  */
 export async function compensate(
   run: SagaRun,
@@ -189,8 +183,8 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
 }
 
 /**
- * Waits for an attempt that ignored its abort signal, then runs the undo again. The attempt may have taken
- * effect after the first undo.
+ * Repeats a compensation after a late attempt has ended. That attempt ignored its abort signal, so it might
+ * have taken effect after the first compensation.
  */
 async function compensateAgain(
   { env, id, identity, row: { name: sagaName } }: SagaRun,

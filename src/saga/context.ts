@@ -1,6 +1,4 @@
-/**
- * The types and guarantees of `s`, the first argument of a saga's code. The implementations are in calls/.
- */
+/** The types and guarantees of `s`, the first argument of a saga's code. calls/ implements them. */
 import type { StandardSchemaV1 } from '../core/standard-schema.ts'
 import type { Outbox } from '../outbox/index.ts'
 import type { ThriftClientTls } from '../participant/index.ts'
@@ -20,22 +18,19 @@ export interface UndoContext<Input, Result> extends AttemptContext {
 
 export interface StepOptions<Input, Result> {
   /**
-   * Compensates the step. Runs only if the step succeeded or its outcome is unknown, never if the step did
-   * not run. It can be called more than once, always with the same idempotency key.
+   * Compensates the step. Runs only if the step succeeded or its outcome is unknown. It can run more than
+   * once, always with the same idempotency key.
    */
   readonly undo?: (context: UndoContext<Input, Result>) => unknown
   /**
-   * Applies if the step fails with an unknown outcome. If true, the step throws immediately and is
-   * compensated in the background. By default, the step throws only after its compensation, because the
-   * saga's next step might use the same resource, such as a seat or an account.
+   * If a step fails with an unknown outcome, it is normally compensated before it throws. The next step can
+   * then safely use the same resource, such as a seat. Set this option to throw immediately and compensate in
+   * the background.
    */
   readonly undoLater?: boolean
   readonly retry?: RetryPolicy
   readonly undoRetry?: RetryPolicy
-  /**
-   * The time limit per attempt (default 60,000). After a timeout, the outcome is unknown and the step is
-   * retried.
-   */
+  /** The time limit per attempt (default 60,000). A timeout has an unknown outcome and causes a retry. */
   readonly timeoutMs?: number
 }
 
@@ -63,8 +58,8 @@ export interface Tcc<Tried> {
   /** Makes a reservation. */
   readonly try: (context: AttemptContext) => Tried | Promise<Tried>
   /**
-   * Makes the reservation final. Runs after the pivot, or when the saga's function returns if there is no
-   * pivot. The option `undoRetry` controls the retries.
+   * Makes the reservation final. Runs after the pivot. In a saga without a pivot, runs when the saga's
+   * function returns. The option `undoRetry` controls the retries.
    */
   readonly confirm: (context: UndoContext<undefined, Tried>) => unknown
   /** Releases the reservation. */
@@ -99,10 +94,7 @@ export interface ThriftCall<Result> extends Omit<HttpCall<Result>, 'headers' | '
 }
 
 export interface MessageCall<Reply> {
-  /**
-   * The outbox must use the same store as the saga's journal, so that the message commits together with the
-   * journal entry.
-   */
+  /** Must use the saga's store, so that the message and the journal entry commit together. */
   readonly outbox: Outbox
   readonly topic: string
   readonly key?: string
@@ -124,9 +116,7 @@ type BranchResults<B> = { [K in keyof B]: B[K] extends (s: never) => Promise<inf
 /** The methods that are available both before and after the pivot. */
 interface Common<Self> {
   readonly sagaId: string
-  /**
-   * Returns the time at which the latest call ended, in milliseconds since 1970. Replays see the same time.
-   */
+  /** Returns the end time of the latest call, in milliseconds since 1970. Replays see the same time. */
   now(): number
   /** Returns a random number in [0, 1). Replays see the same number. */
   random(): number
@@ -137,8 +127,9 @@ interface Common<Self> {
   /** Waits for `handle.signal(name, payload)`; each signal is received once, in order. */
   receive<Payload = unknown>(name: string, options?: ReceiveOptions<Payload>): Promise<Payload>
   /**
-   * Chooses between old and new code. Returns false if the saga passed this point with the old code, and true
-   * otherwise. Keep the old code in the `else` branch until `check-upgrade` shows that no saga needs it.
+   * Lets you change the code of running sagas: `if (s.patched('v2')) newCode(); else oldCode()`. Returns
+   * false only if the saga has already passed this point with the old code. Keep the old code until
+   * `check-upgrade` shows that no saga needs it.
    */
   patched(id: string): boolean
   /**
@@ -189,9 +180,9 @@ export interface SagaContext extends Common<SagaContext> {
     options?: TransactionStepOptions<Result>,
   ): Promise<Result>
   /**
-   * Runs a transaction over several stores with two-phase commit. It takes effect exactly once, because a row
-   * that marks the step as done commits together with the commit decision. The store of the decision log
-   * therefore needs the effects tables.
+   * Runs a transaction over several stores with two-phase commit. It takes effect exactly once, because the
+   * step is marked as done together with the commit decision. This requires the effects tables in the store
+   * of the decision log.
    *
    * After a crash, the next attempt resolves the transactions that were left prepared. You must still run
    * `twoPhase.recovery()`, because there may be no further attempt, or a participant may be down. An attempt
@@ -213,8 +204,8 @@ export interface SagaContext extends Common<SagaContext> {
   /** Sends a message through the outbox, and awaits its reply. */
   message<Reply = unknown>(name: string, call: MessageCall<Reply>): Promise<Reply>
   /**
-   * Runs a child saga and waits for its result. If the parent compensates, a running child is cancelled, and
-   * a completed child is compensated with `undo`.
+   * Runs a child saga and waits for its result. If the parent compensates, it cancels the child. If the child
+   * has already completed, the parent calls `undo` instead.
    */
   child<Input, Output>(
     name: string,
@@ -223,8 +214,8 @@ export interface SagaContext extends Common<SagaContext> {
     options?: Pick<StepOptions<Input, Output>, 'undo' | 'undoRetry' | 'undoLater'>,
   ): Promise<Output>
   /**
-   * Runs the step after which the saga no longer compensates. Returns a new context, which all later calls
-   * must use. If the pivot's outcome is still unknown after the last retry, the saga becomes stuck.
+   * Runs the pivot step. Once it succeeds, the saga no longer compensates. Use the returned context for all
+   * later calls. If the pivot's outcome is still unknown after the last retry, the saga becomes stuck.
    */
   pivot<Result>(
     name: string,
@@ -233,9 +224,7 @@ export interface SagaContext extends Common<SagaContext> {
   ): Promise<ForwardContext & { readonly result: Result }>
 }
 
-/**
- * The context after the pivot. If a step fails permanently, the saga becomes stuck instead of compensating.
- */
+/** The context after the pivot. If a step fails permanently here, the saga becomes stuck. */
 export interface ForwardContext extends Common<ForwardContext> {
   step<Result>(
     name: string,

@@ -31,9 +31,7 @@ export async function executeSaga(
   }
 }
 
-/**
- * Applies the crash limit, a pending cancellation and the deadline. Returns false if the code must not run.
- */
+/** Checks for repeated crashes, cancellation and timeout. Returns false if the saga's code must not run. */
 function prepare(run: SagaRun): boolean {
   const { crashes, cancel, deadlineAtMs } = run.row
   if (crashes >= CRASHES_MAX) {

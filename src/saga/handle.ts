@@ -46,7 +46,7 @@ const ResultOptions = v.object({ signal: v.optional(abortSignal) })
 const CancelOptions = v.object({ tx: transaction })
 const SignalOptions = v.object({ id: v.optional(storedName(400)), tx: transaction })
 
-/** The initial and maximum polling interval for the result of a saga that runs in another process. */
+/** The polling intervals for `result()`, used if the saga is not in the memory of this process. */
 const POLL_MS = { first: 10, longest: 250 }
 
 export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output> {
@@ -64,9 +64,7 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
     for (const runner of runnersOf(store)) runner.wake(id)
   }
 
-  /**
-   * Applies a change in the caller's transaction or in a new one. Wakes the local runners after the commit.
-   */
+  /** Runs a change in the `given` transaction or a new transaction. Wakes local runners after the commit. */
   function change(
     subject: string,
     given: AnyTransaction | undefined,

@@ -4,7 +4,6 @@ import type { TransactionBase } from '../store/transaction.ts'
 import { readReason } from './queries.ts'
 import { readStepMs, type StepMs } from './step-durations.ts'
 
-/** The sagas that have not ended. */
 export interface SagasInFlight {
   /** The number of sagas that are running, waiting or compensating. */
   readonly inFlight: number
@@ -13,11 +12,9 @@ export interface SagasInFlight {
   readonly oldestAgeMs: number
   /** The number of sagas in flight that cannot continue, because no runner holds their partition. */
   readonly unheld: number
-  /**
-   * The number of sagas that have been due for more than a minute although a runner holds their partition.
-   */
+  /** The number of sagas that are more than a minute late. Excludes the sagas counted in `unheld`. */
   readonly overdue: number
-  /** How long the oldest due saga has waited for a runner to load it. 0 if none waits. */
+  /** The longest current wait for a runner to load a due saga. 0 if no saga is due. */
   readonly oldestDueMs: number
   /** Step durations of recently ended sagas. Undefined if there are no such steps. */
   readonly stepMs: StepMs | undefined
@@ -56,10 +53,7 @@ export async function readInFlight(store: Store): Promise<SagasInFlight> {
 
 const ENDED_CHECKED = 10_000
 
-/**
- * Returns the ids of recently ended sagas that have a call without a recorded outcome. Such a call may have
- * taken effect.
- */
+/** Finds sagas that recently ended with an unfinished call. Such a call might have taken effect. */
 export async function readUnsettled(store: Store): Promise<string[]> {
   const rows = await store.read<{ id: string }>(
     sql`select s.id from (select id, incarnation from ${store.table('saga')} where ended_at_ms is not null
@@ -73,7 +67,7 @@ export async function readUnsettled(store: Store): Promise<string[]> {
 async function countInFlight(tx: Pick<TransactionBase, 'store' | 'query'>) {
   const { table, dialect } = tx.store
   const [row] = await tx.query<Record<'in_flight' | 'oldest' | 'oldest_due' | 'unheld' | 'overdue', unknown>>(
-    // A high priority moves `poll_at_ms` into the past, so the overdue check also needs `started_at_ms`.
+    // Check `started_at_ms` too. A new saga with a high priority has an old `poll_at_ms` but is not overdue.
     sql`select count(*) as in_flight, max(f.now_ms - f.started_at_ms) as oldest,
         max(case when f.poll_at_ms <= f.now_ms then f.now_ms - f.due_at_ms end) as oldest_due,
         sum(case when f.is_held then 0 else 1 end) as unheld,

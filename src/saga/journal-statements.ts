@@ -18,9 +18,9 @@ export interface Guard {
 }
 
 /**
- * An earlier write that must exist in the store before the saga's next write is accepted. It is either a
- * version of a call's row, or `held`, the write that marked the saga as being in a runner's memory. If the
- * earlier write is missing, the store has lost commits, for example in a failover.
+ * Describes an earlier write of a saga. The next write is rejected if the store has lost this earlier write,
+ * for example in a failover. The value is a version of a call's row, or `held` for the write that assigned
+ * the saga to its runner.
  */
 export type Premise = Pick<CallRow, 'position' | 'stage' | 'attempts'> | 'held'
 
@@ -37,17 +37,11 @@ export interface SagaWrites {
 }
 
 export interface BatchResult {
-  /**
-   * True if the partition still has the owner and epoch of `guard`. If false, the batch skipped all writes
-   * that were made under this lease.
-   */
+  /** True if the lease was still valid. The batch skips all writes under a lost lease. */
   holds(guard: Guard): boolean
   /** The sagas that this batch has started, identified by their `incarnation` numbers. */
   readonly started: ReadonlySet<number>
-  /**
-   * The `incarnation` numbers of sagas whose earlier writes the store has lost. The batch wrote nothing for
-   * these sagas.
-   */
+  /** The sagas (by `incarnation`) that were skipped because the store has lost their earlier writes. */
   readonly ahead: ReadonlySet<number>
 }
 
@@ -133,9 +127,7 @@ const START_NAMES = sql.raw(
   'id, incarnation, name, partition_name, state, held_epoch, begun, priority, started_at_ms, due_at_ms, deadline_at_ms, parent_id, parent_incarnation, flow_key, input_hash, input, continues',
 )
 
-/**
- * Selects the rows of new sagas. The start time comes from the store's clock unless the runner has set it.
- */
+/** Selects the rows of new sagas. The start time defaults to the current time on the store's clock. */
 function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
   const startedAtMs = sql`coalesce(g.started_at_ms, ${nowMs})`
   return sql`select g.id, g.incarnation, g.name, g.partition_name, 'running', g.held_epoch,
@@ -211,8 +203,8 @@ function batchStatement(store: Store, batch: readonly SagaWrites[]): Sql {
 }
 
 /**
- * Selects the sagas whose earlier writes (`premises`) are missing from the store. Checking one earlier write
- * costs one primary key lookup. Returns undefined if there is nothing to check.
+ * Builds a query that finds sagas with lost writes. Each entry of `premises` costs one primary key lookup.
+ * Returns undefined if there is nothing to check.
  */
 function selectAhead(
   { dialect, table }: Store,
@@ -239,7 +231,7 @@ const HELD = sql.raw(' join held on held.name = g.guard and held.epoch = g.guard
 const HELD_AND_NOT_AHEAD = sql`${HELD} and g.incarnation <> all (array(select incarnation from ahead))`
 const NOTHING = sql.raw('')
 
-/** Selects the leases that the batch uses and that the runner still owns. */
+/** Selects the leases of the batch, omitting those that the runner has lost. */
 function selectHeld(store: Store, batch: readonly { readonly guard: Guard }[]): Sql {
   const leases = batch.map(({ guard }) => ({ name: guard.partition, owner: guard.owner }))
   return sql`select name, epoch from ${ownedLeases(store, leases)}`
@@ -258,10 +250,7 @@ function upsertCalls(store: Store, batch: readonly SagaWrites[], joinAndWhere: S
     select ${columnsOf(CALL)} from ${rows}${joinAndWhere} ${FORWARD}`
 }
 
-/**
- * Updates a call's row only if the new row has a later stage, or more attempts in the same stage. A late or
- * repeated write therefore changes nothing.
- */
+/** Ignores late or repeated writes: an update must advance the call's stage or its attempt count. */
 const FORWARD =
   sql.raw(`on conflict (incarnation, position) do update set stage = excluded.stage, outcome = excluded.outcome,
   result = excluded.result, error = excluded.error, attempts = excluded.attempts, failures = excluded.failures, due_at_ms = excluded.due_at_ms,
@@ -269,8 +258,8 @@ const FORWARD =
   where (current.stage, current.attempts) < (excluded.stage, excluded.attempts)`)
 
 /**
- * Updates a saga's row only while the row is marked as held by a runner. If a change removes that mark,
- * repeating the change has no effect.
+ * Updates a saga's row only while a runner holds the saga. For example, once a batch has parked a saga, a
+ * duplicate of that batch cannot change the row.
  */
 function upsertChanges(store: Store, changes: readonly SagaWrites[], join: Sql): Sql {
   const rows = guarded(store, CHANGE, changes, (written) => [changeValues(written)])
@@ -298,8 +287,8 @@ const columnsOf = (list: readonly InsertColumn[]): Sql =>
   sql.raw(list.map(({ name }) => `g."${name}"`).join(', '))
 
 /**
- * Passes a single row as plain values instead of arrays. PostgreSQL assumes ten rows per array, so it would
- * reject its cached plan as too expensive and plan every single-row commit again.
+ * Builds a table expression from `rows`. A single row uses plain parameters instead of arrays, so that
+ * PostgreSQL reuses its cached plan. With arrays, it would assume ten rows and plan each commit again.
  */
 function rowsOf(
   dialect: Dialect,
@@ -321,8 +310,8 @@ function rowsOf(
 }
 
 /**
- * A row that the batch statement returns. If `epoch` is set, the row describes a lease. Otherwise it
- * describes a saga, and `name` selects a field of `BatchResult`: `started` or `ahead`.
+ * A result row of the batch statement. A row with an `epoch` describes a lease. Any other row describes a
+ * saga, and its `name` is `started` or `ahead` (see `BatchResult`).
  */
 interface HeldRow {
   readonly incarnation?: unknown
@@ -340,14 +329,12 @@ function toResult(rows: readonly HeldRow[]): BatchResult {
   return { holds: ({ partition, epoch }) => held.has(`${partition}@${epoch}`), started, ahead }
 }
 
-/** Writes the batch in a new transaction. */
 export async function commitBatch(store: Store, batch: readonly SagaWrites[]): Promise<BatchResult> {
   if (store.dialect.writableCte)
     return toResult(await store.autocommit<HeldRow>(batchStatement(store, batch), { urgent: true }))
   return store.transaction((tx) => writeBatch(tx, batch), { urgent: true })
 }
 
-/** Writes the batch in an open transaction. */
 export async function writeBatch(tx: Transaction, batch: readonly SagaWrites[]): Promise<BatchResult> {
   const { store } = tx
   if (store.dialect.writableCte) return toResult(await tx.query<HeldRow>(batchStatement(store, batch)))
@@ -444,7 +431,7 @@ interface StoredCall {
 
 const numberOrNull = (value: unknown): number | null => (value === null ? null : Number(value))
 
-/** Returns a map from each saga's `incarnation` to its calls, in the order in which the calls began. */
+/** Returns the calls of each saga, oldest first. The map's key is the saga's `incarnation`. */
 export async function readCalls(
   tx: Pick<TransactionBase, 'store' | 'query'>,
   incarnations: readonly number[],

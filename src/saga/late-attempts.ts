@@ -1,7 +1,6 @@
 /**
- * Tracks attempts that are still running when their saga leaves memory, for example after a lost lease. If
- * the saga resumes in the same process, it waits for such an attempt instead of starting a second attempt
- * concurrently.
+ * An attempt can keep running after its saga has left memory, for example after a lost lease. This file
+ * tracks such attempts. If the saga resumes in the same process, it waits for the attempt before retrying.
  */
 
 const KEEP_MS = 600_000
@@ -18,7 +17,6 @@ export function keepAttempt(incarnation: number, position: string, attempt: Prom
   }, KEEP_MS).unref()
 }
 
-/** Removes and returns the attempt that was kept for this call, if any. */
 export function takeAttempt(incarnation: number, position: string): Promise<unknown> | undefined {
   const key = keyOf(incarnation, position)
   const attempt = attempts.get(key)

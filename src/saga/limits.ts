@@ -94,8 +94,8 @@ async function countHeld(tx: Transaction, name: string, key?: string): Promise<n
 }
 
 /**
- * Counts the saga against the current rate window, unless it has run before. If the window is full, returns
- * the time at which the next window starts.
+ * Applies the rate limit to a saga's first run. Returns undefined if the saga can run now. If the limit is
+ * reached, returns the start time of the next window.
  */
 async function takeFromRate(
   tx: OwnTransaction,

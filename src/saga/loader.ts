@@ -30,16 +30,16 @@ interface LoaderOptions {
   start(claimed: ClaimedSaga, guard: Guard): SagaRun | undefined
 }
 
-/** How often to search for sagas that this runner should have in memory but does not. */
+/** How often to search for dropped sagas. These are assigned to this runner but missing from its memory. */
 const SWEEP_MS = 5_000
 
 /**
- * If a saga was in memory during this many consecutive runner crashes, it might be their cause. A runner runs
- * only one such saga at a time.
+ * After this many runner crashes in a row, a saga is suspected of causing them. A runner runs only one
+ * suspected saga at a time.
  */
 const SUSPECT_CRASHES = 2
 
-/** Loads sagas that are due in the partitions of a runner, and delivers events to those in memory. */
+/** Loads a runner's sagas when they are due, and delivers events to the loaded sagas. */
 export class SagaLoader {
   readonly #parts: LoaderOptions
   /** The store's clock minus the monotonic clock of this process. Undefined before the first poll. */
@@ -62,10 +62,7 @@ export class SagaLoader {
     return Math.floor(this.#offsetMs === undefined ? clock.now() : clock.monotonic() + this.#offsetMs)
   }
 
-  /**
-   * Makes the next poll release the sagas that the store marks as held by this runner but that are not in
-   * memory. Call it after a failure that might have left such a saga.
-   */
+  /** Makes the next poll run `#sweep`. Call it if a saga might have left memory without being released. */
   sweepSoon(): void {
     this.#sweepAtMs = 0
   }
@@ -108,9 +105,8 @@ export class SagaLoader {
   }
 
   /**
-   * Releases sagas that are marked as held by this runner but are not in its memory. Otherwise these sagas
-   * would not be loaded again. Reads the rows before checking memory, so that a saga that has just started is
-   * not released.
+   * Releases sagas that this runner has dropped from memory, so that they can be loaded again. Reads the
+   * store before checking memory. In the opposite order, a newly started saga could be released by mistake.
    */
   async #sweep(held: readonly HeldLease[]): Promise<void> {
     const { store, runs } = this.#parts

@@ -10,7 +10,7 @@ export interface SagaEnd {
 
 /** Direct access to a runner in this process, so that sagas started here do not wait for a poll. */
 export interface LocalRunner {
-  /** Returns the lease of a partition that the runner holds for this saga name, if any. */
+  /** Returns one of the runner's leases for this saga definition, or undefined if it has none. */
   holds(name: string): Guard | undefined
   /** Like `holds`, but returns undefined if the runner has no capacity for another saga. */
   room(name: string): Guard | undefined
@@ -21,7 +21,7 @@ export interface LocalRunner {
    * - `unknown`: the lease expired before the store replied.
    */
   startSaga(saga: NewSaga, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'>
-  /** Offers the runner a new saga, after the transaction that inserted the saga has committed. */
+  /** Offers a new saga to the runner. Call it after the saga's row has committed. */
   offer(saga: NewSaga, guard: Guard | undefined): void
   /** Polls without a delay, because something has changed for this saga. */
   wake(id: string): void

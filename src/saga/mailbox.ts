@@ -4,10 +4,7 @@ import type { Signal } from './signals.ts'
 /** Holds the signals of one saga and hands out each signal once, oldest first. */
 export class Mailbox {
   readonly #signals = new Map<string, Signal>()
-  /**
-   * Maps a signal's key to the positions of the calls that received it. A call is removed if a competing
-   * branch of `s.race` wins.
-   */
+  /** Records which calls have received each signal. Maps the signal's key to the positions of the calls. */
   readonly #receivers = new Map<string, Set<string>>()
 
   constructor(signals: readonly Signal[], calls: readonly CallRow[]) {
@@ -35,8 +32,8 @@ export class Mailbox {
   }
 
   /**
-   * Puts back the signals that the losing branches of `s.race` have received, so that other calls can receive
-   * them. Returns true if there were any such signals.
+   * Makes signals available again if their receiver was in a losing branch of `s.race`. Returns true if there
+   * were any such signals.
    */
   requeue(lost: readonly CallRow[]): boolean {
     const received = lost.filter(({ kind, inputHash }) => kind === 'receive' && inputHash !== null)

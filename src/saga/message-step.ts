@@ -23,7 +23,6 @@ export const MESSAGE_HEADERS = {
   epoch: 'holdfast-epoch',
 } as const
 
-/** Builds the message for one phase of a message step. */
 export function stepMessage(
   run: SagaRun,
   { step, row }: PositionedCall,
@@ -45,7 +44,7 @@ export function stepMessage(
   }
 }
 
-/** Returns the key of a saga's commands, unless a step sets its own, and the keys of the replies. */
+/** Returns the default message keys of a saga's commands and replies. */
 export function sagaMessageKeys(sagaId: string, callers: readonly string[]): string[] {
   return [...new Set([sagaId, ...callers])].map(shortened)
 }

@@ -1,6 +1,4 @@
-/**
- * Operator commands for stuck sagas: retry, skip a step, force compensation, fork. Each is one transaction.
- */
+/** Operator commands for stuck sagas. Each command is one transaction. */
 import * as v from 'valibot'
 import { HoldfastError } from '../core/errors.ts'
 import { resolveOptions, storedName, text } from '../core/option-schemas.ts'
@@ -133,9 +131,8 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
     ])
     if (inserted.size === 0)
       throw new HoldfastError('SAGA_STATE', { reason: `a saga "${newId}" already exists` })
-    // A saga that did not compensate as a whole can still have compensated calls: failed calls whose error
-    // the code caught, and calls in losing branches of `s.race`. Keep their rows, so that the replay takes
-    // the same path.
+    // If only single calls were compensated, such as the losers of `s.race`, keep their rows. The replay
+    // needs these rows to take the same path through the code.
     const kept = calls.filter(
       ({ beginOrder, stage, kind }) =>
         beginOrder < first.beginOrder &&

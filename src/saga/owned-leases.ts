@@ -2,7 +2,7 @@ import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import { scopeOfPartition } from './rows.ts'
 
-/** Returns `<lease table> where …`, matching the given leases if the runner still owns them. */
+/** Returns the SQL after FROM that selects the given leases. Leases with a new owner do not match. */
 export function ownedLeases(
   { dialect, table }: Store,
   leases: readonly { readonly name: string; readonly owner: string }[],

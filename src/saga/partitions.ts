@@ -42,8 +42,8 @@ export class Partitions {
   readonly #leases = new Map<string, HeldLease>()
   readonly #draining = new Set<string>()
   /**
-   * The unfinished start-up work. Contains the lease scope of each saga definition that is still waiting for
-   * partitions, and the name of each partition that is being taken over.
+   * Tracks unfinished start-up work for `isReady`. A saga definition is listed (by lease scope) until it has
+   * its partitions. A partition is listed (by name) during its takeover.
    */
   readonly #pending = new Set<string>()
 
@@ -132,8 +132,8 @@ export class Partitions {
   }
 
   /**
-   * Raises a partition's epoch above the epoch that a participant has seen. This is needed after the store
-   * has lost its latest commits. Does nothing if another runner holds the partition.
+   * Raises a partition's epoch, so that participants accept its calls again. This is needed if the store has
+   * lost commits and returned to an older epoch. Does nothing if another runner holds the partition.
    */
   async raiseEpoch({ partition, epoch }: Guard, above: bigint): Promise<void> {
     const lease = this.#leases.get(partition)

@@ -245,8 +245,8 @@ export function whyColumns(store: Store): Sql {
 }
 
 /**
- * Returns a subquery for the latest error of a call that is being retried, or for null if there is no such
- * call. The outer query must give the saga table the alias `s`.
+ * Returns a subquery for the error that caused the saga's current retry. Its value is null if no call is
+ * being retried. The outer query must give the saga table the alias `s`.
  */
 export function failureOf(store: Store): Sql {
   return sql`(select c.error from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.attempts > 0

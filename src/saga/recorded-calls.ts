@@ -42,10 +42,7 @@ export class RecordedCalls {
     return this.#rows.get(position)
   }
 
-  /**
-   * Returns the first recorded call in the branch `path` that the replay has not reached. Ignores calls that
-   * are already compensated or confirmed.
-   */
+  /** Returns the first call under `path` that was not replayed. Ignores compensated and confirmed calls. */
   firstUnreplayed(path: string): CallRow | undefined {
     for (const position of this.#unreplayed) {
       const row = this.#rows.get(position) as CallRow

@@ -119,7 +119,7 @@ export async function startRecurring(life: Life, store: Store, recurring: Recurr
   }
 }
 
-/** Reads the latest scheduled time that was handled. For a new schedule, stores the current time instead. */
+/** Returns the schedule's last handled time. A new schedule begins at the current time. */
 async function readLastTick(store: Store, name: string): Promise<{ lastMs: number; nowMs: number }> {
   const { dialect } = store
   const schedule = store.table('saga_schedule')
@@ -148,8 +148,8 @@ async function writeLastTick(store: Store, name: string, tick: Date): Promise<vo
 }
 
 /**
- * Corrects a `last_tick_ms` that is in the future because the clock was ahead. Otherwise no saga would start
- * until that time. Does nothing if another process has already corrected the value.
+ * Moves `last_tick_ms` back after the clock was corrected. A value in the future would pause the schedule
+ * until that time. Does nothing if another process has already changed the value.
  */
 async function rewindLastTick(
   store: Store,

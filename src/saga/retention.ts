@@ -18,10 +18,7 @@ interface SagaRetentionOptions {
   readonly keepMs: number
 }
 
-/**
- * Periodically deletes the runner's sagas that ended more than `keepMs` ago, in batches. Also prunes old
- * barrier rows in the stores that their transaction steps use.
- */
+/** Periodically deletes sagas that ended more than `keepMs` ago. Also prunes old barrier rows. */
 export function deleteOldSagas(life: Life, store: Store, options: SagaRetentionOptions): Promise<void> {
   const { sagas, barriers, keepMs } = options
   const names = sagas.map(({ name }) => name)
@@ -32,9 +29,8 @@ export function deleteOldSagas(life: Life, store: Store, options: SagaRetentionO
 }
 
 /**
- * Deletes barrier rows that were already older than `olderThanMs` when the oldest unfinished saga started.
- * Unfinished sagas still need their rows: if the row of a step is missing, the barrier skips the compensation
- * of that step.
+ * Deletes old barrier rows. Adds the age of the oldest unfinished saga to `olderThanMs`, because unfinished
+ * sagas still need their rows. Without its row, a step would not be compensated.
  */
 export async function pruneBarriers(
   store: Store,

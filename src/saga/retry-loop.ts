@@ -87,8 +87,7 @@ export async function attemptWithRetries<T>(
       attempts: attempt,
       failures,
       dueAtMs: Math.ceil(env.nowMs() + waitMs(attempt, error, policy, env.store.clock)),
-      // Every replay must throw the call's original error, so an error of the compensation must not replace
-      // it.
+      // Keep the call's original error if its compensation fails. Every replay must throw the same error.
       error: !isForward && row.outcome === 'failed' ? row.error : JSON.stringify(describeThrown(error)),
       outcome: isForward ? (unknown ? 'failed' : null) : row.outcome,
     })
@@ -96,13 +95,13 @@ export async function attemptWithRetries<T>(
 }
 
 /**
- * Ends the run and returns true if a participant has seen a newer epoch. Either another runner now holds the
- * partition, or the store has lost its latest commits, including the newest epochs. In the second case, the
- * partition's epoch is raised and the saga is loaded again.
+ * Ends the run and returns true if a participant has seen a newer epoch. Usually another runner has taken
+ * over the partition. But the store might also have lost commits and returned to an older epoch. To recover
+ * from that loss, this function raises the partition's epoch.
  */
 async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
   if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.current === undefined) return false
-  // The error may concern an unrelated lease that the step itself uses.
+  // Ignore errors about other leases. The step's own code might use a lease too.
   if (error.details.presented !== run.env.guard.epoch) return false
   await run.retryStatement('raise the epoch of a partition', () =>
     run.env.raiseEpoch(error.details.current as bigint),
@@ -111,10 +110,7 @@ async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
   return true
 }
 
-/**
- * True if the retry is not due yet. If the remaining delay is far above `capMs`, it was set while the clock
- * was ahead, and the retry counts as due.
- */
+/** True if the retry must still wait. Ignores a delay far above `capMs`, which indicates a clock jump. */
 function isPending(leftMs: number, { capMs }: { readonly capMs: number }): boolean {
   return leftMs > 0 && leftMs <= capMs + CLOCK_TOLERANCE_MS
 }

@@ -93,10 +93,7 @@ export function isUnavailable(error: unknown): boolean {
   return retryHintsOf(error).isUnavailable === true || code === 'STORE_UNAVAILABLE'
 }
 
-/**
- * Returns the fields of an error that control retries. STEP_UNANSWERED has them in `details`. An
- * application's error has them as its own properties.
- */
+/** Finds the retry hints: in `details` for STEP_UNANSWERED, and on the error itself for other errors. */
 function retryHintsOf(error: unknown): { retryAfterMs?: unknown; isUnavailable?: unknown } {
   return (isHoldfastError(error, 'STEP_UNANSWERED') ? error.details : error) ?? {}
 }

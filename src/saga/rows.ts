@@ -7,10 +7,7 @@ export const SAGA_ID_LENGTH_MAX = 380
 /** The number of partitions per saga definition. Each partition is held by one runner at a time. */
 export const SAGA_PARTITIONS = 16
 
-/**
- * Returns the lease scope of a saga definition. Only runners with that definition compete for the leases in
- * this scope.
- */
+/** Each saga definition has its own lease scope, so that only its runners compete for its partitions. */
 export function scopeOf(name: string): string {
   return `saga/${name}`
 }
@@ -65,9 +62,8 @@ export const STAGE = {
 export type Stage = (typeof STAGE)[keyof typeof STAGE]
 
 /**
- * The journal row of one call that a saga's code makes. The row is durable before the call can have an
- * effect. The exception is a transaction on the store that holds the journal: it commits the row together
- * with its effect.
+ * The journal row of one call, such as `s.step(…)`. The row is durable before the call can have an effect.
+ * For a transaction step on the journal's store, the row and the effect commit together.
  */
 export interface CallRow {
   /** The branch and the number of the call, such as `2` or `book/flight/0`. */
@@ -89,13 +85,11 @@ export interface CallRow {
   readonly outcome: 'done' | 'refused' | 'failed' | null
   /** The result as JSON. `race` stores the winning branch, and `all` stores the branch that failed first. */
   readonly result: string | null
-  /** If the call has failed, the error that caused the failure. Otherwise the latest error in this stage. */
+  /** The error of the latest failed attempt. A failed call keeps its original error during compensation. */
   readonly error: string | null
   /** The number of failed attempts in the current stage. */
   readonly attempts: number
-  /**
-   * Like `attempts`, but excludes attempts that found the participant unavailable. Limited by `attemptsMax`.
-   */
+  /** The failed attempts that count towards `attemptsMax`. An unavailable participant does not count. */
   readonly failures: number
   /** The time of the next attempt, or the end of a wait. */
   readonly dueAtMs: number | null
@@ -103,7 +97,7 @@ export interface CallRow {
   readonly settledAtMs: number | null
   /** When the call was compensated or confirmed. */
   readonly finishedAtMs: number | null
-  /** If a fork copied this row, the identity of the saga that originally made the call. */
+  /** Set if this row was copied by a fork. Identifies the saga that originally made the call. */
   readonly caller: string | null
 }
 
@@ -116,7 +110,7 @@ export interface SagaRow {
   readonly partition: string
   readonly state: SagaState
   readonly cancel: boolean
-  /** The number of consecutive times that a runner crashed or lost its lease with this saga in memory. */
+  /** How many times in a row the saga was interrupted by a runner crash or a lost lease. */
   readonly crashes: number
   readonly priority: number
   readonly startedAtMs: number
@@ -124,9 +118,7 @@ export interface SagaRow {
   readonly parentId: string | null
   readonly flowKey: string | null
   readonly input: string | null
-  /**
-   * If this saga is a fork, the identity of the original saga. `s.id()` and `s.random()` use it as a seed.
-   */
+  /** For a forked saga, identifies the original saga. Used as the seed of `s.id()` and `s.random()`. */
   readonly continues: string | null
 }
 
@@ -150,7 +142,6 @@ export interface NewSaga {
   readonly continues: string | null
 }
 
-/** A change of the saga's own row. */
 export interface SagaChange {
   readonly state: SagaState
   /** False if the saga leaves the memory of its runner. */
@@ -167,14 +158,14 @@ export function newIncarnation(): number {
 }
 
 /**
- * Derives a child saga's `incarnation` from its parent instead of choosing a random number. If the store
- * loses the child and the parent starts it again, the child then has the same idempotency keys.
+ * Derives a child saga's `incarnation` number from its parent. The number is not random, so that the child
+ * keeps its idempotency keys if it is started again after data loss.
  */
 export function incarnationOfChild(parentIncarnation: number, id: string): number {
   return createHash('sha256').update(sagaIdentity(id, parentIncarnation)).digest().readUIntBE(0, 6)
 }
 
-/** Returns the name under which participants know the saga. It is unique even if the id is reused. */
+/** Returns the string that identifies a saga to participants. It is unique even if the id is reused. */
 export function sagaIdentity(id: string, incarnation: number): string {
   return `${id}~${incarnation.toString(36)}`
 }

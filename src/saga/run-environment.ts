@@ -26,7 +26,7 @@ export interface RunEnvironment {
   raiseEpoch(above: bigint): Promise<void>
   /** Called when the saga has left memory. The saga has not necessarily ended: it can resume later. */
   onOver(run: SagaRun, ended: SagaEnd | undefined): void
-  /** Called when the saga leaves memory but the store might still mark it as held by this runner. */
+  /** Called if the saga leaves memory without a successful write. Its row might still need to be released. */
   onDropped(): void
   /** Called when all calls of the run start waiting, and again when a call becomes active. */
   onIdle(run: SagaRun, idle: boolean): void

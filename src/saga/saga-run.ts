@@ -44,7 +44,6 @@ import type { RunEnvironment } from './run-environment.ts'
 import type { Signal } from './signals.ts'
 import type { AttemptPhase } from './single-attempt.ts'
 
-/** The reason why a saga compensates. */
 export interface CompensationCause {
   readonly kind: 'failed' | 'cancelled'
   readonly error: ErrorRecord
@@ -60,10 +59,10 @@ export interface StuckReason extends ErrorRecord {
 export class SagaRun {
   readonly row: SagaRow
   readonly env: RunEnvironment
-  /** The name under which participants know the saga. */
+  /** Identifies the saga to participants. */
   readonly identity: string
   readonly mailbox: Mailbox
-  /** How to compensate or confirm each call that the code has made, by position. */
+  /** Maps the position of each call to its compensation and confirmation. */
   readonly reversals = new Map<string, Reversal>()
   /** The compensations that this run has started, by position. */
   readonly compensations = new Map<string, Promise<boolean>>()
@@ -122,8 +121,8 @@ export class SagaRun {
   // --- journal writes and replay ---------------------------------------------------------------------------
 
   /**
-   * Checks, at the end of a branch, that its code has replayed all recorded calls. If not, the saga becomes
-   * stuck and the result is false.
+   * Checks that a finished branch has replayed all its recorded calls. If the code skipped a call, marks the
+   * saga as stuck and returns false.
    */
   checkReplayed(path: string): boolean {
     const skipped = this.calls.firstUnreplayed(path)
@@ -154,7 +153,7 @@ export class SagaRun {
     return row
   }
 
-  /** Updates the in-memory state with a row that a step's own transaction has already committed. */
+  /** Like `put`, but does not write the row, because the step's own transaction has already committed it. */
   adopt(row: CallRow): CallRow {
     this.calls.set(row)
     this.writer.wrote(row, [])
@@ -264,10 +263,7 @@ export class SagaRun {
     return this.#activity.quiet()
   }
 
-  /**
-   * Keeps the attempt's promise. If the lease is lost before the result is durable and this process loads the
-   * saga again, the result can still be used.
-   */
+  /** Remembers a running attempt, so that this process can reuse its result if it must reload the saga. */
   trackAttempt(position: string, attempt: Promise<unknown>): void {
     this.#attempts.set(position, attempt)
     attempt.catch(() => {
@@ -275,9 +271,7 @@ export class SagaRun {
     })
   }
 
-  /**
-   * Tracks an attempt that ignores its abort signal, so that the undo is repeated if the attempt ends late.
-   */
+  /** Tracks an attempt that ignores its abort signal. If it ends late, the step is compensated again. */
   abandon(position: string, running: Promise<unknown>): void {
     this.env.log.warn('an attempt of a step ignores its abort signal and is still running', {
       saga: this.id,
@@ -308,7 +302,7 @@ export class SagaRun {
     this.env.onIdle(this, idle)
   }
 
-  /** Stops before the next call begins, and parks the saga there. */
+  /** Asks the saga to stop. The saga is parked before its next call begins. */
   yield(): void {
     this.#yielding = true
     if (this.idle && !this.#over) void this.park(this.env.nowMs())
@@ -429,9 +423,7 @@ export class SagaRun {
     }
   }
 
-  /**
-   * Ends the run without writing, for example after a lost lease. The partition's holder reloads the saga.
-   */
+  /** Ends the run without writing, for example after a lost lease. The saga is loaded again later. */
   lose(reason: unknown): void {
     if (this.#over) return
     this.#stop()
@@ -495,9 +487,7 @@ export class SagaRun {
     if (writes.start === undefined) writes.change = this.#change({ reason: cause.error.message })
   }
 
-  /**
-   * Records the decision to confirm the try-confirm-cancel calls. After that, the saga cannot be cancelled.
-   */
+  /** Records the decision to confirm all reservations. After that, the saga cannot be cancelled. */
   decideToConfirm(): void {
     if (this.cancellation.pivotPassed) return
     this.cancellation.endPivot(true)

@@ -27,9 +27,7 @@ export interface SagaOptions<Input> {
   readonly schema?: StandardSchemaV1<unknown, Input>
   /** The maximum number of sagas of this definition that run concurrently, across all processes. */
   readonly concurrency?: number
-  /**
-   * Groups sagas for `concurrencyPerKey` and `rate`. By default, all sagas of a definition form one group.
-   */
+  /** Groups sagas for `concurrencyPerKey` and `rate`, for example by customer. Default: a single group. */
   readonly key?: (input: Input) => string
   readonly concurrencyPerKey?: number
   /** At most `limit` sagas per key begin in each window of `perMs`. */

@@ -15,18 +15,16 @@ export interface Signal {
 }
 
 /**
- * Stores the signal, then increments the saga's event count. A runner reads the count before the signals, so
- * it either sees this signal or later finds a higher count. Returns false if the saga does not exist or has
- * ended.
+ * Stores a signal and notifies the saga. Returns false if the saga does not exist or has ended.
+ *
+ * A runner cannot miss the signal, because it reads the saga's event count before it reads the signals. If
+ * the signal arrives after both reads, the runner finds a higher count later.
  */
 export async function insertSignal(
   tx: Transaction,
   signal: {
     readonly sagaId: string
-    /**
-     * If set, the saga must also have this `incarnation` number. A later saga that reuses the id then does
-     * not receive the signal.
-     */
+    /** Set this to keep the signal from reaching a later saga with the same id. */
     readonly incarnation?: number
     readonly name: string
     readonly id?: string
@@ -59,7 +57,7 @@ export async function notifySaga(tx: Transaction, sagaId: string, condition = sq
   return changed === 1
 }
 
-/** Requests cancellation. A queued saga that has not begun leaves the queue, so that it ends immediately. */
+/** Requests cancellation. If the saga is queued and has never run, dequeues it so that it can end now. */
 export async function requestCancel(tx: Transaction, sagaId: string): Promise<boolean> {
   const changed = await tx.execute(
     sql`update ${tx.store.table('saga')} set cancel = 1, events = events + 1, queued = case when begun = 0 then 0 else queued end
@@ -96,8 +94,8 @@ export async function readSignals(
 }
 
 /**
- * Returns a predicate that is true for signals that the saga has received. Replies are matched by step name,
- * because a message call does not record the key of its reply.
+ * Returns a function that checks whether the saga has received a signal. Replies are matched by step name,
+ * because `s.message` does not record the key of its reply.
  */
 export async function readReceived(
   tx: Pick<Transaction, 'store' | 'query'>,

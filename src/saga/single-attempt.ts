@@ -24,7 +24,7 @@ export interface AttemptContext {
 
 export type AttemptPhase = 'do' | 'undo' | 'try' | 'confirm' | 'cancel'
 
-/** Returns the part of the idempotency key that names the step and its phase. */
+/** Returns the last part of the idempotency key, such as `charge` or `charge:undo`. */
 export function phaseKeyName(step: string, phase: AttemptPhase): string {
   return phase === 'do' || phase === 'try' ? step : `${step}:${phase}`
 }

@@ -107,9 +107,9 @@ export function prepareStart<Input>(
 }
 
 /**
- * Starts a saga in the caller's transaction. If a local runner has capacity, the row is inserted as held by
- * that runner, and the saga begins right after the commit. If the after-commit hook never runs, the runner's
- * periodic cleanup finds the row and releases it.
+ * Starts a saga in the caller's transaction. If a local runner has capacity, the saga is assigned to that
+ * runner and begins right after the commit. If the after-commit hook never runs, the runner's periodic
+ * cleanup finds the saga.
  */
 export function* startSteps(tx: Transaction, row: NewSaga): Steps<void> {
   const guard = tx.joined ? undefined : roomFor(tx.store, row)
@@ -141,9 +141,8 @@ export function startSync(tx: SyncTransaction, row: NewSaga): void {
 }
 
 /**
- * Starts a saga outside a caller's transaction. If a local runner holds a partition of this saga definition,
- * the start becomes part of the journal's next commit, so that thousands of starts need few commits.
- * Otherwise uses a new transaction.
+ * Starts a saga and commits the start. If possible, adds the start to a local runner's next journal commit,
+ * so that many starts share one commit. Falls back to a separate transaction.
  */
 export async function startOnStore(store: Store, row: NewSaga): Promise<void> {
   for (const runner of runnersOf(store)) {
@@ -171,12 +170,12 @@ function ownTurn(store: Store): Promise<void> {
   return turn
 }
 
-/** How long `start` searches for a saga whose start got no reply. */
+/** How long `start` tries to find out the outcome after a commit got no reply. */
 const SEARCH_MS = 10_000
 
 /**
- * Determines whether a start that got no reply has committed. A missing row proves nothing until the
- * partition's epoch has changed, because the commit could still arrive.
+ * Finds out whether a saga was started after its commit got no reply. If the row is missing, keeps polling,
+ * because the commit can still arrive until the partition's epoch changes.
  * @throws COMMIT_UNKNOWN
  */
 async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<boolean> {
@@ -227,9 +226,7 @@ function assertSameSaga(row: NewSaga, found: Existing | undefined): void {
     throw new HoldfastError('SAGA_ID_TAKEN', { sagaId: row.id, reason: 'it was started with another input' })
 }
 
-/**
- * Reads the saga's incarnation and its partition's epoch. The epoch is 0 if the partition has a new owner.
- */
+/** Reads the saga's `incarnation` and its partition's epoch. The epoch is 0 if the owner has changed. */
 async function readStart(
   store: Store,
   id: string,

@@ -7,10 +7,7 @@ export interface StepMs {
   readonly p95: number
 }
 
-/**
- * Measures step durations, including retries. Samples up to 1,000 steps of the 300 sagas that ended most
- * recently.
- */
+/** Measures step durations, including retries. Samples up to 1,000 steps of the last 300 ended sagas. */
 export async function readStepMs(tx: Pick<TransactionBase, 'store' | 'query'>): Promise<StepMs | undefined> {
   const { table } = tx.store
   const rows = await tx.query<{ ms: unknown }>(

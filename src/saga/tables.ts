@@ -2,15 +2,14 @@ import { auditTables } from '../store/audit-tables.ts'
 import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migration-runner.ts'
 
-/** The column type of an auto-incrementing primary key. */
 const AUTO_INCREMENT = {
   postgres: 'bigint generated always as identity primary key',
   sqlite: 'integer primary key autoincrement',
 }
 
 /**
- * For each priority level, this amount is subtracted from `poll_at_ms`. A single index on that column then
- * sorts sagas by priority first and by time second.
+ * Each priority level moves `poll_at_ms` this far into the past. One index on that column can therefore sort
+ * sagas by priority first and by time second.
  */
 const PRIORITY_MS = '1000000000000'
 

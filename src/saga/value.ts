@@ -6,7 +6,6 @@ import { encodeJson } from '../core/json.ts'
 import { valueThat } from '../core/option-schemas.ts'
 import type { StandardSchemaV1 } from '../core/standard-schema.ts'
 
-/** Validates a `schema` option. */
 export const standardSchema = valueThat<StandardSchemaV1<unknown, unknown>>(
   'a Standard Schema',
   (value) => isSchema('schema', value) === true,
@@ -43,10 +42,7 @@ export function hashValue(text: string | null): string | null {
   return crypto.createHash('sha1').update(ordered).digest('base64url').slice(0, 16)
 }
 
-/**
- * Throws if the value contains a Date. The search stops at depth 200, so that it also ends for a circular
- * value, which `encodeJson` rejects later.
- */
+/** Throws if the value contains a Date. Stops at depth 200, because the value might be circular. */
 function refuseDates(subject: string, value: object, path: string, depth: number): void {
   if (value instanceof Date) {
     throw new HoldfastError('PAYLOAD_INVALID', {

@@ -39,10 +39,7 @@ import { formatGid, newTransactionId } from './gid.ts'
 import type { ResolvedTwoPhase } from './options.ts'
 import type { LogIdentity } from './setup.ts'
 
-/**
- * The decision log accepts a commit decision until this long after the transaction's timeout. The clock of
- * the log's store measures the time.
- */
+/** The deadline for a commit decision is the transaction's timeout plus this time, by the log's clock. */
 const DECISION_GRACE_MS = 60_000
 
 /** The limits for looking up a decision after its insert has failed or its reply was lost. */
@@ -180,10 +177,7 @@ export async function runTwoPhase<Result>(
     if (hookError !== undefined) throw hookError
   }
 
-  /**
-   * Writes the commit decision if the store of the decision log is not a participant. This is a single
-   * statement, so it needs no BEGIN or COMMIT.
-   */
+  /** Writes the commit decision in a single statement. Used if the log's store is not a participant. */
   async function decideSeparately(): Promise<void> {
     if (preparedNames.length === 0) return
     await failpoint('two-phase.deciding')
@@ -211,8 +205,10 @@ export async function runTwoPhase<Result>(
   }
 
   /**
-   * Returns normally if the commit decision was stored despite the error. Otherwise rolls back and throws.
-   * If the decision stays unknown, leaves the branches prepared for recovery and throws.
+   * Handles an error from writing the commit decision:
+   * - If the decision was stored anyway, returns normally.
+   * - If it was not stored, rolls back and throws.
+   * - If the outcome stays unknown, leaves the branches to recovery and throws.
    */
   async function handleFailedDecision(
     error: unknown,
@@ -222,7 +218,7 @@ export async function runTwoPhase<Result>(
       await rollBackBranches(branches)
       throw await translateDecisionError(error)
     }
-    // Without prepared branches, no decision was written, so the log cannot reveal the outcome.
+    // The log cannot show the outcome, because a decision is written only if a branch has prepared.
     if (preparedNames.length === 0) throw error
     let decision: Decision
     try {
@@ -237,8 +233,8 @@ export async function runTwoPhase<Result>(
   }
 
   /**
-   * Finds out the decision by trying to insert an abort decision. A plain read could miss a commit decision
-   * whose insert is still in flight.
+   * Finds out whether the transaction committed, by trying to insert an abort decision. The insert waits for
+   * a commit decision in flight, which a plain read would miss.
    */
   async function resolveDecision(): Promise<Decision> {
     const { clock } = logStore
@@ -252,10 +248,7 @@ export async function runTwoPhase<Result>(
     }
   }
 
-  /**
-   * Commits all prepared branches. If a branch cannot commit now, it stays prepared and the decision is kept
-   * for recovery.
-   */
+  /** Commits all prepared branches. If a branch fails, keeps the decision so that recovery can retry. */
   async function commitBranches(branches: readonly PreparedWork<void>[]): Promise<void> {
     const ends = await Promise.allSettled(
       branches.map(async (branch) => {
@@ -281,9 +274,7 @@ export async function runTwoPhase<Result>(
     if (hook?.status === 'rejected') throw hook.reason
   }
 
-  /**
-   * Rolls back all prepared branches. If a branch cannot roll back now, recovery aborts it after `inDoubtMs`.
-   */
+  /** Rolls back all prepared branches. If a rollback fails, recovery repeats it after `inDoubtMs`. */
   async function rollBackBranches(branches: readonly PreparedWork<void>[]): Promise<void> {
     await branchFailpoint(branches, 'two-phase.giving-up')
     const ends = await Promise.allSettled(branches.map((branch) => branch.rollback()))
@@ -311,10 +302,7 @@ async function branchFailpoint(branches: readonly PreparedWork<void>[], name: st
   }
 }
 
-/**
- * Returns whether the error's outcome is unknown. This includes an abort after COMMIT was sent, because the
- * store then throws COMMIT_UNKNOWN.
- */
+/** True if the outcome is unknown, for example if the signal aborted after COMMIT was sent. */
 function isUnknown(error: unknown): boolean {
   return isHoldfastError(error) && error.outcome === 'unknown'
 }
@@ -323,10 +311,7 @@ function codeOf(error: unknown): string | undefined {
   return isHoldfastError(error) ? error.code : undefined
 }
 
-/**
- * Returns whether the commit decision missed its deadline. If this happens before the transaction's timeout
- * has passed, a clock must have jumped.
- */
+/** True if the commit decision missed its deadline, for example because a clock has jumped. */
 export function isLateDecision(error: unknown): boolean {
   return isHoldfastError(error, 'TWO_PHASE_ABORTED') && error.details.reason === 'late'
 }

@@ -12,7 +12,7 @@ export interface DecisionRow {
   readonly participants: readonly string[]
   readonly decidedBy: string
   readonly decidedAtMs: number
-  /** When recovery found that all participants had applied the decision. Undefined until then. */
+  /** The time at which recovery saw the decision applied on all participants. Undefined until then. */
   readonly finishedAtMs: number | undefined
   readonly ageMs: number
 }
@@ -24,7 +24,6 @@ interface NewDecision {
   readonly decidedBy: string
 }
 
-/** Returns the id of the named log, or undefined if the log does not exist. */
 export async function findLogId(store: Store, name: string): Promise<string | undefined> {
   const [row] = await store.query<{ id: string }>(
     sql`select id from ${store.table('two_phase_log')} where name = ${name}`,
@@ -130,7 +129,6 @@ export async function decideAbort(
   )
 }
 
-/** The limits for one request to the decision log. */
 interface LogRequestLimits {
   readonly timeoutMs?: number | undefined
   readonly signal?: AbortSignal | undefined
@@ -219,7 +217,6 @@ function hasId({ dialect }: Store, ids: readonly string[]): Sql {
   return dialect.isOneOf(sql.ident('id'), 'text', ids)
 }
 
-/** Returns only the limits that are set, as options for `store.transaction`. */
 function definedLimits({ timeoutMs, signal }: LogRequestLimits): {
   timeoutMs?: number
   signal?: AbortSignal

@@ -47,7 +47,9 @@ export interface RunOptions {
   readonly timeoutMs?: number
   /** The maximum number of retries after retriable database errors, such as deadlocks. Default 10. */
   readonly retries?: number
-  /** A key (1 to 1,000 characters) that all attempts of one operation share, so `takeOver` can find them. */
+  /**
+   * Identifies the operation across its attempts, so that `takeOver` can find them. 1 to 1,000 characters.
+   */
   readonly attemptOf?: string
   readonly signal?: AbortSignal
 }

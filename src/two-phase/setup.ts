@@ -7,7 +7,7 @@ const CHECK_TIMEOUT_MS = 5_000
 
 export interface LogIdentity {
   readonly id: string
-  /** The clock of the decision log's store minus the local clock, measured when the log was opened. */
+  /** How far the store's clock was ahead of the local clock when the decision log was opened. */
   readonly clockDifferenceMs: number
 }
 

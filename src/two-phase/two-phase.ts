@@ -95,7 +95,7 @@ export interface TwoPhase extends AsyncDisposable {
     readonly unreachable: readonly string[]
   }>
 
-  /** Deletes the finished decisions that this coordinator has queued for deletion. */
+  /** Deletes this coordinator's finished decisions now, instead of waiting for the next batch. */
   close(): Promise<void>
 }
 
@@ -103,8 +103,8 @@ export interface TwoPhase extends AsyncDisposable {
 const PRUNE_EVERY_MS = 600_000
 
 /**
- * Creates a two-phase commit coordinator that stores its decisions in `log`. If `log` takes part in a
- * transaction, it commits together with the decision and does not prepare. So `log` can be an SQLite store.
+ * Creates a two-phase commit coordinator that stores its decisions in the store `log`. That store can be
+ * SQLite, because it never has to prepare. Its own changes commit together with the decision.
  * @throws CONFIG_INVALID
  */
 export function createTwoPhase<const Participants extends Readonly<Record<string, Store>>>(

@@ -285,7 +285,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
   },
 ]
 
-/** Retries 5xx responses as a real caller would, because concurrent duplicates may receive STEP_BUSY. */
+/** Repeats each call that got a 5xx response. Concurrent duplicates are allowed to fail with STEP_BUSY. */
 async function retryBusy(
   answers: readonly ConformanceResponse[],
   again: () => Promise<ConformanceResponse>,

@@ -12,11 +12,10 @@ export interface Account {
   readonly applied: number
 }
 
-/** The input of the step under test. */
 interface AccountInput {
   readonly account: string
   readonly amount: number
-  /** Makes the step fail after its writes: with the refusal `asked_to`, or with an unexpected error. */
+  /** Makes the step fail after its writes. `refuse` causes a refusal, and `fail` an unexpected error. */
   readonly outcome?: 'refuse' | 'fail'
 }
 

@@ -113,7 +113,7 @@ function unanswered(subject: string, url: string | URL, cause: unknown): Error {
   const reason = ((cause as Error).cause ?? cause) as Error & { code?: unknown; syscall?: unknown }
   const isUnavailable = NOT_CONNECTED.has(reason.code)
   const text = reason.message || String(reason.code ?? reason.name)
-  // The same codes can occur after the request was sent. The failed system call is then a read or a write.
+  // These error codes can also occur after the request was sent, while reading or writing the socket.
   const isUnsent = isUnavailable && reason.syscall !== 'read' && reason.syscall !== 'write'
   return new HoldfastError(
     'STEP_UNANSWERED',
@@ -139,10 +139,7 @@ async function readText(response: Response, limitBytes: number): Promise<string>
   return Buffer.concat(chunks).toString('utf8')
 }
 
-/**
- * Converts an error response to an error. The error code in the body is trusted only if it matches the HTTP
- * status.
- */
+/** Converts a response to an error. Ignores the body's error code if it does not match the HTTP status. */
 function errorOf(
   subject: string,
   url: string | URL,
@@ -168,8 +165,7 @@ function errorOf(
     return new HoldfastError('STALE_EPOCH', { subject: subject, presented: call.epoch, current })
   }
   const isRejection = status >= 400 && status < 500 && status !== 408 && status !== 429
-  // A 4xx response without STEP_INVALID may come from a proxy, for example during a deployment. A retry can
-  // then succeed.
+  // Other 4xx responses can be retried, because they might come from a proxy during a deployment.
   if (isRejection && error?.code === 'STEP_INVALID')
     return invalidCall(`${subject}: ${error.message ?? `the participant answered ${status}`}`, { status })
   return new HoldfastError('STEP_UNANSWERED', {

@@ -14,7 +14,6 @@ export const STEP_HEADERS = {
   repeated: 'holdfast-repeated',
 } as const
 
-/** The body of an error response. */
 export interface StepErrorBody {
   readonly error: {
     readonly code: string

@@ -62,8 +62,7 @@ export async function callThriftStep<Result = unknown>(
   const { resultJson, repeated } = reply.success
   const kind = repeated ? 'repeated' : 'done'
   try {
-    // Parse the result of `undo`, `confirm` and `cancel` without further checks. These phases must not fail
-    // because of a result that the saga does not use.
+    // The saga ignores the result of a compensation or confirmation, so do not validate that result.
     if (!isForward(resolved.phase)) return { kind, result: JSON.parse(resultJson) ?? undefined }
     const result = parseExactJson('result', resultJson)
     if (options.schema === undefined) return { kind, result: (result ?? undefined) as Result | undefined }
@@ -99,8 +98,8 @@ async function send(
     if (!isSent) throwIfAborted(signal)
     const { code, message } = (cause ?? {}) as { code?: string; message?: string }
     const reason = `no answer from ${target.label}: ${message || code || 'aborted'}`
-    // The participant counts as unavailable only if it was unreachable or connecting timed out (a timeout has
-    // no code). Waiting would not fix other errors, such as a wrong certificate.
+    // Report the participant as unavailable only if waiting can help. Waiting cannot fix a wrong certificate,
+    // for example. A missing error code means a timeout.
     const isUnavailable = !isSent && (code === undefined || UNREACHABLE_CODES.has(code))
     throw new HoldfastError(
       'STEP_UNANSWERED',

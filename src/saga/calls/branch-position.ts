@@ -36,8 +36,8 @@ interface BranchPositionOptions {
 }
 
 /**
- * Tracks how far one branch of a saga's code has advanced. Assigns a position to each call, and checks during
- * a replay that the call matches the row recorded at that position.
+ * Numbers the calls in one branch of a saga's code. During a replay, also checks that each call matches its
+ * row in the journal.
  */
 export class BranchPosition {
   readonly run: SagaRun
@@ -69,7 +69,7 @@ export class BranchPosition {
     return next
   }
 
-  /** Advances `s.now()` to the time at which this call settled. */
+  /** Advances `s.now()` to the end of this call. */
   advanceTime({ settledAtMs }: CallRow): void {
     this.lastMs = Math.max(this.lastMs, settledAtMs ?? 0)
   }
@@ -124,7 +124,7 @@ export class BranchPosition {
       })
   }
 
-  /** @throws CONFIG_INVALID if a call that affects the whole saga is made inside `s.all` or `s.race` */
+  /** Throws CONFIG_INVALID inside `s.all` or `s.race`. Used for calls that affect the whole saga. */
   assertRoot(kind: string, name: string): void {
     if (this.path !== '')
       throw new HoldfastError('CONFIG_INVALID', {
@@ -151,10 +151,7 @@ export class BranchPosition {
     return false
   }
 
-  /**
-   * Returns true if the call is new or has the same input as the recorded call. Otherwise marks the saga as
-   * stuck and returns false.
-   */
+  /** Checks that a replayed call has its original input. If not, marks the saga stuck and returns false. */
   isSameInput(call: PositionedCall, hash: string | null): boolean {
     const { row } = call
     if (row === undefined || row.inputHash === hash) return true
@@ -198,9 +195,7 @@ export class BranchPosition {
     }
   }
 
-  /**
-   * Builds the error of a failed call from its row, so that the first run and replays throw the same error.
-   */
+  /** Builds a failed call's error from its journal row, so that every replay throws the same error. */
   failure(row: CallRow): HoldfastError<'SAGA_STEP_FAILED'> {
     this.advanceTime(row)
     const error = JSON.parse(row.error ?? '{}') as ErrorRecord
@@ -230,10 +225,7 @@ export class BranchPosition {
     return true
   }
 
-  /**
-   * True if the journal has a call at or after the current position. In that case, the saga has already
-   * passed this point with an older version of its code.
-   */
+  /** True if an earlier run has already passed this point in the code, according to the journal. */
   #isReplayed(): boolean {
     for (const { position } of this.run.calls) {
       if (!position.startsWith(this.path)) continue

@@ -47,9 +47,9 @@ export function callRace(branch: BranchPosition, name: string, branches: Branche
 }
 
 /**
- * Runs the branches and records the `decider`: the branch that finished first in `s.race`, or failed first in
- * `s.all`. This record is durable before any compensation starts. A replay aborts the other branches before
- * it runs their code, so the same branch decides again.
+ * Runs the branches and records which branch decided the outcome. In `s.race`, that is the first branch to
+ * finish. In `s.all`, it is the first branch to fail. The record is durable before any compensation starts. A
+ * replay aborts all other branches in advance, so it has the same outcome.
  */
 async function runBranches(
   branch: BranchPosition,
@@ -58,7 +58,7 @@ async function runBranches(
   kind: 'all' | 'race',
 ): Promise<{ outcomes: Map<string, BranchOutcome>; decider: string | undefined }> {
   const { run } = branch
-  // Detect renamed branches: their calls would not find their rows and would run again.
+  // Detect renamed branches. A replay would not find their calls in the journal, and would run them again.
   const inputHash = hashValue(JSON.stringify(Object.keys(branches).sort()))
   if (!branch.isSameInput(call, inputHash)) return never()
   if (call.row === undefined) await mayBegin(branch)
@@ -110,7 +110,7 @@ async function runBranches(
   return { outcomes, decider }
 }
 
-/** The reason with which a branch is aborted after another branch has won or failed. */
+/** The abort reason for the remaining branches after one branch has won or failed. */
 class BranchClosedError extends Error {
   override readonly name = 'BranchClosedError'
   constructor(step: string, decider: string, kind: 'all' | 'race') {

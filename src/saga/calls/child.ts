@@ -62,7 +62,7 @@ export function callChild(
   })
 }
 
-/** Returns the saga that started the child. After a fork, this may be the original saga. */
+/** Returns the child's parent. If the child was started before a fork, the parent is the original saga. */
 function parentOf(
   run: SagaRun,
   row: CallRow | undefined,
@@ -126,8 +126,8 @@ async function readChild(
 }
 
 /**
- * Prepares the compensation of a child: cancels the child if it is still running, and waits for it to end.
- * Returns the child's result if it completed, so that the parent can run `undo`. Otherwise returns false.
+ * Cancels a child saga and waits for it to end. If the child has completed anyway, returns its result for the
+ * parent's `undo` function. Returns false if there is nothing to undo.
  * @throws if the child is stuck, because an operator must resolve the child first
  */
 async function cancelChild(

@@ -11,9 +11,8 @@ import { mayBegin, STEP_TIMEOUT_MS, settledAs, UNDO_POLICY } from './perform.ts'
 import { nextSignal, received } from './wait.ts'
 
 /**
- * Publishes a message in the same commit as the call's row, and waits for the reply, which arrives as a
- * signal. The message is validated first, because an invalid message would fail a journal commit that other
- * sagas share.
+ * Publishes a message and waits for the reply, which arrives as a signal. The message commits together with
+ * the journal writes of many sagas. It is validated first, so that it cannot make that shared commit fail.
  */
 export function callMessage(
   branch: BranchPosition,

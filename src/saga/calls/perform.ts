@@ -1,6 +1,5 @@
 /**
- * Runs one step. This code is shared by `step`, `transaction`, `twoPhase`, `http`, `thrift`, `tcc` and
- * `pivot`.
+ * Runs one step of the kind `step`, `transaction`, `twoPhase`, `http`, `thrift`, `tcc` or `pivot`.
  *
  * 1. If the journal already has the outcome, skip to 4. This is a replay.
  * 2. Write the call's row in stage `begun` and wait for the commit. If the effect came first, a crash could
@@ -8,8 +7,7 @@
  * 3. Run attempts, then record the outcome in stage `settled`.
  * 4. Return the result or throw the error. If the outcome is unknown, compensate the call before throwing.
  *
- * A transaction on the store that holds the journal skips point 2, because its row commits together with its
- * effect.
+ * A transaction step on the journal's store skips point 2, because its row and its effect commit together.
  */
 import * as v from 'valibot'
 import { failpoint } from '../../core/failpoint.ts'
@@ -39,7 +37,7 @@ interface StepSpec extends Omit<Reversal, 'phase'> {
   readonly close?: (refused: CallRow) => Promise<CallRow>
 }
 
-/** The return value of an attempt that has already written the call's row in its own transaction. */
+/** An attempt returns this object if its own transaction has already written the call's journal row. */
 export class RecordedByAttempt {
   readonly row: CallRow
   constructor(row: CallRow) {
@@ -69,7 +67,7 @@ const Options = v.object({
   timeoutMs: durationMs(),
 })
 
-/** Validates the options that all kinds of step share, and converts them to fields of `StepSpec`. */
+/** Validates the common step options and converts them to fields of `StepSpec`. */
 export function commonSpec(
   name: string,
   { retry, undoRetry, undoLater = false, timeoutMs = STEP_TIMEOUT_MS }: CommonOptions,
@@ -137,8 +135,7 @@ async function attemptUntilSettled(branch: BranchPosition, row: CallRow, spec: S
   const { run } = branch
   const { position } = row
   await run.mayBegin()
-  // A pivot normally cannot be aborted. But the branch can already be aborted here, if an operator forced the
-  // saga to compensate after the pivot had begun.
+  // A running pivot cannot be aborted, unless an operator has forced the saga to compensate.
   const isPivot = row.kind === 'pivot' && !branch.signal.aborted
   if (isPivot) run.cancellation.beginPivot()
   const phase: AttemptPhase = row.kind === 'tcc' ? 'try' : 'do'
@@ -172,8 +169,8 @@ async function attemptUntilSettled(branch: BranchPosition, row: CallRow, spec: S
 }
 
 /**
- * Waits up to `abandonMs` for an earlier attempt of this call in this process. Such an attempt can exist if
- * the runner lost its lease and then loaded the saga again. Returns undefined unless that attempt succeeds.
+ * Tries to reuse the result of an earlier attempt in this process, for example from before a lost lease.
+ * Waits up to `abandonMs`. Returns undefined if no earlier attempt succeeds within that time.
  */
 async function awaitLateAttempt(
   { run }: BranchPosition,

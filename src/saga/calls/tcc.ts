@@ -2,7 +2,7 @@ import type { Tcc } from '../context.ts'
 import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, perform, wrapUndo } from './perform.ts'
 
-/** Runs the `try` phase, and registers `confirm` and `cancel` for compensate.ts to run later. */
+/** Runs the `try` phase. The `confirm` or `cancel` phase runs later, in compensate.ts. */
 export function callTcc(branch: BranchPosition, name: string, phases: Tcc<unknown>): Promise<unknown> {
   return branch.begin('tcc', name, async (call) => {
     branch.assertRoot('tcc', name)

@@ -90,9 +90,8 @@ async function throughBarrier(
 class TransactionConflict extends Error {}
 
 /**
- * Runs `work` and writes the call's row in one transaction. All attempts write the same row, so a second
- * attempt blocks until the first has ended. If the first committed, the second rolls back and returns the
- * recorded row.
+ * Runs `work` and writes the call's journal row in one transaction. Only one attempt can commit, because all
+ * attempts write the same row. A duplicate attempt rolls back and returns the stored row.
  */
 async function withRow(
   run: SagaRun,
@@ -107,8 +106,8 @@ async function withRow(
     const earlier = await readCall(run, position)
     if (earlier !== undefined && earlier.stage >= stage) return new RecordedByAttempt(earlier)
   }
-  // `writeCall` checks that these earlier writes exist. Take the list before the transaction begins, because
-  // the transaction's snapshot might not include writes that commit later.
+  // `writeCall` checks that the store still has these earlier writes. Get the list before the transaction
+  // begins, because later writes might not be visible in the transaction.
   const { premises } = run.writer
   try {
     await store.transaction(

@@ -9,10 +9,9 @@ import { commonSpec, perform } from './perform.ts'
 type TwoPhaseFunction = (txs: readonly OwnTransaction[], context: AttemptContext) => Promise<unknown>
 
 /**
- * Runs one transaction over several stores. Each attempt is a separate global transaction, but all attempts
- * of a step insert the same barrier row, which commits together with the commit decision. So at most one
- * attempt can commit. A later attempt finds the recorded result and skips the work. An attempt that was
- * paused finds the row when it tries to commit, and rolls back.
+ * Runs one transaction over several stores. At most one attempt of the step can commit, because every attempt
+ * inserts the same barrier row together with its commit decision. If the row already exists, a new attempt
+ * returns the stored result, and a delayed attempt rolls back.
  *
  * Each retry first resolves the prepared transactions of earlier attempts, because they still hold row locks.
  */
@@ -52,15 +51,14 @@ export function callTwoPhase(
 }
 
 /**
- * Returns the key by which `twoPhase.takeOver` finds the attempts of a step. All phases share the key, so
- * that a compensation also ends the prepared transactions of the step itself.
+ * Returns the key that identifies a step's attempts to `twoPhase.takeOver`. The key omits the phase, so that
+ * a compensation also finds the prepared transactions of the original step.
  */
 const attemptOf = ({ caller, step }: AttemptContext): string => `${caller}/${step}`
 
 /**
- * Commits or rolls back the transactions that earlier attempts left prepared. The epoch is checked first, so
- * that a runner that has lost its lease cannot abort an attempt of the new lease holder. If a store is
- * unreachable, two-phase recovery handles it later.
+ * Commits or rolls back the prepared transactions of earlier attempts. Checks the epoch first, so that a
+ * stale runner cannot abort an attempt of the new runner. Unreachable stores are left to two-phase recovery.
  */
 async function takeOver(
   barrier: Participant,
