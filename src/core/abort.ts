@@ -13,8 +13,8 @@ export function anySignal(...signals: readonly (AbortSignal | undefined)[]): Abo
 }
 
 /**
- * `AbortSignal.any` holds its sources weakly. Without this map, the garbage collector could remove a source
- * such as `AbortSignal.timeout`, and the timeout would never fire.
+ * Keeps the sources of each combined signal alive. `AbortSignal.any` holds them only weakly, so an
+ * `AbortSignal.timeout` could be garbage-collected before it fires.
  */
 const sources = new WeakMap<AbortSignal, readonly AbortSignal[]>()
 

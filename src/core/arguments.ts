@@ -15,7 +15,6 @@ function isProblem(check: Check): check is string {
   return check !== true
 }
 
-/** Accepts any object except an array, a function or null. */
 export function isObject(name: string, value: unknown): Check {
   return (
     (typeof value === 'object' && value !== null && !Array.isArray(value)) ||
@@ -31,7 +30,6 @@ export function isFunction(name: string, value: unknown): Check {
   return typeof value === 'function' || `${name} must be a function, got ${show(value)}`
 }
 
-/** Accepts any string, including the empty string. */
 export function isText(name: string, value: unknown): Check {
   return typeof value === 'string' || `${name} must be a string, got ${show(value)}`
 }

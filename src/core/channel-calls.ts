@@ -29,10 +29,7 @@ export interface ChannelCalls {
   'holdfast:publish': Call<{ readonly id: string }> & {
     readonly outbox: string
     readonly topic: string
-    /**
-     * A copy of the message's headers. If a subscriber adds headers during the `start` event, they are stored
-     * with the message.
-     */
+    /** A copy of the message's headers. To store more headers, add them here during the `start` event. */
     readonly headers: Record<string, string>
   }
   'holdfast:relay': Call<
@@ -77,7 +74,7 @@ export interface ChannelCalls {
   }
 }
 
-/** Published on `holdfast:context` before work that must not inherit the request context of its caller. */
+/** The event of `holdfast:context`. It tells tracers to detach the next work from the current request. */
 export interface ContextChange {
   readonly owner: 'holdfast' | 'application'
   /** Set if a direct broker is about to pass this message to the application's handler. */

@@ -9,8 +9,8 @@ import { channel } from 'node:diagnostics_channel'
 import type { ChannelCalls, ContextChange } from './channel-calls.ts'
 
 /**
- * A built-in subscriber can store a wrapper function under this key of an event. The call then runs inside
- * the wrapper. OpenTelemetry needs this instead of `bindStore`, because its AsyncLocalStorage is private.
+ * Lets a built-in subscriber wrap a traced call: the subscriber sets `event[AROUND]` to its wrapper function.
+ * OpenTelemetry needs this because its AsyncLocalStorage is private, so `bindStore` cannot be used.
  */
 export const AROUND = Symbol.for('holdfast.channels.around')
 
@@ -18,7 +18,6 @@ interface Surrounded {
   [AROUND]?: <T>(run: () => T) => T
 }
 
-/** The methods of Node's channel that are used here. */
 interface Channel {
   readonly hasSubscribers: boolean
   publish(message: object): void

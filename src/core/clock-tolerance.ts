@@ -1,7 +1,6 @@
 /**
- * The largest difference between the clocks of two machines that counts as normal. If a stored time is later
- * than expected by more than this amount, a clock was wrong. A smaller difference needs no repair, because
- * its effect passes quickly.
+ * The clocks of two machines may normally differ by this much. If a stored time is further in the future,
+ * Holdfast assumes that a clock was wrong. Smaller errors pass quickly and need no repair.
  * @see docs/explanation/wrong-clocks.md
  */
 export const CLOCK_TOLERANCE_MS = 60_000

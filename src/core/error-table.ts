@@ -2,16 +2,13 @@
 export type Outcome = 'applied' | 'not-applied' | 'unknown'
 
 export interface ErrorKind {
-  /**
-   * The default outcome. If the error can occur both before and after a write, the code that throws it can
-   * set a different outcome.
-   */
+  /** The default outcome. The option `outcome` of the `HoldfastError` constructor overrides it. */
   readonly outcome: Outcome
   /** A message may contain names, numbers and times, but never row contents or statement parameters. */
   readonly message: (details: never) => string
   readonly cause: string
   readonly remedy: string
-  /** Set if a retry cannot fix the error. Background workers then stop. They retry after all other errors. */
+  /** Set if a retry cannot fix the error. A background worker stops instead of retrying. */
   readonly permanent?: true
 }
 
@@ -760,9 +757,7 @@ const participantErrors = {
     message: (d: {
       readonly subject: string
       readonly reason: string
-      /**
-       * True if the participant is unreachable or overloaded. A saga then waits without counting the attempt.
-       */
+      /** True if the participant is unreachable or overloaded. A saga does not count such an attempt. */
       readonly isUnavailable: boolean
       readonly status?: number
       readonly retryAfterMs?: number | undefined

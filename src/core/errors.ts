@@ -3,10 +3,7 @@ import { ERRORS, type ErrorCode, type ErrorDetails, type ErrorKind, type Outcome
 export type { ErrorCode, ErrorDetails, Outcome, PayloadIssue } from './error-table.ts'
 
 interface HoldfastErrorOptions extends ErrorOptions {
-  /**
-   * Overrides the default outcome of the error code, for example if a connection was lost after COMMIT was
-   * sent.
-   */
+  /** Overrides the error code's default outcome. For example, a disconnect during COMMIT is `unknown`. */
   readonly outcome?: Outcome
 }
 
@@ -25,7 +22,7 @@ export class HoldfastError<Code extends ErrorCode = ErrorCode> extends Error {
   readonly code: Code
   readonly outcome: Outcome
   readonly details: ErrorDetails<Code>
-  /** Set if the cleanup after this error also failed. Holds the cleanup's error. */
+  /** The second error, if the cleanup (such as ROLLBACK) failed too. */
   declare suppressed?: unknown
 
   constructor(code: Code, details: ErrorDetails<Code>, options: HoldfastErrorOptions = {}) {

@@ -23,23 +23,23 @@ let isScheduled = false
 const originalSetTimeout = globalThis.setTimeout
 
 /**
- * Schedules a call of `alarm.arm` within `LAZY_DELAY_MS`. Returns false if the caller must arm the alarm
- * itself. This happens if the timeout is short, or if a test or the race explorer has replaced `setTimeout`.
+ * Schedules `alarm.arm()` to run within `LAZY_DELAY_MS`. Returns false if the timeout is short or
+ * `setTimeout` is mocked. In those cases, the caller must arm the alarm itself.
  */
 export function armLazily(alarm: Armable, ms: number): boolean {
   if (ms < LONG_MS || globalThis.setTimeout !== originalSetTimeout) return false
   pending.push(alarm)
   if (!isScheduled) {
     isScheduled = true
-    // All pending alarms inherit this timer's async context, so that context must not belong to a request.
+    // Detach the timer from the current request, because all pending alarms inherit its async context.
     asOwnWork(() => setTimeout(armPending, LAZY_DELAY_MS))
   }
   return true
 }
 
 /**
- * Removes the alarm from the pending list only if it is the last entry, to avoid searching the list. Other
- * cancelled alarms stay in the list, so their method `arm` must do nothing.
+ * Removes a cancelled alarm from the pending list. For speed, only the last entry is checked. A cancelled
+ * alarm can therefore remain in the list, and must ignore a later call of `arm`.
  */
 export function cancelLazyArming(alarm: Armable): void {
   if (pending.at(-1) === alarm) pending.pop()

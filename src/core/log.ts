@@ -61,8 +61,8 @@ export function toLog(logger: Logger = consoleLog): Log {
 }
 
 /**
- * Returns a log that writes `info` messages at the level `debug`. It hides the start and stop messages of a
- * background worker that runs inside another worker. `log` must come from `toLog`.
+ * Downgrades `info` messages to `debug`, to hide the start and stop messages of a nested background worker.
+ * `log` must come from `toLog`.
  */
 export function withInfoAsDebug(log: Log): Log {
   const quiet = { ...log, info: log.debug }

@@ -119,7 +119,7 @@ export function count(min: number, max: number) {
   )
 }
 
-/** A stored name, such as a topic. PostgreSQL cannot store NUL; UTF-8 cannot encode unpaired surrogates. */
+/** A name, such as a topic. NUL and unpaired surrogates are rejected, because they cannot be stored. */
 export function storedName(lengthMax = 200) {
   return valueThat<string>(
     `a string of 1 to ${lengthMax} characters without NUL and unpaired surrogates`,

@@ -4,8 +4,5 @@ export interface PipelinedControl {
   readonly after: string | undefined
 }
 
-/**
- * The key under which a query object exposes its `PipelinedControl`. Code that intercepts a connection's
- * queries would otherwise miss the BEGIN and the COMMIT.
- */
+/** Lets interceptors see a BEGIN or COMMIT that is sent with a query: `query[PIPELINED_CONTROL]`. */
 export const PIPELINED_CONTROL: unique symbol = Symbol('holdfast.pipelinedControl')

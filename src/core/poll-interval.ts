@@ -1,7 +1,7 @@
 /** How long polling stays at the shortest interval after a poll has found work. */
 export const LINGER_MS = 200
 
-/** After `LINGER_MS`, the interval is the idle time divided by this number. */
+/** An idle poller waits for its idle time divided by this number, such as 1 s after 5 s without work. */
 export const IDLE_DIVISOR = 5
 
 export interface PollBounds {
@@ -17,9 +17,8 @@ export interface PollBounds {
  * - Idle: the interval is a fifth of the time since the last message, up to `maxMs`. The next message then
  *   waits a tenth of the idle time on average. Below `maxMs`, the number of polls grows only logarithmically.
  *
- * A new instance starts at the beginning of the idle phase. Callers must not set `found` for messages that
- * their own process has published. Those messages need no polling, and would keep the interval short for no
- * benefit.
+ * A new instance starts as idle. Set `found` only for messages from other processes. Local messages are
+ * noticed without polling, so they should not shorten the interval.
  *
  * The class does no I/O. Callers pass in times from the monotonic clock.
  */

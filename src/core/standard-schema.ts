@@ -53,9 +53,7 @@ export function checkSchema<Output>(
 class SchemaIssue implements PayloadIssue {
   readonly path: string
   readonly message: string
-  /**
-   * The schema library's message, which might quote the value. It is private to stay out of logs and JSON.
-   */
+  /** Private to keep it out of logs and JSON, because the schema library's message can quote the value. */
   readonly #detail: string
 
   constructor({ path = [], message }: StandardIssue, value: unknown) {
@@ -65,8 +63,7 @@ class SchemaIssue implements PayloadIssue {
       '$',
     )
     const kind = kindOf(keys.reduce(fieldOf, value))
-    // The text says "not given" instead of "missing", because the path can refer to a field that the schema
-    // itself creates in a transformation.
+    // "Missing" would be misleading here, because the schema itself might create the field.
     this.message = kind === undefined ? 'not given' : `${kind} that does not fit the schema`
     this.#detail = message
   }

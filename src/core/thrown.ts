@@ -1,7 +1,6 @@
 /** Inspects thrown values safely. Application code can throw anything, even an object whose getters throw. */
 import { types } from 'node:util'
 
-/** The number of nested causes to follow. */
 const DEPTH_MAX = 5
 /** The properties in which libraries store a wrapped error. */
 const CAUSE_KEYS = ['cause', 'driverError', 'original'] as const

@@ -1,15 +1,13 @@
 import { type Clock, systemClock } from './clock.ts'
 import { armLazily, cancelLazyArming } from './lazy-timers.ts'
 
-/** A scheduled call that can be cancelled. */
 export interface Alarm {
   cancel(): void
 }
 
 /**
- * Calls `act` after `ms`, unless the alarm is cancelled first. On the system clock, an alarm with a long
- * delay can fire up to `LAZY_DELAY_MS` late (see `lazy-timers.ts`). With `idle`, the alarm does not keep the
- * process alive.
+ * Calls `act` after `ms`, unless the alarm is cancelled first. Set `idle` to let the process exit while the
+ * alarm is pending. Long delays can be up to 10 ms late (see `lazy-timers.ts`).
  */
 export function after(clock: Clock, ms: number, act: () => void, { idle = false } = {}): Alarm {
   if (clock === systemClock) return new TimerAlarm(ms, act, idle)

@@ -7,9 +7,8 @@ export interface TopicOptions {
   /** A Standard Schema (zod, valibot, arktype). `publish` accepts its input; handlers receive its output. */
   readonly schema?: StandardSchemaV1
   /**
-   * If a message keeps failing in the relay or in a consumer, this option decides what happens to later
-   * messages with the same key. With `block` (the default), they wait, which preserves the order. With
-   * `skip`, they continue without waiting.
+   * Decides whether a failing message delays later messages with the same key, in relays and consumers.
+   * `block` (the default) makes them wait, which preserves the order. `skip` lets them continue.
    */
   readonly onFailure?: 'block' | 'skip'
   /**

@@ -1,6 +1,5 @@
 import { fileURLToPath } from 'node:url'
 
-/** A stack frame in the user's code. */
 interface UsersFrame {
   /** The line of the stack trace, without indentation. */
   readonly text: string

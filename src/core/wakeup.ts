@@ -1,6 +1,4 @@
-/**
- * Wakes a sleeping loop. If `notify` is called while the loop is busy, the next `wait` returns immediately.
- */
+/** Wakes a sleeping loop. If the loop is busy during `notify`, its next `wait` returns immediately. */
 export class Wakeup {
   #isNotified = false
   #waiter: (() => void) | undefined

@@ -6,10 +6,7 @@ export function isStore(store: unknown): Check {
 
 const STORE = 'a store created by postgres(pool) or sqlite({ open })'
 
-/**
- * Checks that the argument is a transaction. Testing for a `query` method is not enough, because a store also
- * has that method.
- */
+/** Checks for a transaction. Testing only for `query` would also accept a store. */
 export function isTransaction(tx: unknown): Check {
   const given = tx as { query?: unknown; store?: unknown } | null | undefined
   return (

@@ -15,7 +15,7 @@ import type { Store } from './store.ts'
 import { SyncScope } from './sync-scope.ts'
 import type { AnyTransaction, SyncTransaction, Transaction } from './transaction.ts'
 
-/** The key of the property in which a store keeps its engine (the database adapter). */
+/** `store[ENGINE]` is the store's database adapter. */
 export const ENGINE = Symbol('engine')
 
 interface CallOptions {
@@ -24,7 +24,7 @@ interface CallOptions {
   readonly store: Store | StoreNeed
   /** True if the function runs a callback of the application, which may use the same transaction. */
   readonly hasCallback?: boolean
-  /** True if the function queues its write until COMMIT when it runs in a transaction that Holdfast began. */
+  /** True if the function delays its write until COMMIT, as `publish` does in Holdfast's transactions. */
   readonly queues?: boolean
 }
 
@@ -52,8 +52,8 @@ export function callIn<T>(
   const loan = loans.get(found.client)
   if (loan === undefined) return joinIn(given, found, options, body)
   const { owner } = loan
-  // If the library has a savepoint open, the call's statements must finish inside that savepoint. Queued
-  // writes always use the queue of the owning transaction, so that they stay in order.
+  // If the library has a savepoint open, run the call inside that savepoint. Delayed writes are an exception:
+  // they stay in the outer transaction's queue to preserve their order.
   const joined = () => joinIn(given, found, { ...options, store: owner.store }, body)
   return owner.track(loan.hasSavepoint && !options.queues ? joined : () => body(owner), true)
 }
@@ -73,9 +73,8 @@ export function stepsIn<T>(
  */
 export function wakeAfter(tx: Transaction | SyncTransaction, wake: () => void): void {
   if (tx instanceof JoinedScope || tx instanceof SyncScope) {
-    // A synchronous driver blocks the process while it waits for SQLite's write lock. Wake the worker in a
-    // separate turn of the event loop, so that it does not hold that lock when the application begins its
-    // next transaction.
+    // On SQLite, wake the worker in a later turn of the event loop. If the worker took the write lock now,
+    // the application's next synchronous transaction would block the whole process.
     tx.membership.afterCommit(tx.store.dialect.singleWriter ? () => void setImmediate(wake) : wake)
   } else if (!tx.joined) tx.afterCommit(wake)
 }
@@ -99,10 +98,7 @@ function unknownTransaction(subject: string, given: unknown): HoldfastError<'CON
   })
 }
 
-/**
- * Maps a library's transaction to its store while Holdfast runs an application callback in that transaction.
- * Holdfast functions that the callback calls then use the same store.
- */
+/** Remembers the store of each running callback, so that nested Holdfast calls use the same store. */
 const enclosing = new WeakMap<object, Store>()
 
 export function joinIn<T>(

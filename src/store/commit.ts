@@ -8,9 +8,8 @@
  *   discarded, and the application receives COMMIT_UNKNOWN. The transaction is not retried, because it could
  *   be applied twice. Its `afterCommit` hooks do not run.
  *
- * After COMMIT_UNKNOWN, `store.resolve(error)` returns the final outcome if the transaction used `witness:
- * true` (see `witness.ts`). Without a witness, the application must check its own data or use an idempotent
- * retry.
+ * After COMMIT_UNKNOWN, `store.resolve(error)` returns the final outcome. This requires `witness: true` (see
+ * `witness.ts`). Without that option, the application must check its own data or retry idempotently.
  */
 import { randomUUID } from 'node:crypto'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'

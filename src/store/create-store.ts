@@ -28,9 +28,8 @@ export interface StoreOptions {
   readonly schema?: string | undefined
   readonly clock?: Clock | undefined
   /**
-   * How long witness rows (which record that a transaction committed) are kept, in milliseconds. Call
-   * `store.resolve` within half of this time. Later transactions with `witness: true` trigger the deletion of
-   * old rows. Default 604,800,000 (7 days).
+   * How long the outcome of a transaction with `witness: true` is stored. Call `store.resolve` within half of
+   * this time. Older outcomes are deleted as more such transactions commit. Default 604,800,000 (7 days).
    */
   readonly witnessWindowMs?: number | undefined
   /** Receives a warning if old rows cannot be deleted from the witness table. Default: the console. */
@@ -39,12 +38,9 @@ export interface StoreOptions {
 
 const WITNESS_WINDOW_MS = 7 * 86_400_000
 
-/**
- * PostgreSQL truncates names to 63 bytes, so a long prefix could make two of Holdfast's names equal.
- */
+/** PostgreSQL truncates names to 63 bytes, so a long prefix could make two of Holdfast's names equal. */
 const PREFIX_MAX_BYTES = 32
 
-/** The schema of the options that every adapter accepts. */
 export const storeEntries = {
   prefix: v.optional(
     valueThat<string>(

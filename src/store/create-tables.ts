@@ -5,11 +5,11 @@ interface TableSyntax {
   readonly dialect: 'postgres' | 'sqlite'
   /** The type of a 64-bit integer. */
   readonly bigint: string
-  /** The suffix for a table that is read by primary key, in key order. */
+  /** Append this to CREATE TABLE to store the rows in primary key order. Empty on PostgreSQL. */
   readonly clustered: string
   /**
-   * The suffix for a table with frequent updates. On PostgreSQL it leaves free space in each page, which
-   * makes updates cheaper (heap-only tuples).
+   * Append this to CREATE TABLE if the rows are updated often. PostgreSQL then leaves free space in each
+   * page, which makes updates cheaper.
    */
   readonly updated: string
 }

@@ -4,10 +4,7 @@ import { armLazily, cancelLazyArming } from '../core/lazy-timers.ts'
 export interface Expiry {
   readonly fired: boolean
   readonly reason: unknown
-  /**
-   * Adds a listener and returns a function that removes it. The listener is never called if `fired` is
-   * already true.
-   */
+  /** Adds a listener and returns a function that removes it. Has no effect if `fired` is already true. */
   whenFired(listener: () => void): () => void
 }
 
@@ -29,8 +26,8 @@ export function expiryOf(signal: AbortSignal): Expiry {
 /**
  * Fires when a transaction times out or the caller's signal aborts, whichever happens first.
  *
- * An AbortSignal with listeners costs more CPU than the rest of a short transaction. The signal is therefore
- * created on first use, and the store's own code waits with `race` and `whenFired` instead.
+ * `signal` is created lazily, because an AbortSignal with listeners costs more CPU than a short transaction.
+ * Code in the store should use `race` or `whenFired` instead.
  */
 export class Deadline implements Expiry {
   #fired = false
@@ -101,13 +98,11 @@ export class Deadline implements Expiry {
     if (this.#fired) throw this.#reason
   }
 
-  /** Starts the timer, unless it is running or no longer needed. */
   arm(): void {
     if (this.#cleared || this.#fired || this.#timer !== undefined) return
     this.#timer = setTimeout(() => this.#fire(this.#makeReason()), this.#ms)
   }
 
-  /** Stops the timer and stops listening to the caller's signal. */
   clear(): void {
     this.#cleared = true
     if (this.#timer !== undefined) clearTimeout(this.#timer)

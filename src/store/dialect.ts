@@ -104,9 +104,9 @@ export interface Dialect {
   readonly setIdleTimeout: ((ms: number) => Sql) | undefined
 
   /**
-   * Builds one statement that deletes the rows that match `where` and whose `key` is in `rows`. The columns
-   * of `where` and `key` together must form a unique index. The statement uses that index even if the planner
-   * estimates that the table is small.
+   * Builds one DELETE for a list of keys. `key` names the key columns, `rows` holds their values, and `where`
+   * is an additional filter. The columns of `where` and `key` together must form a unique index. The
+   * statement always uses that index, even for a small table.
    */
   deleteRows(
     table: Sql,
@@ -121,8 +121,8 @@ export interface Dialect {
   /** The suffix that locks the selected rows until the transaction ends. Empty if `singleWriter` is true. */
   forUpdate(options?: { skipLocked?: boolean }): Sql
   /**
-   * The SELECT suffix that blocks deletes and key changes of the selected rows, but allows other updates.
-   * Holdfast uses it to keep other processes from taking over a lease. Empty if `singleWriter` is true.
+   * Append this to a SELECT to block deletes and key changes of its rows, for example to prevent the takeover
+   * of a lease. Other updates are still allowed. Empty if `singleWriter` is true.
    */
   readonly forKeyShare: Sql
 
@@ -133,14 +133,13 @@ export interface Dialect {
   readonly lockIds: ((ids: readonly bigint[]) => Sql) | undefined
 
   /**
-   * An SQL expression whose side effect makes the current transaction commit durably, even if the connection
-   * is configured otherwise. It never lowers the durability. If the database cannot set durability per
-   * transaction, the expression is just NULL.
+   * Select this expression to make the current transaction durable, even with `synchronous_commit = off`.
+   * Stricter settings are kept. On SQLite, the expression is NULL and has no effect.
    */
   readonly forceDurableCommit: Sql
   /**
-   * A query that returns a row if the store's settings allow a power failure to undo commits. Undefined if
-   * each transaction can override those settings.
+   * Detects unsafe settings: the query returns a row if a power failure could undo commits. Undefined on
+   * PostgreSQL, because `forceDurableCommit` overrides such settings.
    */
   readonly weakDurabilityQuery: Sql | undefined
 

@@ -70,10 +70,7 @@ export interface Membership extends Partial<SyncStatements> {
   hold(promise: StatementPromise<unknown>): void
   /** Reports that the call has succeeded, or has thrown synchronously. */
   leave(): void
-  /**
-   * Makes COMMIT fail even if the application catches the call's error. This method exists only for
-   * asynchronous drivers.
-   */
+  /** Makes COMMIT fail even if the application catches the error. Undefined for synchronous drivers. */
   doom?(cause: unknown): void
   afterCommit(hook: () => void): void
 }
@@ -88,9 +85,9 @@ export interface Session extends Statements {
    */
   commit(): void | Promise<void>
   /**
-   * Runs the last statement and commits, in one round trip if the driver allows it. COMMIT is skipped if the
-   * statement fails. Rejects like `commit`; after the outcome `not-applied`, the transaction has ended.
-   * Adapters omit this method if it would not save a round trip.
+   * Runs the last statement and commits, in one round trip if possible. Skips COMMIT if the statement fails.
+   * Throws the same errors as `commit`. If the outcome is `not-applied`, no further ROLLBACK is needed.
+   * Implement this method only if it saves a round trip.
    */
   commitWith?(last: Statement): Promise<StatementResult>
   rollback(): Promise<void>
@@ -99,16 +96,15 @@ export interface Session extends Statements {
   /** If the last statement sent through `tx.client` failed, this is its error as a HoldfastError. */
   readonly lentFailure?: unknown
   /**
-   * Prepares the transaction for two-phase commit under the name `gid`, which needs no escaping. Returns
-   * false if the transaction ran no statement, so that there is nothing to prepare.
+   * Prepares the transaction for two-phase commit. Returns false if the transaction is empty. The name `gid`
+   * is already validated, so it needs no escaping.
    */
   prepare?(gid: string): Promise<boolean>
   /** Commits or rolls back the transaction that this session prepared. */
   endPrepared?(gid: string, how: 'commit' | 'rollback'): Promise<PreparedEnd>
   /**
-   * Cancels the running statement, so that a blocked transaction can release its locks. Has a time limit.
-   * Resolves once the cancel request can no longer affect a later statement. If it rejects, the caller must
-   * discard the connection.
+   * Cancels the running statement, so that a blocked transaction can release its locks. Once this resolves,
+   * the next statement is safe to send. If it fails or times out, discard the connection.
    */
   cancel(): void | Promise<void>
   /** True once an autocommit statement has been sent. It may have committed even if no reply arrives. */

@@ -13,16 +13,15 @@ import { stripQuoted } from './strip-quoted.ts'
 const CONTROL =
   /^\s*(begin|start\s+transaction|prepare\s+transaction|(?:commit|end|abort|rollback)(?!(?:\s+(?:work|transaction))?\s+to\b|\s+prepared\b))\b/i
 
-/** Matches a text that starts with a comment or an empty statement, both of which the databases skip. */
+/** Matches SQL that starts with a comment or a semicolon. Such a prefix could hide a COMMIT. */
 const SKIPPED = /^\s*(?:--|\/\*|;)/
 
 /** Matches CREATE TRIGGER, FUNCTION or PROCEDURE, whose body can contain semicolons and END. */
 const WITH_BODY = /^\s*create\b.*\b(?:trigger|function|procedure)\b/is
 
 /**
- * Throws if the application's SQL would begin or end a transaction, even if that command follows a comment or
- * another statement. If the application could send ROLLBACK, Holdfast's COMMIT might still succeed, and
- * Holdfast would wrongly report the transaction as applied.
+ * Throws if the application's SQL contains BEGIN, COMMIT, ROLLBACK or an equivalent command. After an
+ * unnoticed ROLLBACK, Holdfast could wrongly report the transaction as committed.
  *
  * On SQLite, also rejects a text with several statements, because drivers silently run only the first.
  * @throws UNSUPPORTED

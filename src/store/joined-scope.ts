@@ -6,7 +6,7 @@ import type { Store } from './store.ts'
 import { toStatement } from './to-statement.ts'
 import type { JoinedTransaction } from './transaction.ts'
 
-/** The `tx` of one Holdfast call inside a transaction that the application's library began. */
+/** The `tx` that a Holdfast function uses inside the transaction of a library, such as Kysely. */
 export class JoinedScope extends Scope implements JoinedTransaction {
   readonly joined = true
   readonly membership: Membership
@@ -50,10 +50,7 @@ export class JoinedScope extends Scope implements JoinedTransaction {
     })
   }
 
-  /**
-   * A signal that never aborts. Each transaction has its own signal, because listeners would accumulate on a
-   * shared signal.
-   */
+  /** Never aborts. The signal is not shared between transactions, because listeners would accumulate. */
   get signal(): AbortSignal {
     this.#never ??= new AbortController().signal
     return this.#never

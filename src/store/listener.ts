@@ -73,7 +73,6 @@ export class NotificationListener {
     await this.#running
   }
 
-  /** Listens until the listener is stopped, and reconnects after each failure. Never rejects. */
   async #run(): Promise<void> {
     const { clock, onBroken } = this.#options
     const { signal } = this.#halt

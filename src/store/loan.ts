@@ -7,8 +7,8 @@ import type { OwnScope } from './own-scope.ts'
 export const loans = new WeakMap<object, Loan>()
 
 /**
- * The error reason if `tx.client` is used before SQLite's write lock is acquired. `store.transaction`
- * recognizes this reason and retries. The retry sends BEGIN before it runs the callback.
+ * The error text if `tx.client` is used before SQLite's write lock is acquired. After this error,
+ * `store.transaction` acquires the lock and runs the callback again.
  */
 export const NOT_BEGUN =
   'tx.client needs the write lock of SQLite; await a statement first, such as tx.query("select 1")'

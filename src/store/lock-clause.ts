@@ -8,8 +8,8 @@ const LOCK =
 const WRITE_KEYWORD = /\b(?:insert|update|delete|merge)\b/i
 
 /**
- * Rejects a statement that runs in its own transaction and only acquires a lock. The database would accept
- * the statement but release the lock immediately, so the lock would protect nothing.
+ * Rejects a statement such as `store.query('select … for update')`. Its transaction would end immediately, so
+ * the lock would protect nothing.
  *
  * Searches the text for row lock clauses such as FOR UPDATE, LOCK TABLE, and transaction-level advisory
  * locks. Allows a statement that also writes: `with t as (select … for update skip locked) delete …`.

@@ -28,9 +28,9 @@ import type { Transaction } from './transaction.ts'
 /**
  * The tables of one capability. Revisions count from 1 and are never edited once released.
  *
- * A migration's `readableFrom` is the oldest revision whose code still works with the migrated tables. It
- * lets old and new code run together during a deploy. For a breaking migration, `readableFrom` equals
- * `revision`.
+ * `readableFrom` lets old and new code run together during a deploy. For example,
+ * `{ revision: 3, readableFrom: 2 }` means that code for revision 2 still works after migration 3. For a
+ * breaking migration, set both fields to the same number.
  */
 export interface TableSet {
   readonly capability: string
@@ -95,8 +95,8 @@ export async function migrate(
       }
       return steps
     },
-    // At a higher isolation level, the snapshot would be taken before the schema lock is acquired. This
-    // transaction would then not see a migration that another process committed during the wait.
+    // Another process might migrate while we wait for the schema lock. At a higher isolation level, we would
+    // not see its changes.
     { isolation: 'read-committed', ...(signal && { signal }) },
   )
 }
@@ -171,10 +171,7 @@ export async function diffMigrations(store: Store, sets: readonly TableSet[]): P
   return statements
 }
 
-/**
- * Returns the statements that migrate `set` from revision `found` to the newest revision and update the
- * revision table. The statements have no parameters.
- */
+/** Returns SQL without parameters that upgrades `set` from revision `found` and records the new revision. */
 function upgradeStatements(store: Store, set: TableSet, found: number): string[] {
   const { revision, readableFrom } = newest(set)
   if (found >= revision) return []

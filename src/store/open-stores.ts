@@ -5,8 +5,8 @@ import { compileSql } from './sql.ts'
 import type { Store } from './store.ts'
 
 /**
- * The aspect of a store that a function depends on. If all open stores are equal in that aspect, the function
- * can use any of them.
+ * Decides when several open stores are interchangeable. For example, a function that needs only `dialect` can
+ * use any PostgreSQL store for a PostgreSQL transaction.
  */
 export type StoreNeed = 'dialect' | 'tables' | 'database'
 

@@ -110,10 +110,7 @@ export class OwnScope extends Scope implements OwnTransaction {
     this.hooks.push(hook)
   }
 
-  /**
-   * Rolls back to the savepoint. If that fails, the whole transaction is marked as failed, because later
-   * statements might otherwise run outside a transaction.
-   */
+  /** If this rollback fails, later statements are rejected, because they might run outside a transaction. */
   async #rollBackTo(savepoint: string, inner: OwnScope): Promise<void> {
     try {
       if (inner.busy) await this.#session.cancel()

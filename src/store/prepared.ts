@@ -21,9 +21,10 @@ export interface PreparedWork<Result> {
   /** False if the callback ran no statement in this store, so that nothing was prepared. */
   readonly kept: boolean
   /**
-   * Commits on the connection that prepared the transaction, then runs the `afterCommit` hooks. If the result
-   * is `absent`, the hooks run only if `decided` is true. Set `decided` once the coordinator has decided to
-   * commit: `absent` then means that another process has committed the transaction.
+   * Commits the transaction on its original connection, then runs the `afterCommit` hooks.
+   *
+   * Returns `absent` and skips the hooks if another process has already ended the transaction. If the
+   * coordinator has decided to commit, set `decided` to run the hooks in that case too.
    */
   commit(options?: { readonly decided?: boolean }): Promise<PreparedEnd>
   rollback(): Promise<PreparedEnd>
@@ -59,9 +60,7 @@ export interface PreparedTransactions {
   commit(gid: string, options?: EndOptions): Promise<PreparedEnd>
   rollback(gid: string, options?: EndOptions): Promise<PreparedEnd>
 
-  /**
-   * Lists the prepared transactions of this database and role whose names start with `prefix`, oldest first.
-   */
+  /** Lists this role's prepared transactions in this database, oldest first. `prefix` filters by name. */
   list(prefix: string, options?: EndOptions): Promise<PreparedTransaction[]>
 
   /** Returns the problems that prevent prepared transactions on this server, each with its remedy. */

@@ -16,7 +16,6 @@ import type { Store, TransactionOptions } from './store.ts'
 /** The timeout for ROLLBACK. After this time, the connection is discarded. */
 export const ROLLBACK_TIMEOUT_MS = 2_000
 
-/** The parts of a store that are needed to run a transaction. */
 export interface StoreContext {
   readonly store: Store
   readonly engine: Engine
@@ -87,9 +86,8 @@ async function rollBackAndRelease(session: Session, scope: OwnScope, first: unkn
 }
 
 /**
- * Rolls back the transaction. If a statement is running, cancels it first, because ROLLBACK would have to
- * wait for that statement. The cancel request is repeated, because the server ignores a request that arrives
- * before the statement.
+ * Cancels the running statement, if any, so that ROLLBACK does not wait for it. The cancel request is
+ * repeated, because the server ignores a request that arrives too early.
  */
 async function rollBack(session: Session, scope: OwnScope): Promise<void> {
   if (!scope.busy) return awaitReply(ROLLBACK_TIMEOUT_MS, session.rollback())

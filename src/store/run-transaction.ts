@@ -9,8 +9,7 @@
  * Serialization failures, deadlocks and a busy SQLite file are retried. All attempts share one deadline.
  *
  * If the reply to COMMIT is lost, the connection is discarded and the call throws COMMIT_UNKNOWN. There is no
- * retry, and no hook runs. If the transaction used `witness: true`, `store.resolve(error)` returns the
- * outcome.
+ * retry, and no hook runs. With `witness: true`, `store.resolve(error)` returns the outcome.
  */
 import { randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'

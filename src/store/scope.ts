@@ -14,14 +14,14 @@ import type { Flush, LockRowsOptions, Row, Transaction, TransactionBase, Where }
  * - nested: a nested transaction is open. Statements on the outer object are rejected, because they would
  *   silently become part of the nested transaction. The state returns to `open` when that transaction ends.
  * - doomed: a write must not commit and could not be undone, so the transaction can only roll back.
- * - ended: the callback has finished. Every use is rejected, so that code which was not awaited cannot write
- *   in the next transaction on the same connection.
+ * - ended: the callback has finished, and every use is rejected. A missing `await` therefore cannot cause a
+ *   write in the connection's next transaction.
  */
 type State = 'open' | 'nested' | 'doomed' | 'ended'
 
 /**
- * The base class of the `tx` object that a callback receives. It tracks every statement and call, so that the
- * transaction commits only after all have finished and none has an unhandled error.
+ * The base class of every asynchronous `tx` object. It tracks statements and Holdfast calls, so that COMMIT
+ * can wait for them. An unhandled error in any of them prevents the commit.
  */
 export abstract class Scope implements TransactionBase {
   readonly store: Store
@@ -134,7 +134,6 @@ export abstract class Scope implements TransactionBase {
     )
   }
 
-  /** True while a statement is in flight. */
   get busy(): boolean {
     return this.#inFlight.size > 0
   }
@@ -159,9 +158,11 @@ export abstract class Scope implements TransactionBase {
   }
 
   /**
-   * Marks the start of a library's savepoint, and returns a function to call if the savepoint rolls back.
-   * That function discards the `beforeCommit` items queued since the mark. If a Holdfast call ran only partly
-   * inside the savepoint, the whole transaction fails, because the rollback could undo the wrong writes.
+   * Call this when a library creates a savepoint. After a rollback to that savepoint, call the returned
+   * function to discard the newer `beforeCommit` items.
+   *
+   * If a Holdfast call ran partly outside the savepoint, that function fails the whole transaction. The
+   * rollback might have undone only some of the call's writes.
    */
   mark(): () => void {
     const lengths = new Map([...(this.#flushes ?? [])].map(([flush, items]) => [flush, items.length]))
@@ -200,7 +201,7 @@ export abstract class Scope implements TransactionBase {
   async #settleCalls(): Promise<void> {
     if (!this.#calls?.size) return
     for (const call of [...this.#calls]) await call
-    // Wait one turn of the event loop: application code that was not awaited might start another call.
+    // Wait one turn of the event loop. If the application forgot an `await`, it might start another call.
     await new Promise(setImmediate)
   }
 

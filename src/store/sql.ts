@@ -179,9 +179,8 @@ export interface SqlSyntax {
 }
 
 /**
- * Returns the cached text of a template whose fragments have no parameters. The cache key is the dialect, the
- * call site and the first fragment. That fragment is usually a store's table name, so each store gets an
- * entry.
+ * Caches the compiled text of a template by dialect, call site and first nested fragment. That fragment is
+ * usually a table name, so each store gets its own entry. Nested fragments must not have parameters.
  */
 function cachedText(syntax: SqlSyntax, { strings, holes }: Template, compose: () => string): string {
   const byCallSite = getOrCreate(textCache, syntax, newMap<TemplateStringsArray, WeakMap<object, CachedText>>)

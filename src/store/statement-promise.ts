@@ -26,7 +26,6 @@ export class StatementPromise<T> extends Promise<T> {
   whenFailureIsSeen: (() => void) | undefined
   /** True once the promise has been awaited or has a handler. */
   observed = false
-  /** Set if the promise has rejected. */
   failure: { readonly error: unknown } | undefined
 
   // biome-ignore lint/suspicious/noThenProperty: overriding `then` is the only way to detect `await`

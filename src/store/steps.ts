@@ -1,9 +1,8 @@
 /**
- * Code that runs in synchronous and in asynchronous transactions.
+ * Lets one implementation run in both synchronous and asynchronous transactions.
  *
- * The callback of a synchronous SQLite transaction cannot await, so a call must finish, or throw, before it
- * returns. Such a call is a generator in which `yield* wait(x)` replaces `await x`. It pauses only if `x` is
- * a promise.
+ * A synchronous SQLite transaction cannot wait for an async function. Write a generator instead, and replace
+ * `await x` with `yield* wait(x)`. The generator pauses only if `x` is a promise.
  */
 
 import { JoinedScope } from './joined-scope.ts'
@@ -13,7 +12,7 @@ import type { Row, Transaction } from './transaction.ts'
 
 export type Steps<T> = Generator<PromiseLike<unknown>, T, unknown>
 
-/** Runs the generator synchronously until a step has to wait. Only then does it return a promise. */
+/** Runs the generator. Returns its result directly, or a promise if any step has to wait. */
 export function runSteps<T>(steps: Steps<T>): T | Promise<T> {
   const next = (step: IteratorResult<PromiseLike<unknown>, T>): T | Promise<T> =>
     step.done

@@ -12,15 +12,12 @@ import type {
 } from './transaction.ts'
 
 export interface TransactionOptions {
-  /**
-   * The minimum isolation level. Default: read committed on an unconfigured PostgreSQL, serializable on
-   * SQLite.
-   */
+  /** The minimum isolation level. PostgreSQL normally defaults to read committed. SQLite is serializable. */
   readonly isolation?: Isolation | undefined
   readonly readOnly?: boolean | undefined
   /**
-   * The time limit for all attempts together, including the wait for a connection. Default 30,000. The call
-   * can take up to two seconds longer if the server replies to neither the cancel request nor ROLLBACK.
+   * The time limit for all attempts together, including the wait for a connection. Default 30,000. If the
+   * server does not respond, the rollback can add up to two seconds.
    */
   readonly timeoutMs?: number | undefined
   /** The maximum number of retries after a serialization failure, a deadlock or a busy file. Default 10. */
@@ -32,9 +29,9 @@ export interface TransactionOptions {
    */
   readonly witness?: boolean | undefined
   /**
-   * Set this for short transactions that other work waits for, such as releasing a lock or renewing a lease.
-   * If the PostgreSQL pool is full, urgent transactions share one extra connection outside the pool. On
-   * SQLite, they run before other waiting writers.
+   * Gives the transaction priority. Use it for short work such as releasing a lock or renewing a lease. If
+   * the PostgreSQL pool is full, urgent transactions share one extra connection. On SQLite, they run before
+   * other waiting writers.
    */
   readonly urgent?: boolean | undefined
 }

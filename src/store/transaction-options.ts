@@ -10,7 +10,6 @@ import {
 } from '../core/option-schemas.ts'
 import type { TransactionOptions } from './store.ts'
 
-/** The limits of one call: its duration over all attempts, and the number of retries. */
 interface TransactionLimits {
   readonly timeoutMs: number
   readonly retries: number
@@ -21,7 +20,7 @@ interface TransactionLimits {
 export const DEFAULTS: TransactionOptions = {}
 export const READ_ONLY: TransactionOptions = { readOnly: true }
 const DEFAULT_LIMITS: TransactionLimits = { timeoutMs: 30_000, retries: 10 }
-/** The options for Holdfast's own short statements that other work waits for, such as releasing a lock. */
+/** The options for short, high-priority statements, such as releasing a lock. */
 export const URGENT = { urgent: true, timeoutMs: 10_000, retries: DEFAULT_LIMITS.retries } as const
 
 const ISOLATION_LEVELS = ['read-committed', 'repeatable-read', 'serializable'] as const

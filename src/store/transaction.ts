@@ -16,9 +16,7 @@ export interface LockRowsOptions {
   readonly strength?: LockStrength | undefined
   /** The behavior if a row is already locked. The default, `block`, waits until the transaction times out. */
   readonly wait?: LockWait | undefined
-  /**
-   * The rows are locked in the order of these columns. Transactions that use the same order cannot deadlock.
-   */
+  /** Locks the rows in the order of these columns. Use the same order everywhere to avoid deadlocks. */
   readonly orderBy?: readonly string[] | undefined
   readonly limit?: number | undefined
 }
@@ -48,9 +46,9 @@ export interface TransactionBase {
   lockRows<R extends object = Row>(table: string, where: Where, options?: LockRowsOptions): Promise<R[]>
 
   /**
-   * Queues `item` for `flush`. Just before COMMIT, each `flush` function runs once with all of its items.
-   * Inside `store.join`, `flush` runs when the callback of `join` ends. If a nested transaction rolls back,
-   * the items that it queued are discarded.
+   * Batches writes: just before COMMIT, `flush` is called once with all items that were queued for it. In
+   * `store.join`, this happens at the end of the callback. If a nested transaction rolls back, its items
+   * are discarded.
    */
   beforeCommit<Item>(flush: Flush<Item>, item: Item): void
 }

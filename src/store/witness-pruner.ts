@@ -8,9 +8,8 @@ const EVERY_MIN_MS = 1_000
 const EVERY_MAX_MS = 600_000
 
 /**
- * Returns a function that deletes old witness rows in the background, if enough time has passed since the
- * last deletion. A store has no background worker, so it calls this function after each commit that used
- * `witness: true`.
+ * Returns a rate-limited function that deletes old witness rows in the background. The store has no worker of
+ * its own, so it calls this function after each commit with `witness: true`.
  */
 export function witnessPruner(store: Store, windowMs: number, log: Log): () => void {
   const everyMs = Math.min(EVERY_MAX_MS, Math.max(EVERY_MIN_MS, windowMs / 20))

@@ -1,9 +1,8 @@
 /**
  * Determines whether a transaction committed, after the reply to COMMIT was lost.
  *
- * In that case, `commit.ts` discards the connection and throws COMMIT_UNKNOWN, without a retry and without
- * running hooks. The application can then call `store.resolve(error)` if the transaction used `witness:
- * true`.
+ * In that case, `commit.ts` discards the connection and throws COMMIT_UNKNOWN, without retrying or running
+ * hooks. If the transaction used `witness: true`, the application can call `store.resolve(error)`.
  *
  * Such a transaction inserts a witness row (id, 'applied') just before COMMIT. Reading that row would not be
  * enough: the COMMIT may be delayed in the network and succeed after the read. So `resolve` inserts
@@ -33,9 +32,9 @@ export const writeWitness: Flush<string> = async (tx, transactionIds) =>
   )
 
 /**
- * Implements `store.resolve` by trying to insert a `not-applied` witness row. If the original transaction has
- * inserted its own row and is still open, the insert waits for that transaction to end. If the `not-applied`
- * row is inserted first, the original transaction fails with a duplicate key.
+ * Implements `store.resolve` by inserting a `not-applied` row with the transaction's id. If the insert
+ * succeeds, the transaction can no longer commit, because its own row would be a duplicate. If the
+ * transaction inserted its row first, this function waits for it to commit or roll back.
  */
 export async function resolveWitness(
   store: Store,
@@ -90,8 +89,8 @@ export type PruneWitnessesOptions = v.InferInput<typeof PruneWitnessesOptions>
  * Deletes witnesses older than `olderThanMs` by this process's clock, 1,000 rows per transaction. Returns the
  * number of deleted rows. Stores prune automatically, so call this only if your processes are short-lived.
  *
- * Without its witness, a committed transaction would be resolved as `not-applied`. Keep witnesses for at
- * least twice the longest delay before `resolve` is called.
+ * Do not delete witnesses too early: `store.resolve` would report a committed transaction as `not-applied`.
+ * If you call `resolve` up to one hour after an error, keep them for at least two hours.
  */
 export async function pruneWitnesses(store: Store, options: PruneWitnessesOptions): Promise<number> {
   checkArguments('pruneWitnesses', isStore(store))

@@ -5,12 +5,12 @@ import { execute, type Steps } from './steps.ts'
 import type { Transaction } from './transaction.ts'
 
 /**
- * Runs a write whose result can only be checked afterwards. If `check` throws, the write never commits, even
- * if the caller catches the error.
+ * Runs a write and then checks its result. If `check` throws, the write never commits, even if the caller
+ * catches the error.
  *
- * In an asynchronous transaction, a failed check makes the whole transaction roll back. A savepoint would
- * cost two round trips, and its rollback would undo the writes of concurrent calls. In a synchronous
- * transaction, these problems do not exist and Holdfast cannot prevent the COMMIT, so a savepoint is used.
+ * - An asynchronous transaction rolls back completely. A savepoint would cost two round trips, and could also
+ *   undo the writes of concurrent calls.
+ * - A synchronous transaction uses a savepoint, because Holdfast cannot prevent its COMMIT.
  */
 export function* writeChecked<Written, T>(
   tx: Transaction,

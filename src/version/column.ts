@@ -23,13 +23,13 @@ interface VersionSql {
   readonly isExpected: Sql
   readonly isGreater: Sql
   /**
-   * True if a trigger stored `now()`, which is this transaction's start time, but the expected version came
-   * from a transaction that started later. A retry then stores a greater version.
+   * Detects that a trigger moved the version backwards by storing `now()`, the transaction's start time. This
+   * happens if a newer transaction updated the row first. A retry fixes it.
    */
   readonly isOvertaken?: Sql | undefined
   /**
-   * Evaluates to `after` if a trigger may change the row after RETURNING, to `instead` if a trigger replaces
-   * the update, and to null otherwise.
+   * Detects update triggers on the table. The value is `after` (AFTER), `instead` (INSTEAD OF) or null. If it
+   * is `after`, the row must be read again, because RETURNING does not show the trigger's changes.
    */
   readonly trigger: Sql
 }

@@ -2,7 +2,7 @@ import { type Check, checkArguments, show } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import type { Version } from './version.ts'
 
-/** The condition that a request puts on the row's version. */
+/** A parsed `If-Match` or `If-None-Match` header. */
 export type IfMatch =
   | { readonly kind: 'absent' }
   /** The header is `*`: the row must exist, but can have any version. */

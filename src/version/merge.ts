@@ -70,10 +70,7 @@ export function mergeFields(
   return Object.fromEntries(changes)
 }
 
-/**
- * Returns a column's value. Supports the getters of ORM entities, but ignores members that every object
- * inherits, such as `__proto__`.
- */
+/** Reads a column, even through an ORM's getter. Ignores built-in members such as `__proto__`. */
 function fieldOf(row: object, column: string): unknown {
   return column in Object.prototype && !Object.hasOwn(row, column) ? undefined : (row as Row)[column]
 }

@@ -86,9 +86,9 @@ function* read<R extends object = Row>(
  * Updates the row if it still has the expected version. Returns the new version.
  *
  * Guarantee: if several updates expect the same version, at most one is applied. The transaction stays usable
- * after VERSION_CONFLICT. At repeatable read and above, the database reports SERIALIZATION_FAILURE instead,
- * which `store.transaction` retries. That error is also thrown if a `now()` trigger would move the version
- * backwards.
+ * after VERSION_CONFLICT.
+ * @throws SERIALIZATION_FAILURE after a concurrent update at repeatable read or above, or if a `now()`
+ * trigger would move the version backwards. `store.transaction` retries this error.
  * @throws VERSION_CONFLICT with the row's current version
  * @throws STATEMENT_FAILED if a trigger or row security skipped the update
  * @throws CONFIG_INVALID if the key matches several rows or the column cannot hold versions. The update never
@@ -132,7 +132,7 @@ function* update(
   const version = yield* writeChecked(tx, queryColumn<Updated>(tx, at, statement), function* (rows) {
     const updated = onlyRow(at, rows)
     if (updated === undefined) return undefined
-    // An INSTEAD OF trigger does not compare the version again after it has waited for the row.
+    // With an INSTEAD OF trigger, two concurrent updates could both pass the version check.
     if (updated.trigger_kind === 'instead')
       throw invalidColumn(
         at,

@@ -36,10 +36,7 @@ export interface Background extends AsyncDisposable {
   readonly ready: Promise<void>
   /** Resolves after `stop`. Rejects if the worker fails with an error that a retry cannot fix. */
   readonly done: Promise<void>
-  /**
-   * Starts a worker that was created with `autostart: false`. Does nothing if the worker was already started
-   * or stopped.
-   */
+  /** Starts a worker that was created with `autostart: false`. Does nothing after a `start` or `stop`. */
   start(): void
   health(): Health
   /**
@@ -100,8 +97,8 @@ export function background(options: BackgroundOptions, run: (life: Life) => Prom
 }
 
 /**
- * A part that has additional methods can extend this class. Its constructor must pass `autostart: false` and
- * call `start` last, because `run` would otherwise begin before the fields of the subclass exist.
+ * Extend this class to add methods to a worker. Pass `autostart: false` to `super`, and call `start` at the
+ * end of your constructor. This keeps `run` from starting before your fields exist.
  */
 export class BackgroundPart implements Background {
   readonly #life: Life
@@ -113,7 +110,6 @@ export class BackgroundPart implements Background {
   readonly #aborting = new AbortController()
   /** The activities that are currently failing, with their names. */
   readonly #failing = new Map<Activity, string>()
-  /** One log rate limiter per activity name. */
   readonly #logLimiters = new Map<string, FailureLogLimiter>()
   readonly #drained = new AbortController()
   /** Tracks the failures of `run` itself. */

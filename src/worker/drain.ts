@@ -3,7 +3,7 @@ import { durationMs, resolveOptions } from '../core/option-schemas.ts'
 
 const StopOptions = v.object({ drainMs: v.optional(durationMs({ min: 0 })) })
 
-/** Returns how long a `stop` waits for the work in flight. @throws CONFIG_INVALID */
+/** Validates the options of `stop` and returns `drainMs`. @throws CONFIG_INVALID */
 export function resolveDrainMs(subject: string, given: unknown, defaultMs: number): number {
   return resolveOptions(subject, StopOptions, given).drainMs ?? defaultMs
 }

@@ -12,7 +12,7 @@ interface EveryOptions {
 /**
  * Calls `work` about every `everyMs` until `life.stopping` aborts. If `work` returns `'more'`, the next call
  * follows immediately. If it throws, it is retried with back-off. The interval varies randomly by up to 25%,
- * so that processes that start together do not all call `work` at the same time.
+ * to spread the load of several processes.
  * @throws errors that a retry cannot fix
  */
 export async function every(

@@ -11,7 +11,6 @@ import { basename, dirname, join } from 'node:path'
 type CompilerOptions = Readonly<Record<string, unknown>>
 type ModuleFormat = 'module' | 'commonjs'
 
-/** Wraps the project's TypeScript compiler to read a tsconfig.json and to compile a single file. */
 interface Compiler {
   options(config: string): CompilerOptions
   compile(path: string, text: string, options: CompilerOptions): string

@@ -1,7 +1,4 @@
-/**
- * Node's module loader hooks. They need their own file, because Node before 22.15 runs them in a separate
- * thread.
- */
+/** Module loader hooks. They need their own file, because Node before 22.15 runs them in another thread. */
 import { fileURLToPath } from 'node:url'
 import { compileDecorated, formatOf } from './compile.ts'
 

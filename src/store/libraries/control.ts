@@ -6,7 +6,7 @@ export interface Control {
   readonly kind: 'begin' | 'commit' | 'rollback' | 'savepoint' | 'release' | 'rollback-to'
   /** The name of the savepoint. */
   readonly name?: string | undefined
-  /** True if the SQL has more statements or an AND CHAIN clause, which could begin or end a transaction. */
+  /** True if more commands follow or precede this one, as in `commit; begin` or `commit and chain`. */
   readonly hasMore?: boolean
 }
 

@@ -34,8 +34,8 @@ export function ofDriver(library: string, client: Foreign): DetectedTransaction 
       return { library, gate, client, isUncertain: gate.state === 'unknown', send: direct }
     },
     revoke() {
-      // Close the connection: the server then rolls back, and the pool opens a new connection. Leave a client
-      // without a pool open, because nothing would replace it.
+      // Closing the connection makes the server roll back. Close only pooled connections, because the pool
+      // replaces them.
       if (typeof client.release === 'function') client.end(() => {})
     },
   }

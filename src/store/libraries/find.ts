@@ -114,8 +114,8 @@ function ofDrizzle(tx: Foreign): DetectedTransaction {
 }
 
 /**
- * Patches Drizzle to record when a transaction ends. An ended transaction object still refers to its client,
- * which the pool may have passed to another transaction.
+ * Patches Drizzle to record when a transaction ends. Without this, an old transaction object could write
+ * through a connection that now belongs to another transaction.
  */
 function trackTransactionEnds(prototype: Foreign): void {
   if (drizzleClasses.has(prototype)) return

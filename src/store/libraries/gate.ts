@@ -21,8 +21,8 @@ import type { StatementPromise } from '../statement-promise.ts'
 import type { Control } from './control.ts'
 
 /**
- * The longest time that COMMIT waits for unfinished Holdfast calls. Without a limit, a callback that sends
- * COMMIT from inside such a call would wait for itself forever.
+ * Limits how long COMMIT waits for unfinished Holdfast calls. This prevents a deadlock if the application
+ * sends COMMIT from inside such a call, for example in the callback of `store.join`.
  */
 const WAIT_MAX_MS = 30_000
 
@@ -70,7 +70,7 @@ export class CommitGate {
     return sent
   }
 
-  /** Returns true if the library's statement can go to the driver unchanged. Otherwise call `pass`. */
+  /** Returns true if the library's statement can be sent immediately. If not, send it through `pass`. */
   tryPass(control: Control | undefined): boolean {
     if (control === undefined) return this.#held === undefined || this.#hasCallback()
     if (this.#held !== undefined || this.#hasRolledBack || this.calls.size + this.#hooks.length > 0)
@@ -120,7 +120,7 @@ export class CommitGate {
     for (let calls = this.#awaitedBy(control); calls.length > 0; calls = this.#awaitedBy(control)) {
       for (const call of calls) call.isLate ||= control.kind !== 'savepoint'
       await Promise.all(calls.map((call) => call.promise?.settled()))
-      // Wait one turn of the event loop: application code that was not awaited might start another call.
+      // Wait one turn of the event loop. If the application forgot an `await`, it might start another call.
       await new Promise(setImmediate)
       if (this.state === 'idle') throw transactionEndedError()
     }

@@ -7,7 +7,7 @@ import { type Foreign, watch } from './watch.ts'
 const library = 'Kysely'
 
 interface KyselyLink extends LibraryLink {
-  /** The value of `gate.ends` while the transaction is open. A different value means that it has ended. */
+  /** A copy of `gate.ends` from when the link was created. If they differ, the transaction has ended. */
   readonly ends: number
 }
 
@@ -42,8 +42,7 @@ export function ofKysely(trx: Foreign): DetectedTransaction {
 function requestLink(trx: Foreign, dialect: DialectName): KyselyLink | Promise<KyselyLink> {
   const late = deferred<KyselyLink>()
   links.set(trx, late.promise)
-  // Newer Kysely versions do not send COMMIT while this callback runs. A waiting call such as `publish` can
-  // therefore still join the transaction.
+  // Newer Kysely versions delay COMMIT while this callback runs, so a pending `publish` can still join.
   async function arrive(connection: Foreign): Promise<void> {
     const link = linkTo(connection, dialect)
     links.set(trx, link)

@@ -33,10 +33,7 @@ export interface DetectedTransaction {
   readonly dialect: DialectName
   readonly client?: Foreign
   readonly link?: () => LibraryLink | Promise<LibraryLink>
-  /**
-   * Makes all later statements of the application in this transaction fail. Some libraries would otherwise
-   * still send them after ROLLBACK.
-   */
+  /** Blocks further statements in this transaction. Some libraries would send them even after ROLLBACK. */
   readonly revoke?: () => void
 }
 

@@ -28,8 +28,7 @@ export function enterGate(
     if (link === undefined) return (entered as Promise<void>).then(() => send(statement))
     const open = link
     const { gate } = open
-    // `probe` checks that a transaction is open. Queue that check and the statement together, so that
-    // concurrent calls stay in order.
+    // Queue the check for an open transaction together with the statement, to keep concurrent calls in order.
     const probed =
       open.isUncertain && gate.state === 'unknown' ? gate.send(call, () => probe(open)) : undefined
     if (probed === undefined) return gate.send(call, () => open.send(statement))

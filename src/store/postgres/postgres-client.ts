@@ -22,7 +22,7 @@ export interface PgClientLike {
   on(event: 'error', listener: (error: Error) => void): unknown
   /** Returns 'I' (idle), 'T' (in a transaction) or 'E' (in a failed transaction). Added in pg 8.18. */
   getTransactionStatus?(): string | null
-  /** This field and the following fields identify the connection and the server in a cancel request. */
+  /** The remaining fields are needed to cancel a running statement. */
   readonly processID?: number
   // biome-ignore lint/suspicious/noExplicitAny: pg's types do not declare this field
   readonly secretKey?: any

@@ -63,9 +63,8 @@ export const postgresDialect: Dialect = {
   },
 
   deleteRows(table, where, key, rows) {
-    // `array(...)` hides the row count from the planner. If the planner expected many rows, it would scan the
-    // whole table, and a queue table contains mostly dead rows. LIMIT stops the planner from turning the
-    // lookup into a join.
+    // Force one index lookup per key, because a full scan of a queue table reads mostly dead rows.
+    // `array(...)` hides the row count from the planner, and LIMIT prevents a join.
     const given = postgresDialect.rowsAs('given', key, rows)
     const same = sql.join(
       key.map((c) => sql`${sql.ident(c.name)} = given.${sql.ident(c.name)}`),
@@ -93,10 +92,7 @@ export const postgresDialect: Dialect = {
   },
 }
 
-/**
- * Builds an array parameter. Integer arrays are formatted here, because the driver escapes every element and
- * is therefore slower.
- */
+/** Builds an array parameter. Formats integer arrays itself, which is faster than the driver's escaping. */
 function arrayOf(type: InsertColumn['type'], values: readonly SqlValue[]): Sql {
   const cast = sql.raw(`::${type}[]`)
   if (type === 'text') return sql`${values}${cast}`

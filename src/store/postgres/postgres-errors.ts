@@ -71,8 +71,7 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
   '23P01': constraint('exclusion'),
   '26000': unprepared,
   '42P05': unprepared,
-  // "cached plan" means that a table changed after the statement was prepared. A retry on a new connection
-  // works.
+  // "cached plan" means that the table changed after PREPARE. A retry on a new connection succeeds.
   '0A000': (cause) =>
     /cached plan/.test(cause.message)
       ? new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause })

@@ -65,8 +65,8 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
   return class PipelinedQuery extends Query {
     readonly [PIPELINED_CONTROL]: PipelinedControl
     /**
-     * The name of the prepared statement. It is hidden from pg until BEGIN completes. Otherwise pg would take
-     * the ParseComplete reply to BEGIN as proof that this statement is prepared.
+     * Hides the statement's name from pg until BEGIN completes. If pg saw the name earlier, the reply to
+     * BEGIN would make it mark the statement as prepared.
      */
     #name: string | undefined
     /** The command to which the next CommandComplete belongs. */
@@ -75,8 +75,8 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
     constructor({ name, text, values }: PgStatement, control: PipelinedControl) {
       // Separate arguments are faster, because pg copies a config object with all its property descriptors.
       super(text, values)
-      // The empty name selects the unnamed statement. If the name were undefined, tracers that add SQL
-      // comments would replace this query with a plain copy, which lacks BEGIN and COMMIT.
+      // Use '' instead of undefined for an unnamed statement. Some tracers copy queries without a name, and
+      // the copy would lose BEGIN and COMMIT.
       this.name = name ?? ''
       this[PIPELINED_CONTROL] = control
     }

@@ -9,8 +9,8 @@ import type { UrgentConnections } from './postgres-urgent.ts'
 const SECOND_CONNECTION_MS = 1_000
 
 /**
- * Implements prepared transactions on PostgreSQL. Uses the connections of postgres-urgent.ts, because every
- * pooled connection might be waiting for a lock that a prepared transaction holds.
+ * Implements prepared transactions on PostgreSQL. The whole pool might be blocked by the locks of a prepared
+ * transaction, so these calls can use an extra connection (see postgres-urgent.ts).
  */
 export function postgresPrepared(
   pool: PgPoolLike,
@@ -129,12 +129,11 @@ async function limitObstacles(client: PgClientLike): Promise<string[]> {
 }
 
 /**
- * Detects a transaction-pooling proxy, which could send COMMIT PREPARED or session settings to the wrong
- * server.
+ * Detects a proxy that pools by transaction. Such a proxy could send COMMIT PREPARED or session settings to
+ * the wrong server.
  *
- * Reads the backend's process id twice on one connection. During the second read, another connection keeps a
- * transaction open. If the ids differ, a proxy has switched backends. Direct connections skip the second
- * read.
+ * The test reads the server's process id, opens a transaction on a second connection, and reads the id again.
+ * If the id has changed, a proxy is switching connections.
  */
 async function proxyObstacles(client: PgClientLike, pool: PgPoolLike): Promise<string[]> {
   const first = await backend(client)

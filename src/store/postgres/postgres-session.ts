@@ -150,10 +150,7 @@ export class PostgresSession extends PostgresStatements implements Session {
     }
   }
 
-  /**
-   * Translates a driver error. If a prepared statement is outdated or the server rejects writes, also marks
-   * the connection so that it is discarded.
-   */
+  /** Also marks the connection for closing if a prepared statement is outdated or the server is read-only. */
   protected override translate(error: unknown, phase: RequestPhase): unknown {
     const { code } = error as { code?: string }
     this.#stale ||= code === '0A000'

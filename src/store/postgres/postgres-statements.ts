@@ -41,10 +41,7 @@ export class PostgresStatements implements Statements {
     }
   }
 
-  /**
-   * Locks the rows. No other statement of the transaction can run in between, so the temporary statement
-   * timeout applies only to the locking statement.
-   */
+  /** Locks the rows. Other statements wait meanwhile, so the temporary timeout does not affect them. */
   async lockRows(request: RowLockRequest): Promise<Row[]> {
     const { wait } = request
     const waitMs = typeof wait === 'object' ? wait.waitMs : undefined
@@ -104,8 +101,8 @@ export class PostgresStatements implements Statements {
   }
 
   /**
-   * Sets the timeout for this transaction only, and returns the previous value. `lock_timeout` would not
-   * limit the total wait, because it restarts for each row.
+   * Sets `statement_timeout` for this transaction and returns its previous value. Unlike `lock_timeout`, this
+   * setting limits the total wait for all rows.
    */
   async #setStatementTimeout(value: string): Promise<string> {
     const { rows } = await this.#send({
@@ -144,12 +141,11 @@ function lockError(error: unknown, { table, wait }: RowLockRequest, waitMs: numb
 }
 
 /**
- * Maps SQL texts to the names of their prepared statements. A name is a hash of the text, because pg rejects
- * one name for two texts, even if they come from different copies of this package.
+ * Caches the prepared statement name of each SQL text. Names are hashes, so they cannot clash even if this
+ * package is loaded twice.
  *
- * At most NAMES_MAX texts are prepared, because each uses server memory on every connection. Texts that
- * select `*` are never prepared: once a column is added, they fail with "cached plan must not change result
- * type".
+ * At most NAMES_MAX texts are prepared, because each uses server memory on every connection. `select *` is
+ * never prepared, because the prepared statement would fail after a column is added.
  */
 const names = new Map<string, string | undefined>()
 const NAMES_MAX = 1000

@@ -47,17 +47,17 @@ export function postgres(pool: PgPoolLike, given: PostgresOptions = {}): Store {
 }
 
 /**
- * In a pool of at least this size, the store reserves one connection for urgent transactions. They can then
- * run even if the extra connection (see postgres-urgent.ts) is busy or cannot be opened.
+ * If the pool has at least this many connections, one is reserved for urgent transactions. It is a fallback
+ * for the extra connection in postgres-urgent.ts, which can be busy or unavailable.
  */
 const POOL_WITH_RESERVE = 4
 
 const watched = new WeakSet<PgPoolLike>()
 
 /**
- * An 'error' event without a listener crashes the process. The pool emits this event for idle connections,
- * and a checked-out connection emits it itself. The pool removes its own listener right after 'acquire',
- * before `connect` resolves. Holdfast therefore adds a listener during 'acquire'.
+ * Keeps connection errors from crashing the process. Idle connections report errors on the pool, but a
+ * connection in use needs its own listener. That listener is added on 'acquire', because an error can arrive
+ * before `connect` resolves.
  */
 function survivePoolErrors(pool: PgPoolLike): void {
   if (watched.has(pool)) return
@@ -71,10 +71,7 @@ class PostgresEngine implements Engine {
   readonly prepared: PreparedEngine
   readonly #pool: PgPoolLike
   readonly #options: StatementOptions
-  /**
-   * Limits the number of concurrent non-urgent transactions, so that one connection stays free for urgent
-   * transactions. Undefined if the pool is too small for that.
-   */
+  /** Keeps one connection free for urgent transactions by limiting all others. Undefined for small pools. */
   readonly #permits: PrioritySemaphore | undefined
   readonly #urgent: UrgentConnections
   #closed = false

@@ -1,10 +1,9 @@
 /**
- * Connections for short statements that other work waits for, such as releasing a lock or renewing a lease.
+ * Provides connections for urgent statements, such as releasing a lock or renewing a lease.
  *
- * Such a statement must not wait for a full pool, because all users of the pool might be waiting for that
- * statement. Holdfast therefore opens one extra connection outside the pool. The statement uses the extra
- * connection or a pooled connection, whichever is free first. If it always used the extra connection, one
- * blocked statement would delay all lease renewals.
+ * Waiting for the pool could deadlock: a lock cannot be released if all connections are waiting for it.
+ * Holdfast therefore opens one extra connection outside the pool. An urgent statement takes whichever
+ * connection is free first, so one blocked statement does not delay all lease renewals.
  *
  * A request to a pool cannot be cancelled. Callers therefore wait in a queue here, and at most one request is
  * pending for the pool and one for the extra connection.
@@ -51,8 +50,8 @@ export function urgentConnections(pool: PgPoolLike): UrgentConnections {
 }
 
 /**
- * Returns the pool's class, which is needed to open the extra connection. Returns undefined if the
- * application has replaced `pool.connect`, because the replacement might choose the database, role or schema.
+ * Returns the pool's class, for opening the extra connection. Returns undefined if `pool.connect` is
+ * overridden: the extra connection would bypass that code and could use the wrong database, role or schema.
  */
 function classOf(pool: PgPoolLike): PoolClass | undefined {
   let base = Object.getPrototypeOf(pool)
@@ -72,8 +71,8 @@ class PoolOrExtraConnection implements UrgentConnections {
   constructor(pool: InspectablePool, Pool: PoolClass) {
     this.#pool = pool
     this.#Pool = Pool
-    // A pool has no 'end' event, but ending it emits 'remove' for each connection. An empty pool emits
-    // nothing, so also close the extra connection when the pool becomes empty.
+    // Close the extra connection when the pool ends. There is no 'end' event, so listen for 'remove'. Also
+    // close it when the pool becomes empty, because an empty pool ends without any event.
     pool.on('remove', () => {
       if (pool.ending || pool.totalCount === 0) this.close()
     })
@@ -136,10 +135,7 @@ class PoolOrExtraConnection implements UrgentConnections {
     )
   }
 
-  /**
-   * Retries a failed connection request after a delay. Waiting only for the other of the two pools is not
-   * enough, because that pool might never have a free connection.
-   */
+  /** Retries after one of the two pools failed to connect, because the other pool might stay full forever. */
   #retryLater(): void {
     this.#retry ??= setTimeout(() => {
       this.#retry = undefined

@@ -88,10 +88,7 @@ function hasResultRows(statement: SqliteStatementLike, text: string): boolean {
   return returnsRows(text, 'sqlite')
 }
 
-/**
- * Returns the arguments for the driver. The values are wrapped in one array if the driver allows it, because
- * libsql mistakes a single null or blob argument for an object of named parameters.
- */
+/** Passes the values as one array if possible. libsql mistakes a lone null or blob for named parameters. */
 function toArguments(statement: SqliteStatementLike, values: readonly unknown[]): readonly unknown[] {
   return statement.safeIntegers === undefined ? values : [values]
 }

@@ -65,7 +65,6 @@ export class SqliteEngine implements Engine {
     return adoptSqliteSync(handle as SqliteDatabaseLike, this.options.prefix)
   }
 
-  /** The connection that writes, if it is open. */
   get openWriter(): SqliteConnection | undefined {
     return this.#closed ? undefined : this.#writer
   }
@@ -78,10 +77,7 @@ export class SqliteEngine implements Engine {
     return this.#opening
   }
 
-  /**
-   * Returns whether the database is in memory. Such a database has only one connection, which readers and
-   * writers must share.
-   */
+  /** An in-memory database has only one connection, so readers and writers must share it. */
   async inMemory(): Promise<boolean> {
     if (this.#inMemory === undefined) {
       const [main] = (await this.writer()).run({
@@ -156,8 +152,8 @@ export class SqliteEngine implements Engine {
     let connection: SqliteConnection | undefined
     try {
       connection = new SqliteConnection(openHandle(open, prefix), prefix)
-      // Disable the driver's wait for locks, because it blocks the event loop. If the lock's holder is in
-      // this process, it needs the event loop to finish its transaction.
+      // The driver blocks the event loop while it waits for a lock. Disable that wait, because a lock holder
+      // in this process could not finish meanwhile.
       connection.exec('pragma busy_timeout = 0')
       await this.#useWal(connection)
       // Set this on every connection, because some drivers default to NORMAL for a file in WAL mode.

@@ -27,11 +27,11 @@ const connections = new WeakMap<object, { prefix: string; connection: SqliteConn
 let lastMarker = 0
 
 /**
- * Registers one call in the transaction of a synchronous connection.
+ * Joins a Holdfast call to the open transaction of a synchronous connection.
  *
- * Most calls finish synchronously. An asynchronous call inserts a marker: a row in a temporary table that
- * violates a deferred foreign key. SQLite rejects COMMIT while the marker exists. A rollback removes the
- * marker, and the call's next statement then fails.
+ * If the call is asynchronous, the transaction must not commit before it ends. The call therefore inserts a
+ * temporary marker row that violates a deferred foreign key, which makes COMMIT fail. If the marker
+ * disappears, the transaction was rolled back, and the call's next statement throws.
  */
 export function adoptSqliteSync(db: SqliteDatabaseLike, prefix: string): SyncMembership {
   if (!inTransaction(db)) throw noTransaction('SQLite')
@@ -80,10 +80,7 @@ export function adoptSqliteSync(db: SqliteDatabaseLike, prefix: string): SyncMem
   }
 }
 
-/**
- * Returns whether the connection has an open transaction. Checks first that the connection is not closed,
- * because reading the transaction state of a closed connection throws or crashes.
- */
+/** Returns whether a transaction is open. Unlike `inTransaction`, this is safe on a closed connection. */
 function isOpen(db: SqliteDatabaseLike): boolean {
   const { open, isOpen } = db as { open?: unknown; isOpen?: boolean }
   return open !== false && isOpen !== false && inTransaction(db)
@@ -91,15 +88,15 @@ function isOpen(db: SqliteDatabaseLike): boolean {
 
 const END_POLL_MS = 5
 /**
- * After this many polls, the `afterCommit` hooks run even if a transaction is open. A busy connection might
- * be in a new transaction at every poll, so the hooks would otherwise never run.
+ * Limits the wait for the end of a transaction. On a busy connection, every poll might see a new transaction,
+ * and the `afterCommit` hooks would never run.
  */
 const END_POLLS_MAX = 200
 const waiting = new WeakMap<object, (() => void)[]>()
 
 /**
- * Runs `hook` after the transaction ends. Polls, because the drivers have no COMMIT event. The first poll is
- * in the next microtask, when a synchronous transaction has already ended.
+ * Runs `hook` after the transaction ends. Polls, because the drivers have no COMMIT event. For a synchronous
+ * transaction, the first poll already succeeds.
  */
 function afterEnd(db: SqliteDatabaseLike, hook: () => void): void {
   const hooks = waiting.get(db) ?? []

@@ -4,10 +4,7 @@ import type { Foreign } from '../libraries/watch.ts'
 import type { Loan } from '../loan.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 
-/**
- * Returns `tx.client` on SQLite: the driver's connection, whose methods and statements work only during the
- * transaction.
- */
+/** Creates `tx.client` for SQLite. It wraps the connection, and throws if used after the transaction. */
 export function lendSqlite(db: SqliteDatabaseLike, loan: Loan): object {
   function checked<T>(use: () => T): T {
     loan.owner.assertOpen()
@@ -15,8 +12,7 @@ export function lendSqlite(db: SqliteDatabaseLike, loan: Loan): object {
     try {
       return use()
     } catch (error) {
-      // Some errors make SQLite roll back. Reject later statements, because they would run in autocommit
-      // mode.
+      // If the error made SQLite roll back, reject later statements so that they do not autocommit.
       if (!inTransaction(db)) loan.owner.doom(error)
       throw error
     }

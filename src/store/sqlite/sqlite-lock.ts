@@ -4,8 +4,7 @@ import { compileSql, sql } from '../sql.ts'
 import { sqliteDialect } from './sqlite-dialect.ts'
 
 /**
- * Builds the SELECT for `lockRows`. It needs no lock clause, because the transaction holds the file's write
- * lock.
+ * Builds the SELECT for `lockRows`. It needs no lock clause, because the transaction locks the whole file.
  * @throws UNSUPPORTED for options that need real row locks
  */
 export function toLockStatement(request: RowLockRequest): Statement {

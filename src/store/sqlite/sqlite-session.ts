@@ -10,7 +10,6 @@ import { isBusy, isFull, translateSqliteError } from './sqlite-errors.ts'
 import { lendSqlite } from './sqlite-lent-client.ts'
 import { toLockStatement } from './sqlite-lock.ts'
 
-/** The connection of an open transaction, with the function that releases it. */
 interface HeldConnection {
   readonly connection: SqliteConnection
   release(broken: boolean): void
@@ -209,8 +208,8 @@ export class SqliteSession implements Session {
   /**
    * BEGIN IMMEDIATE acquires the write lock up front, so no later statement fails with SQLITE_BUSY_SNAPSHOT.
    *
-   * `waitMs` limits the total wait. Without it, the transaction waits for this process's writers until its
-   * deadline, and then for other processes for at most `busyWaitMs`.
+   * `waitMs` limits the total wait for the lock. By default, the transaction's deadline limits the wait for
+   * writers in this process, and `busyWaitMs` limits the wait for other processes.
    */
   async #beginWrite(waitMs: number | undefined): Promise<HeldConnection> {
     const engine = this.#engine
@@ -233,8 +232,7 @@ export class SqliteSession implements Session {
               { cause: error },
             )
           }
-          // With a short, random delay, a retry is likely to fall between two transactions of the other
-          // process.
+          // Retry after a short, random delay, to find a gap between the other process's transactions.
           await clock.sleep(0.5 + clock.random() * Math.min(2 ** tries, 8), this.#options.deadline.signal)
         }
       }

@@ -43,8 +43,7 @@ const Options = v.object({
 } satisfies EntriesOf<SqliteOptions>)
 
 /**
- * Returns a store on one SQLite file, which several processes can use. Writers of one process queue in
- * memory.
+ * Returns a store on one SQLite file. Several processes can share the file. Writers run one at a time.
  * @throws CONFIG_INVALID
  */
 export function sqlite(given: SqliteOptions): Store {
