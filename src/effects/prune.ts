@@ -17,8 +17,8 @@ import type { Transaction } from '../store/transaction.ts'
 export interface PruneOptions {
   readonly scope: string
   /**
-   * Effects that are older than this are deleted, according to the store's clock. If a duplicate arrives
-   * after its effect was deleted, its work runs again.
+   * Deletes effects above this age, measured on the store's clock. A duplicate is no longer detected after
+   * its effect was deleted.
    */
   readonly olderThanMs: number
   /** The number of rows per transaction. Default 1,000. */

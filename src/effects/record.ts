@@ -10,14 +10,15 @@ import { type EffectKey, effectKeyEntries } from './effect-key.ts'
 
 export interface EffectOptions extends EffectKey {
   /**
-   * The number of this attempt, for callers that count attempts, such as sagas. The call fails if the effect
-   * was recorded with a higher epoch. If you omit this option, that check is skipped, and the effect is
-   * stored with the epoch of `lease` (or with 0 if there is no lease).
+   * Set this to the attempt number to reject outdated attempts, as sagas do. The call fails if the effect was
+   * recorded with a higher epoch.
+   *
+   * By default there is no such check. The stored epoch is then the epoch of `lease`, or 0 without a lease.
    */
   readonly epoch?: bigint
   /**
-   * The caller's lease. The call fails if the lease no longer has the caller's epoch. After a new effect is
-   * recorded, no other process can take over the lease until the transaction ends.
+   * Set this to make the call fail if your lease was taken over. Recording a new effect also blocks takeovers
+   * until the transaction ends.
    */
   readonly lease?: LeaseEpoch
 }
@@ -97,7 +98,7 @@ export interface EffectsOptions extends Omit<EffectOptions, 'id'> {
 }
 
 export interface RecordedEffects {
-  /** The ids that this transaction is the first to record. */
+  /** The ids that were not recorded before. */
   readonly first: ReadonlySet<string>
   /** The ids that were already recorded, with their stored effects. */
   readonly repeated: ReadonlyMap<string, StoredEffect>
@@ -230,8 +231,8 @@ function* assertEpoch(tx: Transaction, lease: LeaseEpoch): Steps<void> {
 }
 
 /**
- * Returns a query for the current epoch of the lease. The query finds no row if another owner has the
- * caller's epoch, which means that the store has lost the caller's lease in a restore or failover.
+ * Returns a query for the current epoch of the lease. After a restore or failover, another owner can have the
+ * same epoch as the caller. The query returns no row in that case.
  */
 function currentEpoch(store: Store, lease: LeaseEpoch): Sql {
   return sql`select epoch from ${store.table('lease')}

@@ -15,8 +15,8 @@ const RESULT_LIMIT_BYTES = 1_000_000
 const EffectKeySchema = v.object(effectKeyEntries)
 
 /**
- * Stores the result of an effect. Later calls that record the same effect receive this result. Call this
- * function only in the transaction in which `recordEffect` returned `first`.
+ * Stores the result of an effect, so that `recordEffect` can return it for duplicates. Call this function
+ * only after `recordEffect` has returned `first`, in the same transaction.
  * @throws CONFIG_INVALID if the effect is not recorded
  */
 export function storeEffectResult(
@@ -77,8 +77,8 @@ async function runOnce<T>(
     await storeEffectResult(tx, effect, text)
     return { kind: 'first', result: JSON.parse(text) as T }
   } catch (error) {
-    // The caller might catch the error and commit, so delete the effect row of the failed work. If the whole
-    // transaction is already aborted, the DELETE fails. That is harmless, because the row is rolled back too.
+    // Delete the effect row, because the caller might catch the error and commit. The DELETE fails if the
+    // transaction is already aborted, but the rollback then removes the row.
     await deleteEffect(tx, effect).catch(() => {})
     throw error
   }

@@ -39,10 +39,11 @@ export interface FencedLock {
  * Checks and records a fencing token. Call it in the transaction that writes to the resource, before the
  * write. If you pass a lock, its name is the resource. An empty list of locks is refused.
  *
- * Guarantee: after a transaction with a newer token has committed, the resource refuses older tokens, unless
- * an operator resets the fence. It accepts an equal token only from the same holder. The fence row stays
- * locked until COMMIT, so other holders wait. A stale holder can still write before the next holder has
- * presented its token.
+ * Guarantee: after a transaction has committed with a token, the resource refuses all lower tokens, unless an
+ * operator resets the fence. It accepts the same token again only from the same holder.
+ *
+ * The fence row stays locked until COMMIT, so other holders wait. A stale holder can still write until the
+ * next holder calls `fence`.
  * @throws STALE_FENCE with outcome `not-applied`. Do not catch it inside the transaction.
  * @throws CONFIG_INVALID
  */

@@ -24,10 +24,7 @@ export async function findFence(store: Store, resource: string): Promise<StoredF
   return fence
 }
 
-/**
- * Deletes the fence of a resource and returns it. If an open transaction has called `fence` for the resource,
- * this call waits for it, because that transaction has locked the row.
- */
+/** Deletes the fence of a resource and returns it. Waits if an open transaction has locked the fence. */
 export async function deleteFence(store: Store, resource: string): Promise<StoredFence | undefined> {
   const [fence] = await store.query<StoredFence>(
     sql`delete from ${store.table('fence')} where resource = ${resource} returning ${COLUMNS}`,

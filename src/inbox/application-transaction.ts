@@ -8,8 +8,8 @@ import type { OpenTransaction } from './consumer-options.ts'
 import { waitForTurn } from './handler-turns.ts'
 
 /**
- * Runs one attempt. `tx` is Holdfast's view of the transaction, and `handle` is the object that the handler
- * receives.
+ * Runs one attempt. `tx` and `handle` are the same transaction: Holdfast uses `tx`, and the
+ * handler receives `handle`.
  */
 export type Attempt<T> = (tx: Transaction, handle: unknown, signal: AbortSignal) => Promise<T>
 
@@ -46,8 +46,8 @@ export async function inApplicationTransaction<T>(
         if (signal.aborted) found.revoke?.()
         throw error
       })
-      // This query fails if an earlier statement has failed and the handler has ignored the error. Without
-      // this check, PostgreSQL would silently turn the COMMIT into a ROLLBACK.
+      // Check that the transaction can still commit. If the handler has ignored an SQL error, PostgreSQL
+      // would silently turn the COMMIT into a ROLLBACK.
       await tx.query('select 1')
       isCommitted = tx.isSync // a synchronous driver does not report COMMIT
       tx.membership.afterCommit(() => {

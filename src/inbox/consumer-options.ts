@@ -33,8 +33,8 @@ export interface HandlerContext {
 }
 
 /**
- * Handles one message in one transaction. Writes and publishes through `tx` commit atomically with the record
- * that the message was handled.
+ * Handles one message in one transaction. The same transaction marks the message as handled, so everything
+ * that you write or publish through `tx` takes effect only once.
  */
 export type Handler<Payload, Tx = OwnTransaction> = (
   tx: Tx,
@@ -55,10 +55,7 @@ export type BatchHandler<Payload, Tx = OwnTransaction> = (
  */
 export type OpenTransaction = (work: (tx: unknown) => Promise<unknown>) => PromiseLike<unknown>
 
-/**
- * Matches options that include `transaction`. The type of `tx` is then inferred from the handler's first
- * parameter.
- */
+/** If the option `transaction` is set, the type of `tx` is inferred from the handler's first parameter. */
 export interface WithTransaction {
   readonly transaction: OpenTransaction
 }
@@ -95,10 +92,7 @@ export interface ConsumerBase {
   readonly deadLetterPollMs?: number | undefined
   /** The position at which a new group starts to read. Default `earliest`. */
   readonly from?: 'earliest' | 'latest' | undefined
-  /**
-   * A label, shown in `holdfast status`. Two consumers with the same label are different owners. Default:
-   * host and process id.
-   */
+  /** The consumer's label in `holdfast status`. It need not be unique. Default: host and process id. */
   readonly owner?: string | undefined
   /** If false, the consumer does not start until you call `start()`. Default true. */
   readonly autostart?: boolean | undefined

@@ -26,17 +26,14 @@ import type { MessageSource } from './work.ts'
 
 export interface ConsumerFigures extends Readonly<HandlerTotals> {
   readonly group: string
-  /**
-   * The number of partitions that this process is reading. `partitionsTotal` counts all partitions of all
-   * topics.
-   */
+  /** The number of partitions that this process reads, out of `partitionsTotal` in all its topics. */
   readonly partitions: number
   readonly partitionsTotal: number
   /** The number of delivered messages that are waiting or being handled. */
   readonly inFlight: number
   /**
-   * The number of keys whose messages wait in the store after a failure. A failed message that does not block
-   * other messages, such as a message without a key, counts as one key.
+   * The number of keys with parked messages. A parked message counts separately if it has no key, or if later
+   * messages may overtake it.
    */
   readonly parkedKeys: number
   /** The number of running handlers. */
@@ -109,8 +106,7 @@ export function startConsumer(
       throwIfAborted(signal)
       const { state, lastError } = worker.health()
       if (state === 'failed' || state === 'stopped') return worker.done
-      // Measure the idle time from the moment at which all partitions are subscribed, because messages may be
-      // unable to arrive before then. The measurement restarts if a subscription is lost.
+      // The idle time starts when all partitions are subscribed. It starts again if a subscription is lost.
       if (reading !== undefined && !isSame(reading.sources, run?.sources() ?? [])) reading = undefined
       if (reading === undefined && (await run?.isReading(signal)))
         reading = { sinceMs: clock.monotonic(), sources: run?.sources() ?? [] }
@@ -213,9 +209,7 @@ class ConsumerRun {
     return [...this.#partitions].flatMap(({ source }) => source ?? [])
   }
 
-  /**
-   * Returns true if every partition has a holder and this process is subscribed to all of its own partitions.
-   */
+  /** Returns true if every partition has a holder, and this process has subscribed to all that it holds. */
   async isReading(signal: AbortSignal | undefined): Promise<boolean> {
     const { topics, group, owner, broker } = this.#options
     let held = 0

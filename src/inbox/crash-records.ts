@@ -7,8 +7,8 @@
  *   it receives are then suspects, because they may have been in flight during the crash.
  * - Each attempt to handle a suspect is counted in `inbox_attempt` before the handler starts. After
  *   `attemptsMax` attempts, the message becomes a dead letter.
- * - A crash uses up an attempt of every running suspect, including harmless ones. A suspect that was already
- *   counted therefore runs alone, so that a further crash counts only against the message that caused it.
+ * - A crash uses up an attempt of every running suspect, including harmless ones. After a second crash, the
+ *   suspects therefore run one at a time. Further crashes then count only against the faulty message.
  */
 import type { EffectKey } from '../effects/index.ts'
 import { type Sql, sql, type Transaction } from '../store/index.ts'
@@ -56,9 +56,9 @@ const COLUMNS = [
 ] as const
 
 interface CountOptions {
-  /** The key of the message's effect row, which is also the key in `inbox_attempt`. */
+  /** Identifies the message in `inbox_attempt`. */
   readonly effect: Required<EffectKey>
-  /** The initial value of the counter, which is used if the message does not have a counter yet. */
+  /** The initial value of a new counter. */
   readonly first: number
   /** If false, an existing counter is not incremented. */
   readonly recount: boolean
@@ -86,9 +86,7 @@ export async function countAttempt(
   return Number(counted?.attempts ?? first)
 }
 
-/**
- * Deletes the attempt counter. Call it in the transaction that handles the message or stores its dead letter.
- */
+/** Call this in the transaction that handles the message or stores its dead letter. */
 export async function deleteAttempts(tx: Transaction, effect: Required<EffectKey>): Promise<void> {
   await tx.execute(sql`delete from ${tx.store.table('inbox_attempt')} where ${matchesEffect(effect)}`)
 }

@@ -48,10 +48,7 @@ export async function retryDeadLetters(
    */
   const inFlight = new WeakMap<MessageSource, Set<string>>()
 
-  /**
-   * Queues the dead letter. Returns a promise that resolves after the attempt, or undefined if it is already
-   * in flight.
-   */
+  /** Queues the dead letter and resolves after its attempt. Returns undefined if it was already queued. */
   function accept(letter: RequestedLetter, source: MessageSource): Promise<void> | undefined {
     const { id, message, attempts } = letter
     const ids = inFlight.get(source) ?? new Set()
@@ -97,8 +94,8 @@ export async function retryDeadLetters(
       if (attempt !== undefined) accepted.push(attempt)
     }
     if (isAll || (accepted.length === 0 && !hasMoved)) return
-    // More retry requests may exist. Read them when the dead letters above have been handled. Wait at most
-    // one poll interval, because a dead letter can be stuck behind other messages of its key.
+    // Wait for these dead letters before reading the next page. The wait is limited to one poll interval,
+    // because other messages with the same key can block a dead letter.
     const ended = new AbortController()
     void Promise.all(accepted).then(() => ended.abort())
     await life.clock.sleep(everyMs, AbortSignal.any([signal, ended.signal])).catch(() => {})

@@ -13,8 +13,8 @@ function inboxSource(group: string): string {
 }
 
 /**
- * Stores the message as a dead letter. Also inserts its effect row, so that later copies are skipped as
- * duplicates. Returns false if the effect row already exists.
+ * Stores the message as a dead letter and marks it as handled, so that duplicates are skipped. Returns false
+ * if the message was already marked as handled.
  */
 export async function storeDeadLetter(
   tx: Transaction,
@@ -61,10 +61,10 @@ interface FindOptions {
 }
 
 /**
- * Returns one page of dead letters with a retry request in the held partitions, oldest first.
+ * Returns one page of the dead letters that this consumer must retry, oldest first.
  *
- * The stored partition can be missing, or out of date if the number of partitions has changed. The query
- * still assigns such a row to exactly one consumer, which corrects it with `moveLetter`.
+ * A row's `partition_no` can be null or outdated, for example after the number of partitions has changed.
+ * Exactly one consumer still finds the row, and corrects the number with `moveLetter`.
  */
 export async function findRequested(
   tx: Transaction,

@@ -31,16 +31,14 @@ interface HandleOptions {
   readonly group: string
   /** If set, inserting the effect row fails after another holder has taken over this lease. */
   readonly lease?: LeaseRef | undefined
-  /**
-   * True for a retried dead letter. The duplicate check is skipped, because its effect row already exists.
-   */
+  /** True for a retried dead letter. Skips the duplicate check, which would always reject it. */
   readonly isRetried?: boolean
 }
 
 /**
- * Handles one message. The effect row is inserted before `work` starts, for two reasons. A concurrent
- * duplicate blocks on the row's primary key until this transaction ends. And a process that has lost its
- * lease fails before it does any work.
+ * Handles one message. Inserts the effect row before `work` starts, for two reasons:
+ * - A concurrent duplicate waits for this transaction, because it inserts the same primary key.
+ * - If this process has lost its lease, it fails before it does any work.
  */
 export function* handleMessage<Tx extends Transaction, Result>(
   tx: Tx,

@@ -8,8 +8,8 @@ const turnsOfPool = new WeakMap<object, PrioritySemaphore>()
 /**
  * Returns how many connections the handlers of all consumers may hold together.
  *
- * One connection stays free for handlers that query `store` instead of `tx`, which would otherwise deadlock.
- * A pool of four or more connections reserves a second one for lease renewals.
+ * One connection stays free, so that a handler cannot deadlock if it queries `store` instead of `tx`. If the
+ * pool has at least four connections, another connection stays free for lease renewals.
  */
 export function handlerConnectionsMax(store: Store): number {
   const max = (poolOfStore.get(store) as { options?: { max?: number } } | undefined)?.options?.max

@@ -17,11 +17,10 @@ export interface Lane<Work, Owner> {
 }
 
 /**
- * Queues work items in one lane per key. The items of a lane run in order, and lanes run in the order in
- * which they became ready.
+ * Keeps one queue (lane) of work items per key. The items of a lane run in order. If several lanes wait for a
+ * handler, the one that has waited longest runs first.
  *
- * The owner of a lane is the subscription that delivered its items. The subscription's `prefetch` limits
- * their number.
+ * Each lane belongs to one subscription, its owner. The subscription's `prefetch` limits the number of items.
  */
 export class Lanes<Work, Owner> {
   #ready: Lane<Work, Owner>[] = []
@@ -86,10 +85,7 @@ export class Lanes<Work, Owner> {
     }
   }
 
-  /**
-   * Yields the owner's lanes that wait for a handler, so that the caller can fill a batch from them. Skips
-   * lanes that become busy during the iteration.
-   */
+  /** Yields the owner's lanes (one per key) that wait for a handler. The caller fills a batch from them. */
   *readyOf(owner: Owner): Generator<Lane<Work, Owner>> {
     for (const lane of this.#ready.slice(this.#readyHead)) {
       if (lane.owner === owner && lane.state === 'ready') yield lane
@@ -133,7 +129,7 @@ export class Lanes<Work, Owner> {
     if (lane.state === 'waiting' && this.isOpen(lane.owner)) this.#enqueue(lane)
   }
 
-  /** Moves the first item to a new, waiting lane, so that the items behind it can continue. */
+  /** Moves the first item to a separate, paused queue, so that the other items of its key can continue. */
   setAside(lane: Lane<Work, Owner>): Lane<Work, Owner> {
     const aside: Lane<Work, Owner> = {
       key: null,

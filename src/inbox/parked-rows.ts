@@ -117,7 +117,7 @@ export interface ParkedMessage {
   readonly fault: string | undefined
   /** The number of the next attempt, as stored in the row. */
   readonly attempt: number
-  /** The number of the last attempt that was started according to `inbox_attempt`, or 0 if it has no row. */
+  /** The number of started attempts, from `inbox_attempt`. It is 0 if the message has no row there. */
   readonly begun: number
 }
 

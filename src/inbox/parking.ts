@@ -16,8 +16,8 @@
  * - A message is acknowledged only after its row is committed.
  * - No message overtakes a parked message of its lane. Only the lease holder writes rows, and the next holder
  *   reads all lane names before it subscribes.
- * - A lane is not removed if a message was added while its last page was being read, because the read may
- *   have missed the new row.
+ * - A lane stays if a message arrives during the read of its last page, because the read may have missed
+ *   the new row.
  *
  * If a statement fails, the subscription ends. The next subscription rebuilds the lanes and their retry times
  * from the rows.
@@ -51,8 +51,8 @@ import { newWork, type Work } from './work.ts'
 const LANES_MAX = 100_000
 
 /**
- * How often to check for parked rows that have reappeared after a restore. The check runs less often while
- * messages are parked, because it then has to read many rows.
+ * A database restore can bring back deleted rows of `inbox_parked`, so the consumer checks for them at these
+ * intervals. The check is expensive while messages are parked, and then runs less often.
  */
 const CHECK_MS = { withoutLanes: 2_000, withLanes: 30_000 }
 
@@ -133,8 +133,7 @@ export class Parking {
   }
 
   /**
-   * Parks a new message if it must wait behind parked messages with its key or id. Returns true if it was
-   * parked.
+   * Parks a new message if a message with the same key or id is already parked. Returns true in that case.
    */
   append(work: Work): boolean {
     if (this.#lanes.size === 0) return false
@@ -159,9 +158,7 @@ export class Parking {
     }
   }
 
-  /**
-   * Stops all retries and waits for the running write. The broker redelivers messages that were not written.
-   */
+  /** Stops all retries and waits for the running write. The broker redelivers any unwritten messages. */
   close(): Promise<void> {
     this.#closed.abort()
     this.#check?.cancel()
@@ -205,10 +202,7 @@ export class Parking {
     for (const { work } of writes) work.delivery.ack()
   }
 
-  /**
-   * Retries the parked messages of one key, a page at a time, until none are left or one fails again. Never
-   * rejects.
-   */
+  /** Retries the parked messages of one key, a page at a time. Stops if a message fails. Never rejects. */
   async #resume(lane: ParkedLane): Promise<void> {
     for (let limit = 1; this.#isCurrent(lane); limit = PAGE_MAX) {
       const leave = await this.#options.turns.enter()
@@ -264,8 +258,8 @@ export class Parking {
   }
 
   /**
-   * Ends the subscription after an error. Stops all writes first. Otherwise a message could be parked
-   * although an earlier message of its key was not, which would break their order.
+   * Ends the subscription after an error. Writes stop first, because parking further messages after a failed
+   * write would break the order of a key.
    */
   #fail(error: unknown): void {
     if (this.#closed.signal.aborted) return

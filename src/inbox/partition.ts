@@ -174,8 +174,8 @@ export class ConsumerPartition implements LeasedPart {
       await subscription?.close().catch((error: unknown) => {
         life.log.warn('could not close a subscription', { topic, partition, error })
       })
-      // If the previous consumer crashed and subscribing has failed, keep the row in `inbox_session`. The row
-      // tells the next subscription that one of its first messages may have caused a crash.
+      // The row in `inbox_session` is the only evidence of the previous consumer's crash. If subscribing has
+      // failed, keep that evidence for the next subscription.
       if (subscription !== undefined || !hasCrashed) {
         await store
           .transaction((tx) => closeSession(tx, session), { timeoutMs: CLOSE_MS, urgent: true })

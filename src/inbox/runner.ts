@@ -72,10 +72,7 @@ export class HandlerRunner {
     }
   }
 
-  /**
-   * Handles all messages in one transaction. After a failure, they are retried one by one to isolate the
-   * failing message.
-   */
+  /** Handles all messages in one transaction. If the batch fails, its messages are retried one by one. */
   async runBatch(source: MessageSource, works: readonly Work[]): Promise<Disposition> {
     const { group, batchHandler } = this.#options
     try {
@@ -148,7 +145,6 @@ export class HandlerRunner {
     return runSteps(steps)
   }
 
-  /** Runs the transaction in which the handler is called. */
   async #handlerTransaction<T>(source: MessageSource, run: Attempt<T>): Promise<T> {
     const { transaction, handlerTimeoutMs: timeoutMs } = this.#options
     if (transaction === undefined) return this.#transaction(source, (tx) => run(tx, tx, tx.signal))
@@ -204,7 +200,7 @@ export class HandlerRunner {
 
   /**
    * Counts the attempt in the store if the message is retried or redelivered. Returns false if the message
-   * may have caused a crash. It must then be handled while no other handler runs. See crash-records.ts.
+   * must run alone because it may have caused a crash. See crash-records.ts.
    */
   async #count(source: MessageSource, work: Work): Promise<boolean> {
     if (work.counted || (work.attempt === 1 && !work.redelivered)) return true
@@ -335,7 +331,6 @@ export class HandlerRunner {
     return { kind: 'settled' }
   }
 
-  /** Runs one attempt and traces it. */
   #attempt<T extends Handled<unknown> | number>(
     source: MessageSource,
     works: readonly Work[],
@@ -362,8 +357,8 @@ function isStale(error: unknown): boolean {
 }
 
 /**
- * Wraps a STALE_EPOCH error that the handler threw. It concerns one of the application's leases and must not
- * be mistaken for the loss of this partition.
+ * Wraps a STALE_EPOCH error from the handler, so that the consumer does not assume that it has lost its
+ * partition. Such an error is about one of the application's own leases.
  */
 function wrapHandlerError(error: unknown): unknown {
   return isStale(error) ? new Error((error as Error).message, { cause: error }) : error

@@ -14,9 +14,8 @@ import {
 } from './work.ts'
 
 /**
- * After this many consecutive store failures, a message is moved from memory to `inbox_parked`. The failures
- * may come from a second database that the handler uses only for this key. Parking the message keeps it from
- * blocking other keys.
+ * A message is parked after this many consecutive store failures, so that it cannot block other keys. The
+ * failures may affect only one key, for example if the handler uses a second database for that key.
  */
 const PARK_FROM_STORE_FAILURES = 3
 
@@ -62,8 +61,8 @@ export class MessageScheduler {
   }
 
   /**
-   * Discards the waiting messages of `source`, which the broker will redeliver. Resolves when its running
-   * handlers have finished.
+   * Discards the waiting messages of `source` and waits for its running handlers. The broker will redeliver
+   * the discarded messages.
    */
   drop(source: MessageSource): Promise<void> {
     this.#lanes.drop(source)
@@ -145,8 +144,8 @@ export class MessageScheduler {
   }
 
   /**
-   * Selects the messages for one transaction. A normal handler gets only the first message of `first`. A
-   * batch handler also gets further new messages, of the same key and of other keys that are ready.
+   * Selects the messages for one transaction, starting with the queue `first`. A normal handler gets one
+   * message. A batch handler gets up to `batchSizeMax` messages, which can have different keys.
    */
   #selectBatch(
     first: Lane<Work, MessageSource>,

@@ -4,12 +4,14 @@ import type { Transaction } from '../store/index.ts'
 import type { Activity } from '../worker/background.ts'
 import type { Parking } from './parking.ts'
 
-/** One subscription to one partition, together with the lease under which this process reads it. */
+/** A subscription to one partition, and the lease for that partition. */
 export interface MessageSource {
   readonly topic: string
   readonly partition: number
   readonly lease: LeaseEpoch
-  /** How many of the next deliveries may have been in flight when the partition's previous holder crashed. */
+  /**
+   * Set after the previous consumer has crashed. This many of the next messages may have caused the crash.
+   */
   suspects: number
   /** Fires if handlers must stop: the lease is lost, or `stop` has waited for `drainMs`. */
   readonly signal: AbortSignal
@@ -29,16 +31,11 @@ export interface Work {
   /** The reason why the database cannot store the original message. Undefined for a valid message. */
   readonly fault: string | undefined
   readonly retried: DeadLetterRetry | undefined
-  /**
-   * True if the message was read from `inbox_parked`. Its `ack` then notifies `Parking` instead of the
-   * broker.
-   */
+  /** True if the message was read from `inbox_parked`. Its `ack` notifies `Parking`, not the broker. */
   readonly isParked: boolean
   /** The number of the current or next attempt. */
   attempt: number
-  /**
-   * The error of the last attempt in this process. It is stored with a parked message for operators to read.
-   */
+  /** The last error in this process. If the message is parked, the error is stored for operators. */
   error: string | null
   /** Consecutive failures of the store. */
   storeFailures: number
@@ -47,8 +44,8 @@ export interface Work {
   /** True if the message has a row in `inbox_attempt`, which must be deleted when the message is finished. */
   hasRow: boolean
   /**
-   * True if the message was in flight during several crashes. It then runs while no other handler does, to
-   * find out whether it causes the crashes.
+   * If true, no other handler runs while this message is handled. This shows whether the message is the cause
+   * of repeated crashes.
    */
   alone: boolean
 }
@@ -84,9 +81,7 @@ export function newWork(
   }
 }
 
-/**
- * Returns true if the message may join a batch. Retried and redelivered messages are handled individually.
- */
+/** Retried and redelivered messages are always handled individually. */
 export function mayBatch(work: Work): boolean {
   return (
     work.attempt === 1 &&
@@ -97,7 +92,7 @@ export function mayBatch(work: Work): boolean {
   )
 }
 
-/** The scheduler's next step with a message, or with the messages of a batch, after an attempt. */
+/** Tells the scheduler what to do with a message or batch after an attempt. */
 export type Disposition =
   /** The message is finished. */
   | { readonly kind: 'settled' }

@@ -15,7 +15,7 @@ export const leaseTtlMs = durationMs({ min: TTL_MIN_MS })
 const AcquireOptions = v.object({
   scope: storedName(),
   name: storedName(),
-  /** A label for the owner. Two processes with the same label are still different owners. */
+  /** A label for the owner. Processes never share a lease, even if they use the same label. */
   owner: storedName(OWNER_LABEL_MAX),
   ttlMs: leaseTtlMs,
   /** The time limit, including the wait for open transactions of the former holder. Default: `ttlMs`. */
@@ -32,10 +32,10 @@ export type AcquireOptions = v.InferInput<typeof AcquireOptions>
  * still holds the lease, the call renews it and keeps the epoch. It is therefore safe to repeat a call whose
  * reply was lost.
  *
- * On PostgreSQL a takeover waits for transactions that recorded effects under the old epoch, for at most
- * `timeoutMs`.
- * @throws TRANSACTION_TIMEOUT if such a transaction stayed open; COMMIT_UNKNOWN: the lease may be held until
- *   it expires
+ * On PostgreSQL, a takeover waits up to `timeoutMs` if the former holder has recorded an effect in a
+ * transaction that is still open.
+ * @throws TRANSACTION_TIMEOUT if that transaction stays open
+ * @throws COMMIT_UNKNOWN: the lease may be held until it expires
  */
 export async function acquireLease(store: Store, options: AcquireOptions): Promise<Lease | undefined> {
   checkArguments('acquireLease', isStore(store))
@@ -64,9 +64,7 @@ interface AcquireAllOptions {
   readonly owner: string
   readonly ttlMs: number
   readonly timeoutMs: number
-  /**
-   * If true, a lease is skipped while its former holder has an open transaction. If false, the call waits.
-   */
+  /** If true, skips a lease instead of waiting for the open transactions of its former holder. */
   readonly skipLocked: boolean
   readonly signal?: AbortSignal | undefined
 }
@@ -119,13 +117,13 @@ function renewOwn(tx: Transaction, { scope, names, owner, ttlMs }: LeaseGrant): 
 /**
  * Locks the expired leases before their takeover, and returns their names.
  *
- * On PostgreSQL the lock must be FOR UPDATE, and must belong to the transaction itself instead of a
- * savepoint. A transaction that records an effect under the old epoch holds the row FOR KEY SHARE. The UPDATE
- * alone would only lock FOR NO KEY UPDATE, which does not conflict, so the former holder could commit
- * concurrently with the next one. If one transaction locks and updates a row, PostgreSQL keeps the stronger
- * lock and treats the update as a change of the key. A later KEY SHARE with an older snapshot then finds the
- * new epoch (read committed) or fails with 40001 (stricter levels). After a wait, PostgreSQL evaluates the
- * WHERE clause again on the newest version.
+ * On PostgreSQL, FOR UPDATE makes the takeover wait for the former holder's transactions, which lock the row
+ * FOR KEY SHARE. A plain UPDATE would not wait, because it only locks FOR NO KEY UPDATE. After the wait,
+ * PostgreSQL checks the WHERE clause again on the newest row version.
+ *
+ * The lock also makes PostgreSQL treat the following UPDATE as a change of the key. The former holder
+ * therefore cannot lock the old row version later. It sees the new epoch (read committed) or fails with 40001
+ * (stricter levels). Do not acquire this lock inside a savepoint.
  * @see PostgreSQL manual, Explicit Locking, Row-Level Locks; access/heap/README.tuplock
  */
 async function lockExpired(tx: Transaction, { scope, names }: Names, skipLocked: boolean): Promise<string[]> {

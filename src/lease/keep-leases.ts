@@ -25,10 +25,7 @@ export interface KeepLeasesOptions extends LeaseCallbacks {
   readonly scope: string
   /** The leases to hold: `['0', '1', … '15']` for partitions, one name for a leader. At most 4,096. */
   readonly names: readonly string[]
-  /**
-   * A label, shown in `holdfast status`. Two keepers with the same label are different owners. Default: host
-   * and process id.
-   */
+  /** The keeper's label in `holdfast status`. It does not have to be unique. Default: host and process id. */
   readonly owner?: string | undefined
   /**
    * How long a lease lasts without a renewal. If a holder is killed, its leases are taken over within `ttlMs`

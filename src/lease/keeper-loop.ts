@@ -35,9 +35,7 @@ import { type LeaseRow, readLeases, renewOwned } from './renew.ts'
 import { Tenures } from './tenure.ts'
 
 export interface LeaseCallbacks {
-  /**
-   * Called for each lease that this keeper acquires. Start the work here, but do not wait for it to finish.
-   */
+  /** Called for each acquired lease. Start the work here, but do not wait for it to finish. */
   readonly onGained: (held: HeldLease) => void
   /**
    * Called before a lease is released for a handover or by `stop`. Accept no new work, and resolve when the
@@ -60,7 +58,7 @@ export interface KeptLeasesOptions extends LeaseCallbacks {
   readonly drainMs: number
 }
 
-/** The loop behind `keepLeases`. Other workers run it directly, with their own `Life`. */
+/** The loop of `keepLeases`. Other workers also run it directly, as part of their own lifecycle. */
 export class KeptLeases {
   readonly #life: Life
   readonly #store: Store
@@ -92,7 +90,8 @@ export class KeptLeases {
   }
 
   /**
-   * Runs until the worker stops, then drains and releases all leases. @throws errors that a retry cannot fix
+   * Runs until the worker stops, then drains and releases all leases.
+   * @throws errors that a retry cannot fix
    */
   async run(): Promise<void> {
     const { stopping } = this.#life
@@ -209,8 +208,8 @@ export class KeptLeases {
       this.#renewals += 1
       this.#renewAtMs = sentAtMs + renewEveryMs
     }
-    // Compute the deadlines from the time of the last renewal. A read without a renewal must not extend them,
-    // because the stored expiry time may have been written by a clock that was ahead.
+    // Only a renewal may extend the deadlines. The stored expiry time alone is not reliable, because the
+    // store's clock may have been wrong.
     const renewedAtMs = this.#renewAtMs - renewEveryMs
     const mine = rows.filter((row) => row.scope === scope && row.owner === owner)
     return {
@@ -228,10 +227,7 @@ export class KeptLeases {
     }
   }
 
-  /**
-   * Deletes the membership leases of keepers that ended long ago. Their names are never used again, so the
-   * rows are no longer needed.
-   */
+  /** Deletes membership leases that expired long ago. This is safe, because their names are never reused. */
   async #deleteOldMembers(tx: OwnTransaction): Promise<void> {
     const ageMs = Math.max(10 * this.#options.ttlMs, 600_000)
     await tx.execute(
@@ -240,8 +236,8 @@ export class KeptLeases {
   }
 
   /**
-   * Extends or ends each held lease to match the store. Returns the leases that the store lists for this
-   * owner, but that this keeper does not hold.
+   * Extends or ends each held lease to match the store. The store may list additional leases for this owner,
+   * for example after a lost reply. Returns those additional leases.
    */
   #reconcile({ mine }: LeasePollResult): Lease[] {
     const stored = new Map(mine.map((lease) => [lease.name, lease]))

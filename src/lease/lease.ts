@@ -33,9 +33,10 @@ export interface GrantedRow {
 }
 
 /**
- * Converts a row to a lease and computes the holder's deadline. `sentAtMs` was taken before the statement
- * that set `until_ms`, and `readAtMs` before the statement that read it. The stored time also limits the
- * deadline, because another call may have renewed the lease with a shorter `ttlMs`.
+ * Converts a row to a lease and computes the holder's deadline. The deadline never exceeds the stored expiry
+ * time, because another call may have renewed the lease with a shorter `ttlMs`.
+ *
+ * `sentAtMs` is the time just before the row was written. `readAtMs` is the time just before it was read.
  */
 export function toLease(
   row: GrantedRow,

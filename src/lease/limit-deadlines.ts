@@ -2,9 +2,8 @@ import { sql } from '../store/sql.ts'
 import type { Transaction } from '../store/transaction.ts'
 
 /**
- * Shortens any of these leases whose remaining time exceeds its `ttl_ms`. Such a lease was written while the
- * store's clock was ahead. If its holder were killed, the lease would not expire until the clock had caught
- * up.
+ * Limits the remaining time of each lease to its `ttl_ms`. This is needed if the store's clock was set back.
+ * For example, setting it back by an hour would extend the lease of a killed holder by an hour.
  *
  * A shortened lease still lasts a full `ttl_ms` from now, so it cannot expire while its holder relies on it.
  * Locked rows are left for the next call, so that a paused holder cannot block the caller.

@@ -25,10 +25,7 @@ const ListOptions = v.object({
 })
 export type ListLeasesOptions = v.InferInput<typeof ListOptions>
 
-/**
- * Returns the leases of one scope, or of all scopes, sorted by scope and name: at most `limit` (default
- * 1,000).
- */
+/** Returns up to `limit` leases (default 1,000), sorted by scope and name. Omit `scope` for all scopes. */
 export async function listLeases(store: Store, options: ListLeasesOptions = {}): Promise<LeaseInfo[]> {
   checkArguments('listLeases', isStore(store))
   const { scope, limit, signal } = resolveOptions('listLeases', ListOptions, options)

@@ -18,8 +18,8 @@ export function uniqueOwner(label = `${hostname().slice(0, 60)}:${process.pid}`)
 }
 
 /**
- * Appends the id of this process to a label, unless it is already there. Within a process the result is
- * always the same, so a request whose reply was lost can be repeated. Other processes get a different result.
+ * Appends the id of this process to a label, unless it is already there. The result does not change within a
+ * process, so a retried request has the same owner.
  */
 export function ownerInProcess(label: string): string {
   return label.endsWith(`:${PROCESS}`) ? label : `${label}:${PROCESS}`

@@ -6,8 +6,8 @@ import type { LeaseRef } from './lease.ts'
  * Releases a lease and raises its epoch to `seen`, so that the next holder gets a higher epoch. Returns false
  * and changes nothing if `owner` does not hold the lease under `epoch`.
  *
- * After a restore or failover, the store can issue old epochs again. Another database that has already seen
- * higher epochs would then refuse the current holder.
+ * This is needed after a restore or failover, when the store can issue old epochs again. Other databases
+ * would refuse those epochs as stale.
  */
 export async function raiseEpoch(
   store: Store,

@@ -55,8 +55,8 @@ export function planRebalance(view: LeaseSnapshot): RebalancePlan {
   for (const member of order) assign(member, least - count(member))
   for (const member of order) assign(member, most - count(member))
 
-  // Members with more than `most` leases release the excess. That may not be enough to give every member
-  // `least` leases. In that case, members with exactly `most` leases also release one lease each.
+  // First, each member releases its leases above the maximum (`most`). If some members would still have too
+  // few leases, members at the maximum release one more.
   const before = mine.length + acquire.length
   let short = order.reduce((sum, member) => sum + Math.max(0, least - count(member)), 0) - leaving.size
   for (const member of order) {

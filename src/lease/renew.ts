@@ -23,8 +23,8 @@ export type RenewOptions = v.InferInput<typeof RenewOptions>
 /**
  * Renews all leases of this owner in the scope and returns them.
  *
- * An expired lease is not revived, even if no other owner has acquired it: a lease that is not in the result
- * is lost. The renewal does not wait for transactions that are open under these leases.
+ * If a lease is missing from the result, you have lost it. An expired lease is never renewed, even if it is
+ * still free. The call does not wait for your open transactions.
  */
 export async function renewLeases(store: Store, options: RenewOptions): Promise<Lease[]> {
   checkArguments('renewLeases', isStore(store))

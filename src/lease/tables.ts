@@ -2,10 +2,10 @@ import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migration-runner.ts'
 
 /**
- * One row per lease. `until_ms` is the expiry time on the store's clock, or 0 if the lease was released.
- * `ttl_ms` is the duration of the last grant or renewal, and is an upper limit for the remaining time. The
- * row of an expired lease is kept, because its epoch must not decrease. No index contains `until_ms`, so that
- * PostgreSQL can renew a lease without updating an index.
+ * One row per lease. Expired leases keep their rows, because an epoch must never decrease.
+ * - `until_ms` is the expiry time on the store's clock, or 0 after a release. It is not indexed, which makes
+ *   renewals cheaper on PostgreSQL.
+ * - `ttl_ms` is the duration of the last grant or renewal. It limits the remaining time.
  */
 export const leaseTables: TableSet = {
   capability: 'lease',

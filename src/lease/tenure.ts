@@ -29,10 +29,7 @@ export abstract class Tenure {
   readonly ttlMs: number
   readonly #tenures: Tenures<Tenure>
   #usableUntilMs: number
-  /**
-   * The controller of `signal`. It is created on first use, because most callers never read `signal`, and
-   * creating the error for its abort reason is expensive.
-   */
+  /** Created on first use, because most callers never read `signal` and creating its error is expensive. */
   #lost: AbortController | undefined
   #ended: { readonly reason: string; readonly options: ErrorOptions } | undefined
   #failure: unknown
@@ -78,10 +75,7 @@ export abstract class Tenure {
     this.#usableUntilMs = Math.max(this.#usableUntilMs, this.#usable(validUntilMs))
   }
 
-  /**
-   * Remembers why a renewal failed. If no renewal succeeds before the deadline, `error` is reported as the
-   * `cause` of `signal.reason`.
-   */
+  /** Saves the error. If the deadline passes without a renewal, it becomes `signal.reason.cause`. */
   renewalFailed(error: unknown): void {
     this.#failure = error
   }

@@ -107,7 +107,7 @@ const Options = v.object(managedEntries)
 
 /**
  * Returns an outbox that delivers its messages and runs their consumers. Nothing runs before `start`. A
- * process that only publishes does not need to call `start` if another process does.
+ * process can publish without calling `start`, as long as another process delivers the messages.
  * @throws CONFIG_INVALID
  */
 export function managedOutbox<const T extends Topics = Topics>(
@@ -178,8 +178,7 @@ export function managedOutbox<const T extends Topics = Topics>(
       seal()
       if (tables === undefined) group.start()
       else {
-        // Start the relay and the consumers only after the tables exist. Otherwise they would log warnings
-        // about missing tables.
+        // Wait for the tables, so that the relay and the consumers do not warn about missing tables.
         tables.start()
         tables.ready.then(group.start, ready.reject)
       }
@@ -208,10 +207,7 @@ export function managedOutbox<const T extends Topics = Topics>(
   return Object.assign(outbox, managed)
 }
 
-/**
- * Creates the tables in a background worker, which retries and logs the reason while the database is
- * unavailable.
- */
+/** Creates the tables in the background. If the database is unavailable, logs the error and retries. */
 function tableCreation(store: Store, used: ReadonlySet<PartName>, log: Log): Background {
   return background(
     { name: 'table creation', clock: store.clock, log: withInfoAsDebug(log), drainMs: 0, autostart: false },

@@ -89,8 +89,8 @@ function countInto(registry: Registry): Observers {
     },
     'holdfast:handle': (call) => (seconds) => {
       const { topic, group, messages, result } = call
-      // Add to all three series, even if the amount is 0, so that each series exists early. Otherwise the
-      // Prometheus function `rate` would miss the first increase of a series.
+      // Create all three series early, even with the value 0. The Prometheus function `rate` would miss the
+      // first increase if a series started at 1.
       attempts({ topic, group, outcome: 'handled' }, result?.handled ?? 0)
       attempts({ topic, group, outcome: 'duplicate' }, result?.duplicates ?? 0)
       attempts({ topic, group, outcome: 'failed' }, result === undefined ? messages.length : 0)

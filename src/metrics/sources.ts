@@ -39,8 +39,10 @@ export interface Source {
   readonly count: Gauge
   readonly age?: Gauge
   /**
-   * Returns a query that selects the label columns and `amount`, which each row adds to the gauge `count`. If
-   * `age` is set, the query must also select the timestamp `since_ms`.
+   * Returns the query for the gauges. It must select these columns:
+   * - one column for each label
+   * - `amount`, which is summed for the gauge `count`
+   * - the timestamp `since_ms`, if the gauge `age` is set
    */
   rows(store: Store): Sql
 }

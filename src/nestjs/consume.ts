@@ -51,8 +51,8 @@ interface Declaration {
 const declarations = new WeakMap<object, readonly Declaration[]>()
 
 /**
- * Makes a method of a provider or controller the handler of `outbox.consumer(name, options)`. The name is
- * stored in the database. You pass the name explicitly, so that it stays the same if you rename the class.
+ * Registers a method of a provider or controller as a message handler, like `outbox.consumer(name, options)`.
+ * The database stores `name`, so keep it unchanged if you rename the class.
  * @throws CONFIG_INVALID. The options are checked when the application starts.
  */
 export function Consume(name: string, options: Declaration['options']): Decorates<never> {

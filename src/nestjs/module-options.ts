@@ -17,15 +17,14 @@ import type { ConsumerTuning } from './consume.ts'
 export interface HoldfastModuleOptions extends ManagedOutboxOptions {
   readonly store: Store
   /**
-   * Defaults for every `@Consume`. If an option such as `transaction` needs an injected provider, set it
-   * here.
+   * Defaults for every `@Consume`. Use this if an option, such as `transaction`, needs dependency injection.
    */
   readonly consumers?: ConsumerTuning | undefined
   /** If false, the relay and consumers wait for `outbox.start()`. Publishing still works. Default true. */
   readonly autostart?: boolean | undefined
   /** How long the shutdown waits for the relay and for each consumer to finish their work. Default 5,000. */
   readonly drainMs?: number | undefined
-  /** Closes the store, the broker and their connections. Runs after the HTTP server has closed. */
+  /** Use this callback to close the store and the broker. It runs after the HTTP server has closed. */
   readonly onShutdown?: (() => unknown) | undefined
 }
 

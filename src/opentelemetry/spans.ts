@@ -88,7 +88,7 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
   }
 
   function create(call: ChannelCalls['holdfast:publish']): () => void {
-    // A saga publishes while it commits its journal, which is not traced. Its messages start a new trace.
+    // Internal work is not traced, but it can publish messages, as a saga does. Start a new trace for them.
     const parent = context.active() === ownWork ? ROOT_CONTEXT : context.active()
     const links = linksTo(contextOf(call))
     const attributes = { ...messaging('create', call.topic), 'holdfast.outbox.name': call.outbox }
@@ -125,8 +125,7 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
   function handle(call: ChannelCalls['holdfast:handle']): () => void {
     const { messages } = call
     const single = messages.length === 1 ? messages[0] : undefined
-    // A direct call of `inbox.handle` has no broker, and inherits the trace context of its caller. A consumer
-    // starts with an empty context.
+    // A direct call of `inbox.handle` (no broker) inherits the caller's trace context. A consumer does not.
     const ambient = call.broker === undefined ? context.active() : ROOT_CONTEXT
     const parent = contextOf(single, ambient)
     const links = [...messages.map((message) => contextOf(message)), ambient].flatMap(linksTo)

@@ -29,8 +29,8 @@ export function createAnnouncements(store: Store, name: string, log: Log): Annou
 }
 
 /**
- * Announces a commit in the partitions `ids`; undefined means all partitions. Sends one NOTIFY at a time, and
- * combines all commits during one NOTIFY into the next.
+ * Notifies other processes of a commit in the partitions `ids` (undefined means all). If a NOTIFY is already
+ * running, the partitions are collected for the next NOTIFY.
  */
 export function announceCommit(store: Store, state: Announcements, ids: readonly number[] | undefined): void {
   if (ids === undefined || state.next === 'all') state.next = 'all'
@@ -38,7 +38,7 @@ export function announceCommit(store: Store, state: Announcements, ids: readonly
   if (!state.isSending) void asOwnWork(() => sendPending(store, state))
 }
 
-/** Logs only the first of consecutive failures, and never rejects. */
+/** Sends the pending notifications and never rejects. A series of failures is logged only once. */
 async function sendPending(store: Store, state: Announcements): Promise<void> {
   const { notify, channel, log } = state
   state.isSending = true

@@ -66,7 +66,7 @@ export interface DeadLetterFilter {
 }
 
 export interface DeadLetterChange {
-  /** The number of changed dead letters, or with `dryRun` the number that would change. */
+  /** The number of changed dead letters. With `dryRun`, the number that a real run would change. */
   readonly count: number
 }
 
@@ -238,8 +238,8 @@ async function change(
   const [row] = await store.query<{ letters: unknown }>(
     sql`select count(*) as letters from ${store.table('dead_letter')} where ${where}`,
   )
-  // Stop at the initial count. Otherwise, messages that fail again immediately would keep the loop running
-  // forever.
+  // Limit the loop to the initial count, because a retried message can become a dead
+  // letter again immediately.
   const total = Math.min(limit, Number(row?.letters))
   if (dryRun) return { count: total }
   let count = 0

@@ -12,7 +12,7 @@ import {
   type ReadyRow,
 } from './relay-statements.ts'
 
-/** Queued batches are combined into one DELETE until it has at least this many rows. */
+/** The deleter stops adding batches to a DELETE when it has reached this many rows. */
 const DELETE_MAX = 5_000
 
 /**
@@ -21,7 +21,7 @@ const DELETE_MAX = 5_000
  */
 const DELETE_EVERY_MS = 10
 
-/** The pause before retrying to delete rows that another transaction has locked. */
+/** If another transaction has locked some rows, their deletion is retried after this pause. */
 const DELETE_AGAIN_MS = 1_000
 
 /** The delete has a timeout, because a suspended process may hold locks on the rows. */
@@ -42,7 +42,7 @@ const NONE: ReadonlySet<string> = new Set()
  * delay reading or publishing.
  */
 export class Deleter {
-  /** The number of messages that wait to be deleted, except rows that another transaction had locked. */
+  /** The number of messages that wait to be deleted. Excludes rows that were skipped because of a lock. */
   inFlight = 0
   /** Resolves when the queue is empty. */
   running: Promise<void> | undefined
@@ -111,9 +111,7 @@ export class Deleter {
     this.running = undefined
   }
 
-  /**
-   * If the previous delete started less than `DELETE_EVERY_MS` ago, waits so that more rows can accumulate.
-   */
+  /** Waits up to `DELETE_EVERY_MS`, so that one DELETE can cover more rows. */
   async #waitForMoreRows(): Promise<void> {
     const { life, options } = this.#context
     const waitMs = this.#nextAtMs - life.clock.monotonic()
@@ -146,10 +144,7 @@ export class Deleter {
     if (left.length > 0) void this.#retryLater({ partition, rows: left, isContended: true })
   }
 
-  /**
-   * Retries the delete after a pause, for rows that another transaction had locked. Until then, the relay
-   * does not read these rows or count them as in flight.
-   */
+  /** Queues locked rows for deletion again after a pause. Reads keep skipping these rows during the pause. */
   async #retryLater(stored: Stored): Promise<void> {
     const { clock, stopping } = this.#context.life
     await clock.sleep(DELETE_AGAIN_MS, stopping).catch(() => {})
@@ -160,9 +155,8 @@ export class Deleter {
   /**
    * Deletes the rows. Returns the identities of the rows that could not be deleted.
    *
-   * A process may be suspended during this transaction. If another relay then takes over the partition and
-   * publishes the rows again, the suspended process still holds locks on them. With `skipLocked`, the delete
-   * leaves such rows alone instead of waiting for the locks.
+   * With `skipLocked`, skips locked rows instead of waiting. This is needed after a takeover, because the
+   * previous relay may be suspended in the middle of its own DELETE.
    */
   async #delete(rows: readonly OutboxRowIdentity[], skipLocked: boolean): Promise<ReadonlySet<string>> {
     const { store, outbox } = this.#context

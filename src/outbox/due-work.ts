@@ -31,12 +31,12 @@ import {
 const MOVE_MAX = 50
 
 /**
- * The length of a pause, as a multiple of the duration of the preceding work. The relay pauses after it has
- * moved a full batch of delayed messages, and after a retry that made no progress.
+ * A pause lasts this many times as long as the work before it. The relay pauses after it has moved a full
+ * batch of delayed messages, and after an unsuccessful retry.
  */
 const PAUSE_FACTOR = 4
 
-/** The maximum pause. It also limits how long a slow retry delays the retries of other partitions. */
+/** Limits the pause. If a retry runs longer than this, the next partition may start its own retry. */
 const PAUSE_MAX_MS = 100
 
 const NEVER = Number.POSITIVE_INFINITY
@@ -49,15 +49,12 @@ export class DueWork {
   readonly #context: RelayContext
   readonly #publisher: RelayPublisher
   readonly #activity: Activity
-  /**
-   * The longest valid wait for a retry. A longer wait means that the store's clock was ahead when the retry
-   * was scheduled.
-   */
+  /** The longest possible retry delay. A longer delay in the store means that the store's clock was wrong. */
   readonly #waitMaxMs: number
   #pausedUntilMs = 0
   #drainStartedMs: number
   #hasPendingRetry = false
-  /** The partitions with a running retry, and the time at which each retry became due. */
+  /** Maps each partition with a running retry to the due time of that retry. */
   readonly #retrying = new Map<RelayPartition, number>()
 
   constructor(context: RelayContext, publisher: RelayPublisher) {
@@ -69,8 +66,8 @@ export class DueWork {
   }
 
   /**
-   * True if `drainOnce` has nothing to wait for here. No check for due messages is running, and all retries
-   * that were due at the start of the drain have finished.
+   * False while `drainOnce` must wait for a running check or an unfinished retry. A retry counts only if it
+   * was already due when the drain started.
    */
   get isIdle(): boolean {
     return (
@@ -90,25 +87,25 @@ export class DueWork {
   }
 
   /**
-   * Postpones the next round until after the next poll, because the loop's probe also reads the due times.
-   * Postponing afterwards would overwrite the earlier time of a message that was parked during the probe.
+   * Postpones the next check for due messages, because the query `probeOutbox` does the same check. Call this
+   * before the query. A later call could postpone the retry of a message that has just been parked.
    */
   beforeProbe(pollPauseMs: number): void {
     if (this.isIdle) this.nextAtMs = this.#now() + 2 * pollPauseMs + DUE_POLL_MS
   }
 
-  /** Schedules a round for the earliest due time that the probe has found. */
+  /** Schedules the next check for the earliest due time in the result of `probeOutbox`. */
   afterProbe(seen: OutboxProbe | undefined): void {
     for (const waitMs of [seen?.delayed_ms, seen?.parked_ms])
       if (waitMs != null) this.nextAtMs = Math.min(this.nextAtMs, this.#now() + Number(waitMs))
     if (Number(seen?.parked_max_ms) > this.#waitMaxMs) this.nextAtMs = 0
   }
 
-  /** Starts one round of handling the due messages, and schedules the next round. */
+  /** Starts to handle the messages that are due, and schedules the next check. */
   start(): void {
     const context = this.#context
-    // Schedule the next round before reading. A message that is parked during the read moves `nextAtMs` to
-    // an earlier time, and a later assignment would overwrite that time.
+    // Set `nextAtMs` before the read. If a message is parked during the read, the relay requests an earlier
+    // check, and this assignment must not overwrite that request.
     this.nextAtMs = this.#now() + DUE_POLL_MS
     this.#hasPendingRetry = false
     this.running = this.#round()
@@ -143,8 +140,8 @@ export class DueWork {
   }
 
   /**
-   * Reads when each partition's next delayed message and next retry are due. Retries that are scheduled more
-   * than `waitMaxMs` ahead are first rescheduled to run now.
+   * Reads the due times of each partition. If a retry is more than `waitMaxMs` away, its time is wrong, so
+   * this method makes it due now.
    */
   async #readDueTimes(): Promise<readonly DueTimes[]> {
     const { store, outbox, partitions } = this.#context

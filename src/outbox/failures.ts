@@ -15,7 +15,7 @@ interface ClassifiedBatch {
   readonly stored: ReadyRow[]
   /** Failed attempts, at most one per key. */
   readonly refused: Refusal[]
-  /** The first message that got no reply, which may mean that the broker is unavailable. */
+  /** The first message without a reply. A missing reply may mean that the broker is unavailable. */
   readonly unknown: Refusal | undefined
 }
 

@@ -18,7 +18,6 @@ export interface RelayFigures {
   readonly emptyReads: number
 }
 
-/** The totals of one relay. */
 export type RelayCounts = Record<'relayed' | 'retries' | 'deadLetters' | 'reads' | 'emptyReads', number>
 
 /** The totals of one outbox object and all of its relays. */
@@ -31,7 +30,7 @@ export interface OutboxTotals {
 interface Rate {
   total: number
   readonly firstSecond: number
-  /** The latest seconds that had events, oldest first. */
+  /** The number of events in each recent second, oldest first. Seconds without events are omitted. */
   recent: { readonly second: number; count: number }[]
 }
 
@@ -50,7 +49,7 @@ export function addToRate(rate: Rate, count: number, clock: Clock): void {
   else rate.recent = [...rate.recent.slice(-WINDOW_SECONDS), { second, count }]
 }
 
-/** Returns the average of the last ten whole seconds, or of the time so far if the rate is younger. */
+/** Returns the average number of events per second, over at most the last ten whole seconds. */
 export function ratePerSecond({ total, firstSecond, recent }: Rate, clock: Clock): number {
   const now = currentSecond(clock)
   const seconds = Math.min(WINDOW_SECONDS, now - firstSecond)

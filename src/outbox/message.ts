@@ -89,10 +89,7 @@ function checkEnvelope(options: ResolvedOutboxOptions, message: OutboundMessage)
     throw new HoldfastError('CONFIG_INVALID', { subject: 'outbox.publish', problems: found })
 }
 
-/**
- * Validates `deliverAfterMs`. It is allowed to exceed the limit of `setTimeout`, because the due time is
- * stored in the database.
- */
+/** The delay may exceed the limit of `setTimeout`, because the due time is stored in the database. */
 function isDelay(value: number): Check {
   return (
     (typeof value === 'number' && value >= 0 && value <= TEN_YEARS_MS) ||
@@ -101,8 +98,8 @@ function isDelay(value: number): Check {
 }
 
 /**
- * Encodes the original payload, not the schema's output. The consumer applies the same schema, so a
- * transformation would otherwise run twice.
+ * Encodes the original payload, not the schema's output. The consumer applies the schema too, and the
+ * schema's transformations must not be applied twice.
  */
 function toRow(options: ResolvedOutboxOptions, message: OutboundMessage): OutboxRow {
   const { topic, key = null, id = randomUUID(), payload, headers, deliverAfterMs = 0 } = message

@@ -23,8 +23,8 @@ export interface OutboxOptions<T extends Topics = Topics> {
   /** The maximum size of a payload as JSON, in UTF-8 bytes. Default 1 MiB. */
   readonly payloadLimitBytes?: number | undefined
   /**
-   * PostgreSQL only. If true, a NOTIFY after each COMMIT wakes the relays of other processes that use the
-   * `listen` option. Default false: those relays find the messages by polling.
+   * PostgreSQL only. If true, sends a NOTIFY after each COMMIT to wake relays in other processes. Those
+   * relays need the `listen` option. Default false: they find the messages by polling.
    */
   readonly notify?: boolean | undefined
   /** Receives a warning if notifications fail. */

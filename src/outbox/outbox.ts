@@ -42,7 +42,7 @@ export interface OutboxFigures {
   readonly backlog: number
   /** The age of the oldest message in the backlog, on the store's clock. 0 if the backlog is empty. */
   readonly oldestAgeMs: number
-  /** The number of messages that wait for a retry, or wait behind a failed message of their key. */
+  /** The number of failed messages that wait for a retry, plus the later messages with the same keys. */
   readonly parked: number
   /** The number of delayed messages. */
   readonly later: number
@@ -241,14 +241,13 @@ class StoreOutbox implements Outbox {
   }
 
   /**
-   * Inserts the queued messages before COMMIT. This is a field, so that each outbox always passes the same
-   * function object to `beforeCommit`. The transaction then collects the outbox's messages for one call.
+   * Inserts the queued messages before COMMIT. `beforeCommit` groups the messages by callback, so the
+   * callback must always be the same function object.
    */
   readonly #flush: Flush<OutboxRow> = async (tx, rows) => runSteps(this.#write(tx, rows));
 
   /**
-   * Inserts the rows. If Holdfast opened the transaction, the last INSERT is returned instead of executed,
-   * and the store sends it.
+   * Inserts the rows. If Holdfast opened the transaction, returns the last INSERT for the store to execute.
    */
   *#write(tx: Transaction, rows: readonly OutboxRow[]): Steps<Sql | undefined> {
     const { dialect } = tx.store

@@ -50,9 +50,8 @@ const TIMEOUT_MS = 10_000
 /**
  * Runs a transaction that moves messages between tables.
  *
- * It uses read committed, so that a statement which has waited for a lock sees the latest changes. The server
- * also enforces the timeout. Otherwise, the locks of a suspended process would block the relay that takes
- * over.
+ * The level is read committed, so that statements see the latest changes after waiting for a lock. The server
+ * enforces the timeout too, so that a suspended process cannot keep its locks.
  */
 export function moveInTransaction<T>(
   store: Store,
@@ -108,7 +107,6 @@ export function park(
   })
 }
 
-/** The result of retrying parked messages. */
 interface RetryResult {
   /** The lanes (queues of parked messages) that were due for this retry. */
   readonly lanes: readonly string[]
@@ -116,18 +114,14 @@ interface RetryResult {
   readonly failures: readonly PublishFailure[]
 }
 
-/**
- * Stores the result of a retry, and deletes the `outbox_lane` rows that have no parked messages left. Returns
- * the failures that were stored.
- */
+/** Stores the result of a retry and deletes unused rows of `outbox_lane`. Returns the stored failures. */
 export function storeRetry(
   store: Store,
   at: PartitionName,
   { lanes, stored, failures }: RetryResult,
 ): Promise<readonly PublishFailure[]> {
   return moveInTransaction(store, at, async (tx) => {
-    // If a parked message is finished, the later messages of its key are due immediately (delay 0). If one of
-    // them has failed too, its retry delay applies instead.
+    // Compute when each key is due again: immediately (0), unless one of its messages needs another retry.
     const delays = new Map<string, number>()
     for (const row of [...stored, ...failures.map(({ row }) => row)]) delays.set(row.lane as string, 0)
     for (const { lane, delayMs } of failures.flatMap(toPlacement)) delays.set(lane, delayMs)
@@ -163,19 +157,15 @@ export async function advanceLanes(store: Store, at: PartitionName, waitMaxMs: n
   await moveInTransaction(store, at, (tx) => tx.execute(replanned(update)))
 }
 
-/**
- * The size limits of one retry. They are small, because retries compete with new messages for the process and
- * the database.
- */
+/** Retry batches are small, so that they do not slow down new messages. */
 const RETRY_LANES_MAX = 50
 const RETRY_MESSAGES_MAX = 200
 
 /**
  * Returns the lanes (queues of parked messages) that are due, and the messages to retry.
  *
- * The messages are returned in up to two groups: one for lanes whose last retry made progress, and one for
- * lanes that are still failing. Each group gets an equal part of the byte limit, so that large payloads in
- * one group cannot block the other group.
+ * Lanes that are still failing form one group of messages, and all other lanes form a second group. The
+ * caller splits its byte limit between the groups, so that neither group can block the other.
  */
 export async function readRetry(
   store: Store,
@@ -197,9 +187,9 @@ export async function readRetry(
 }
 
 /**
- * Interleaves the messages of different lanes (keys). The caller cuts off the list at a byte limit, and each
- * lane should get a fair part of it. The small messages at the start of each lane come first. Then the lanes
- * alternate, with one large payload each. The order within a lane is unchanged.
+ * Sorts the messages so that one key (lane) cannot use up the caller's byte limit. The small messages at the
+ * start of each lane come first. Then the lanes take turns, with one large payload each. The order within a
+ * lane is unchanged.
  */
 function interleaveLanes(rows: readonly ReadyRow[], lanes: readonly string[]): ReadyRow[] {
   const turns = new Map<string, number>()
@@ -223,8 +213,8 @@ function toPlacement({ row, fate, attempts, delayMs, error }: PublishFailure): P
 }
 
 /**
- * Locks the rows, which must all be from one table. Returns a predicate that is true for rows that are
- * unchanged since they were read.
+ * Locks the rows, which must all be from one table. The returned function checks that a row has not changed
+ * since the relay read it.
  */
 async function lockRows(
   tx: Transaction,
@@ -247,9 +237,7 @@ async function lockRows(
 
 type Delays = ReadonlyMap<string, number>
 
-/**
- * Locks the given rows of `outbox_lane`, and creates any that are missing. Existing due times do not change.
- */
+/** Locks the given rows of `outbox_lane` and creates the missing rows. Existing due times do not change. */
 async function openLanes(tx: Transaction, at: PartitionName, delays: Delays): Promise<void> {
   const missing = new Map(delays)
   for (const { lane } of await tx.query<{ lane: string }>(lockLanes(tx.store, at, [...delays.keys()])))

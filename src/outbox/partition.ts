@@ -6,8 +6,8 @@ import type { OutboxRowIdentity } from './relay-statements.ts'
 import type { BatchLimit } from './unanswered-publishes.ts'
 
 /**
- * The state of publishing one kind of message from a partition. Each partition has two routes: one for new
- * messages and one for retries. A route publishes one batch at a time.
+ * A route publishes messages of one partition, one batch at a time. Each partition has one route for new
+ * messages and one for retries.
  */
 export interface Route extends BatchLimit {
   readonly publishing: Activity
@@ -23,8 +23,8 @@ export interface Route extends BatchLimit {
 /**
  * The state of a partition that this relay holds.
  *
- * Two rules keep the messages of each key in order. First, each route (`ready` or `parked`) reads its next
- * batch only after its previous batch has finished. Second, a key uses only one of the routes at a time.
+ * New messages (`ready`) and retries (`parked`) are published independently, each one batch at a time. A key
+ * is never in both batches at the same time, so its messages stay in order.
  */
 export class RelayPartition implements LeasedPart {
   readonly id: number
@@ -33,17 +33,15 @@ export class RelayPartition implements LeasedPart {
   readonly signal: AbortSignal
   /** The state of publishing new messages. */
   readonly ready: Route
-  /**
-   * The state of retrying parked messages. It is separate, so that a slow retry does not delay new messages.
-   */
+  /** The state of retries. It is separate from `ready`, so that a slow retry does not delay new messages. */
   readonly parked: Route
   /** True if the partition may have unread messages. */
   dirty = true
-  /** Messages that the broker has stored and that are not deleted yet. */
+  /** Published messages that wait to be deleted. */
   readonly deleting = new Set<OutboxRowIdentity>()
   /**
-   * The id of the last delayed message that was moved to `outbox`. Cleared when the relay has read that
-   * message.
+   * The id of the last delayed message that was moved to `outbox`. The relay moves no further delayed
+   * messages until it has read this one.
    */
   lastMovedId: string | undefined
   /** When the last retry started, on the monotonic clock. */
@@ -85,7 +83,7 @@ export class RelayPartition implements LeasedPart {
     this.#settle()
   }
 
-  /** Stops tracking rows that were deleted, or that the relay no longer tries to delete. */
+  /** Stops tracking the rows. Call it when their deletion has succeeded or was abandoned. */
   deleted(rows: readonly OutboxRowIdentity[]): void {
     for (const row of rows) this.deleting.delete(row)
     this.#settle()

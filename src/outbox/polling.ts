@@ -15,14 +15,10 @@ import type { PollBounds } from '../core/poll-interval.ts'
 
 export const RELAY_POLL_DEFAULTS = { minMs: 2, maxMs: 1_000, maxListeningMs: 5_000 }
 
-/**
- * The interval between checks for delayed and parked messages. An idle relay checks with each poll instead.
- */
+/** How often a busy relay checks for delayed and parked messages. An idle relay checks with each poll. */
 export const DUE_POLL_MS = 1_000
 
-/**
- * If the pause between polls is at least this long, a poll starts with the cheaper `probeOutbox` statement.
- */
+/** If polls are at least this far apart, each poll starts with the cheaper query `probeOutbox`. */
 export const PROBE_FROM_MS = 100
 
 /** Returns the shortest and the longest pause between two polls. */

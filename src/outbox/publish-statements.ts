@@ -24,8 +24,8 @@ export function insertMessages(store: Store, name: string, rows: readonly Outbox
 const insertOneTexts = new WeakMap<Store, string>()
 
 /**
- * Appends one message. The SQL text is cached. It has no casts and is thus quick to parse, which matters for
- * libraries that cannot prepare statements.
+ * Appends one message. The SQL is kept simple and quick to parse, because some libraries
+ * cannot prepare statements.
  */
 export function insertOne(store: Store, name: string, row: OutboxRow): Statement {
   const values = toValues(name)(row)

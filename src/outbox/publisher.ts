@@ -25,8 +25,8 @@ import { outboxSource } from './tables.ts'
 import { limitBatch, recordAnswered, recordUnanswered } from './unanswered-publishes.ts'
 
 /**
- * How long the relay keeps waiting for a reply after the broker's own timeout has passed. It then aborts the
- * batch. The next batch is half as large, so that a slow broker can still succeed.
+ * The relay aborts a batch if the broker exceeds its own timeout by this much. The next batch is half as
+ * large, so that a slow broker can still succeed.
  */
 const REPLY_MS = 30_000
 
@@ -93,8 +93,8 @@ export class RelayPublisher {
   }
 
   /**
-   * Retries the first parked messages of the keys that are due. Returns true if a message was published or
-   * became a dead letter. Never rejects.
+   * Retries the parked messages that are due. Returns true if a message was published or became a dead
+   * letter. Never rejects.
    */
   async retry(partition: RelayPartition): Promise<boolean> {
     const { store, outbox, options } = this.#context
@@ -113,10 +113,7 @@ export class RelayPublisher {
     return hasAdvanced
   }
 
-  /**
-   * Runs `work`, and prevents other batches from starting on `route` until it ends. If the store fails, the
-   * next batch is delayed.
-   */
+  /** Marks `route` as busy while `work` runs. If the store fails, delays the next batch. */
   async #onRoute(partition: RelayPartition, route: Route, work: () => Promise<void>): Promise<void> {
     const context = this.#context
     route.isBusy = true
@@ -155,10 +152,7 @@ export class RelayPublisher {
     this.#context.requestDueCheck()
   }
 
-  /**
-   * Publishes the rows. After missing replies, publishes only as many as the reduced batch size allows. Never
-   * rejects.
-   */
+  /** Publishes the rows, or only some of them if recent batches got no reply. Never rejects. */
   async #attempt(
     partition: RelayPartition,
     route: Route,
@@ -193,7 +187,8 @@ export class RelayPublisher {
   }
 
   /**
-   * Calls the broker with a time limit. Throws only if nothing was sent or the partition's signal has fired.
+   * Calls the broker with a time limit. Throws only if `signal` has fired or the batch was
+   * certainly not stored.
    */
   async #publish(
     { signal, lease, id }: RelayPartition,
@@ -229,17 +224,17 @@ export class RelayPublisher {
       const call = { outbox: outbox.name, broker: broker.name, messages: batch }
       return await channels.relay.trace(call, send, (results) => results)
     } catch (error) {
-      // Unless the batch was aborted or certainly not stored, report each message as `unknown`. A single
-      // message may have caused the error, and the relay can then find it by sending smaller batches.
+      // One bad message may have caused the error. The result `unknown` makes the relay send smaller batches
+      // until it finds that message.
       if (signal.aborted || (isHoldfastError(error) && error.outcome === 'not-applied')) throw error
       return batch.map(() => ({ kind: 'unknown', error }))
     }
   }
 
   /**
-   * Reacts to a broker that has seen a newer epoch than this relay's. Either another relay has taken over, or
-   * the store was restored to an earlier state. After a restore, this relay still holds the lease, so it
-   * reacquires the lease with an epoch above `seen`.
+   * Recovers from a database restore, after which the broker may reject this relay's epoch as too old. Raises
+   * the stored epoch and releases the lease, so that the next epoch is above `seen`. Does nothing if another
+   * relay has taken over.
    */
   async #raiseEpoch({ id, lease }: RelayPartition, seen: bigint): Promise<void> {
     const { store, life } = this.#context
@@ -266,13 +261,13 @@ export class RelayPublisher {
     const verdict = recordUnanswered(route, { id, tried, relayed: this.#context.counts.relayed })
     const waitMs = this.#pause(route, unknown.error, { partition, id, messages: tried })
     if (verdict === 'pause') return []
-    // Delay this message for longer than the next batch, so that other messages are published first.
+    // Use twice the pause of the next batch, so that other messages are published before this message.
     if (verdict === 'avoid') return [uncountedFailure(unknown, 2 * waitMs)]
     return [countedFailure(this.#context, unknown)]
   }
 }
 
-/** Returns the rows that wait for a parked or failed message of their key. */
+/** Returns the rows that must wait, because an earlier message with the same key is parked or has failed. */
 function rowsBehind(rows: readonly ReadyRow[], { stored, failures }: PublishAttempt): ReadyRow[] {
   const failedKeys = new Set(failures.map(({ row }) => row.message_key))
   failedKeys.delete(null)

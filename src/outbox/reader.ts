@@ -4,10 +4,7 @@ import type { RelayContext } from './relay-context.ts'
 import { identityOfRow, type OutboxRowIdentity, type ReadyRow, readPayloads } from './relay-statements.ts'
 import { OUTBOX_PARTITIONS } from './tables.ts'
 
-/**
- * A read must skip rows that are published but not yet deleted. Up to this number of such rows, the read does
- * not become noticeably slower.
- */
+/** Reads must skip published rows until they are deleted. Skipping up to this many rows is cheap. */
 const CHEAP_EXCLUSIONS_MAX = 200
 
 /**
@@ -29,11 +26,9 @@ export interface Chunk {
  */
 export class RelayReader {
   readonly #context: RelayContext
-  /**
-   * The partition at which the next read begins. It changes with each read, so that all partitions are read.
-   */
+  /** The first partition of the next read. It rotates, so that every partition gets a turn. */
   #turn = 0
-  /** Identifies the database server process from which the latest row was read. */
+  /** Changes when the database server restarts or fails over. Taken from the latest read. */
   #serverRun: number | undefined
 
   constructor(context: RelayContext) {
@@ -95,9 +90,8 @@ export class RelayReader {
   }
 
   /**
-   * Marks the partitions that may have more rows after a read has reached its row limit. These are the last
-   * partition in the result and all partitions after it. If the database does not support LATERAL joins,
-   * marks all partitions.
+   * Schedules another read after a read has reached its row limit. With LATERAL joins, partitions are read in
+   * order, so the completed partitions are not read again.
    */
   #markRest(served: readonly RelayPartition[], rows: readonly ReadyRow[]): void {
     const { lateral } = this.#context.store.dialect
@@ -109,8 +103,7 @@ export class RelayReader {
     const all = [...this.#context.partitions.values()]
       .filter((partition) => partition.isReadable(nowMs))
       .sort((a, b) => a.id - b.id)
-    // If many published rows are not deleted yet, prefer partitions without such rows. Reading those
-    // partitions is cheaper, because the query has no rows to skip.
+    // Skipping many published rows makes a read slow. Prefer partitions that have no rows to skip.
     const exclusions = all.reduce((sum, partition) => sum + partition.deleting.size, 0)
     const clean = exclusions <= CHEAP_EXCLUSIONS_MAX ? all : all.filter(({ deleting }) => deleting.size === 0)
     const readable = clean.length > 0 ? clean : all
@@ -127,8 +120,8 @@ export class RelayReader {
 /**
  * Fetches the large payloads that a read has omitted, and returns the completed rows.
  *
- * The result ends at `limitBytes`, or before the first row that no longer exists. Another relay may have
- * parked that row, so later rows must not overtake it.
+ * Stops at `limitBytes`. Also stops if a row no longer exists: another relay may have parked that row, and
+ * later rows must not overtake it.
  */
 export async function withPayloads(
   { store, outbox }: RelayContext,
@@ -162,15 +155,12 @@ export function largeBytes(row: ReadyRow): number {
   return row.large_bytes === null || row.is_behind ? 0 : Number(row.large_bytes)
 }
 
-/**
- * Returns true if the payload must still be fetched. A message that is about to be parked does not need its
- * payload.
- */
+/** A message with `is_behind` is parked instead of published, so its payload is not needed. */
 function needsPayload(row: ReadyRow): boolean {
   return row.payload === null && !row.is_behind
 }
 
-/** Returns the rows by partition, in the order in which the partitions are served. */
+/** Groups the rows by partition, in the order of `served`. */
 function groupByPartition(
   served: readonly RelayPartition[],
   rows: readonly ReadyRow[],

@@ -19,7 +19,7 @@ export interface RelaySetup {
   readonly readReady: typeof readReady
 }
 
-/** The loop as its components see it. */
+/** The state that `RelayLoop` shares with its components, such as the reader and the publisher. */
 export interface RelayContext extends RelaySetup {
   readonly life: Life
   /** The partitions that this relay holds, by number. */

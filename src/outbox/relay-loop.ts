@@ -160,9 +160,7 @@ export class RelayLoop implements LocalRelay {
     return this.#idle.promise
   }
 
-  /**
-   * Like `idle`, but first waits until each partition has a holder, and then polls and retries immediately.
-   */
+  /** Waits until each partition has a holder. Then forces a poll and waits until the relay is idle. */
   async pollUntilIdle(): Promise<void> {
     await this.#untilAllHeld()
     const { partitions, wakeup } = this.#context
@@ -177,8 +175,7 @@ export class RelayLoop implements LocalRelay {
   }
 
   expect(id: string): void {
-    // Forgetting the ids is harmless. At worst, the relay mistakes this process's messages for messages of
-    // another process, and polls faster for a moment.
+    // Clearing the ids is harmless. At worst, the relay polls faster for a moment.
     if (this.#ownIds.size >= OWN_IDS_MAX) this.#ownIds.clear()
     this.#ownIds.add(id)
   }
@@ -269,8 +266,8 @@ export class RelayLoop implements LocalRelay {
         await this.#access(() => this.#read())
         return
       case 'wait':
-        // End a waiting `drainOnce` call when nothing is in flight and nothing is left to read. If the store
-        // has failed, end it even though unread messages may remain.
+        // Let `drainOnce` finish if there is no more work. After a store failure, it does not wait
+        // for unread messages.
         if (
           this.#idle !== undefined &&
           this.inFlight === 0 &&
@@ -345,17 +342,14 @@ export class RelayLoop implements LocalRelay {
   async #poll(): Promise<boolean> {
     const announced = this.#markAll()
     const chunks = (await this.#access(() => this.#read())) ?? []
-    // Ignore this process's own messages, even if the poll found them before their commit woke the relay.
+    // Ignore this process's own messages, because the relay does not need to poll for them.
     return chunks.some(
       ({ partition, rows }) =>
         !announced.has(partition) && rows.some((row) => !this.#ownIds.has(row.message_id)),
     )
   }
 
-  /**
-   * Returns true if there is a message to read. Also updates the time at which the next delayed or parked
-   * message is due.
-   */
+  /** Returns true if there is a message to read. Also reads the due times of delayed and parked messages. */
   async #probe(): Promise<boolean> {
     const { store, outbox, counts, partitions } = this.#context
     this.#due.beforeProbe(this.#pollInterval.pauseMs)

@@ -27,31 +27,28 @@ export interface RelayOptions {
   /** The maximum number of batches that are being published or deleted. Default 4. */
   readonly inFlight?: number | undefined
   /**
-   * The shortest pause between two polls. It applies while messages from other processes arrive, and for 200
-   * ms afterwards. Default 2.
+   * The shortest pause between two polls. The relay uses it for 200 ms after it has found a message from
+   * another process. Default 2.
    */
   readonly pollMinMs?: number | undefined
   /**
-   * The longest pause between two polls. Up to this limit, the pause is a fifth of the time since the last
-   * message. Commits of this process wake the relay immediately. Default 1,000, or 5,000 while the `listen`
-   * client is connected.
+   * The longest pause between two polls. The pause grows while the outbox is idle: it is a fifth of the time
+   * since the last message. Commits of this process wake the relay immediately. Default 1,000, or 5,000 while
+   * the `listen` client is connected.
    */
   readonly pollMaxMs?: number | undefined
   /**
-   * PostgreSQL only. A function that returns a dedicated, connected `pg` client. The relay listens on it for
-   * commits of outboxes with the `notify` option. If the connection breaks, the relay polls until it has
-   * reconnected.
+   * PostgreSQL only. Lets outboxes with the `notify` option wake this relay from other processes. The
+   * function must return a dedicated, connected `pg` client. If the connection breaks, the relay polls until
+   * it has reconnected.
    */
   readonly listen?: OpenListenClient | undefined
   /** The partitions of a killed relay are taken over after this time. Default 5,000. */
   readonly ttlMs?: number | undefined
-  /**
-   * A label, shown in `holdfast status`. Two relays with the same label are different owners. Default: host
-   * and process id.
-   */
+  /** The relay's label in `holdfast status`. It does not have to be unique. Default: host and process id. */
   readonly owner?: string | undefined
   /**
-   * Retries of messages that the broker refuses. Default: `{ baseMs: 200, capMs: 60_000, attemptsMax: 20 }`.
+   * How to retry if the broker refuses a message. Default: `{ baseMs: 200, capMs: 60_000, attemptsMax: 20 }`.
    */
   readonly retry?: Partial<MessageRetry> | undefined
   /** If false, the relay does not start until you call `start()`. Default true. */

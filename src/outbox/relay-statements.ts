@@ -22,9 +22,8 @@ export interface PartitionName {
 }
 
 /**
- * The columns that identify a row. The sequence number is not enough, because a restored database assigns the
- * same numbers again. Message ids can repeat too, if the application derives them from counters. The identity
- * therefore includes the time of publishing.
+ * The columns that identify a row. The time of publishing is included, because sequence numbers and message
+ * ids can both repeat after a database restore.
  */
 export interface OutboxRowIdentity {
   readonly partition_no: number
@@ -33,9 +32,8 @@ export interface OutboxRowIdentity {
   readonly message_id: string
   readonly published_at_ms: SqlValue
   /**
-   * Changes when the database server restarts or fails over. The relay then publishes its unfinished rows
-   * again instead of deleting them. If the broker is a store queue in the same database, it may have lost
-   * these messages.
+   * Changes when the database server restarts or fails over. A store queue in the same database can lose
+   * messages in such an event, so the relay publishes its unfinished rows again.
    */
   readonly server_run: number
 }
@@ -50,9 +48,7 @@ export function identityOfRow(row: OutboxRowIdentity): string {
 
 /** A row of `outbox` or `outbox_parked`. */
 export interface ReadyRow extends OutboxRowIdentity {
-  /**
-   * Is 1 if this message must wait behind parked messages of its key. Only rows of `outbox` have this field.
-   */
+  /** 1 if an earlier message with the same key is parked. Only rows of `outbox` have this field. */
   readonly is_behind?: SqlValue
   /** The name of the queue in which a parked message waits. Only rows of `outbox_parked` have this field. */
   readonly lane?: string
@@ -75,7 +71,7 @@ interface ReadRequest {
   readonly except: readonly OutboxRowIdentity[]
 }
 
-/** The `lane` column of a key's parked messages is this prefix followed by the key. See parking.ts. */
+/** The prefix of the `lane` column. For example, messages with the key `a` are parked under `key/a`. */
 export const KEY_LANE = 'key/'
 
 /**
@@ -110,8 +106,7 @@ export function readReady(store: Store, request: ReadRequest): Sql {
   const from = sql`from ${store.table('outbox')}`
   const except = exclusions(store, request.except)
   const lane = sql`select 1 from ${store.table('outbox_lane')} as l where l.lane = ${KEY_LANE} || message_key and l.name = ${name}`
-  // The database evaluates EXISTS only once. Usually no messages are parked, and the database then does not
-  // have to look up the key of each row.
+  // The EXISTS check runs only once. It saves one lookup per row if no messages are parked.
   const columns = sql`${identityColumns(store)}, ${READ_COLUMNS}, case when exists (select 1 from ${store.table('outbox_lane')}) then (${lane}) end as is_behind`
   if (!dialect.lateral) {
     const among = dialect.isOneOf(sql.ident('partition_no'), 'integer', partitions)
@@ -166,10 +161,7 @@ export function readLaneMessages(
   )
 }
 
-/**
- * The milliseconds until a partition's next delayed message and next retry are due. A value is null if
- * nothing is waiting.
- */
+/** The milliseconds until the next delayed or parked message is due, or null if the partition has none. */
 export interface DueTimes {
   readonly partition_no: number
   readonly delayed_ms: SqlValue

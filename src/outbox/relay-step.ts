@@ -3,12 +3,9 @@ export interface RelayState {
   readonly isStopping: boolean
   /** The number of messages that are being published, or are published but not yet deleted. */
   readonly inFlight: number
-  /** The relay reads a further batch if at most this many messages are in flight. */
+  /** Reads pause while `inFlight` exceeds this limit. */
   readonly inFlightMax: number
-  /**
-   * The total size of the large payloads that are being published. Reads pause while it exceeds
-   * `largeBytesMax`.
-   */
+  /** The total size of the large payloads in flight. Reads pause while it exceeds `largeBytesMax`. */
   readonly largeBytes: number
   readonly largeBytesMax: number
   /** The number of partitions that may have unread messages and are neither busy nor paused. */

@@ -36,20 +36,14 @@ type DrainOptions = v.InferInput<typeof DrainOptions>
 
 const TABLES = [outboxTables, deadLetterTables, leaseTables]
 
-/**
- * The options of the transaction that checks the tables. If a migration has locked the revision table, the
- * timeout makes the relay log a warning instead of hanging silently.
- */
+/** The table check has a timeout, so that the relay logs a warning if a migration blocks the check. */
 const CHECK_TABLES = { readOnly: true, isolation: 'read-committed', timeoutMs: 5_000 } as const
 
 export class OutboxRelay implements Relay {
   readonly #setup: RelaySetup
   readonly #worker: Background
   #loop: RelayLoop | undefined
-  /**
-   * The worker of a manual relay's latest `drainOnce` call. The next call waits for `#drained`, so two calls
-   * never overlap.
-   */
+  /** A manual relay starts one worker for each `drainOnce` call. This is the latest worker. */
   #drain: Background | undefined
   #drained: Promise<unknown> = Promise.resolve()
 

@@ -1,8 +1,8 @@
 /**
  * The tables of the outbox and of dead letters.
  *
- * Tables change only through a new revision. Never edit an existing revision or the SQL fragments that it
- * uses, because databases that already have that revision do not run it again. To add a column:
+ * To change a table, add a revision. A database runs each revision only once, so never edit an existing
+ * revision or its SQL fragments. To add a column:
  *
  * 1. Append an entry with the next `revision` and the `alter table` statements to `migrations`.
  * 2. Keep the previous `readableFrom` if older code still works, for example if the column is nullable.
@@ -26,7 +26,7 @@ export const OUTBOX_PARTITIONS = 16
 
 const PREFIX = 'outbox/'
 
-/** Returns the name that an outbox uses as its lease scope and as the `source` of its dead letters. */
+/** Returns `outbox/<name>`. This is the scope of the outbox's leases and the `source` of its dead letters. */
 export function outboxSource(name: string): string {
   return PREFIX + name
 }
@@ -134,13 +134,12 @@ const NOW = {
   sqlite: "(cast((julianday('now') - 2440587.5) * 86400000.0 as integer))",
 }
 
-/** The column type of an auto-incrementing primary key. */
 const SERIAL_KEY = {
   postgres: 'bigint generated always as identity primary key',
   sqlite: 'integer primary key autoincrement',
 }
 
-/** The columns of a message, except the time at which it was published. */
+/** The message columns that several tables share. */
 const MESSAGE = `  message_id text not null,
   topic text not null,
   message_key text,
@@ -148,8 +147,8 @@ const MESSAGE = `  message_id text not null,
   headers text`
 
 /**
- * Every row is inserted once and deleted once, so the table is small and has many dead rows. Autovacuum
- * therefore runs after a fixed number of dead rows, instead of a percentage of the table.
+ * Makes autovacuum run after a fixed number of dead rows, instead of a percentage of the table. These tables
+ * stay small, but every message leaves a dead row behind.
  */
 const QUEUE_SETTINGS = {
   postgres: ` with (${[

@@ -5,22 +5,19 @@
  * After each missing reply, the batch size is halved until it is one message. That message becomes a suspect:
  * from then on it is published alone, and other keys overtake it.
  *
- * If other messages were published between two unanswered attempts of a suspect, the broker was available, so
- * the attempt counts. During an outage nothing is published, so no attempt counts.
+ * A suspect's attempt counts only if the broker has stored other messages since its previous attempt. During
+ * an outage the broker stores nothing, so no attempt counts.
  *
  * Uses no clock and no I/O.
  */
 
-/**
- * How often a message must get no reply, in a batch of its own, before its attempts start to count towards
- * `attemptsMax`.
- */
+/** A missing reply counts as a failed attempt only if the message was sent alone at least this many times. */
 const SUSPECT_AFTER = 3
 
 /** The maximum number of messages that are remembered as possible causes of missing replies. */
 const SUSPECTS_MAX = 100
 
-/** Limits the batches of a route after missing replies. */
+/** Reduces the batch size after the broker has failed to reply. */
 export interface BatchLimit {
   batchMax: number
   readonly suspects: Map<string, Suspect>
@@ -28,7 +25,7 @@ export interface BatchLimit {
 
 interface Suspect {
   missedReplies: number
-  /** How many messages the relay had published in total when this message last got no reply. */
+  /** The relay's total of published messages at the last attempt. If the total grows, the broker works. */
   relayed: number
 }
 

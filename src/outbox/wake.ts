@@ -1,23 +1,23 @@
 import type { Store } from '../store/store.ts'
 
-/** The interface through which an outbox notifies a relay in the same process. */
+/** Lets an outbox notify a relay in the same process. */
 export interface LocalRelay {
   /**
-   * Registers a message of this process before its COMMIT. Otherwise, a poll between the COMMIT and `wake`
-   * would attribute the message to another process and speed up polling.
+   * Tells the relay that this process is about to commit a message. The relay polls faster when it finds
+   * messages from other processes, so it must recognize local messages.
    *
-   * This method is not called for transactions that the application opened, because polling may be the only
-   * way to find their messages.
+   * The outbox skips this call if the application opened the transaction. The relay may depend on polling to
+   * find such messages.
    */
   expect(id: string): void
   /**
-   * Reports committed messages in these partitions; undefined means all partitions. Returns true if the relay
-   * holds all of them, so that no other process has to be notified.
+   * Tells the relay that these partitions have new messages. Pass undefined for all partitions. Returns true
+   * if the relay holds them all, in which case other processes do not need a notification.
    */
   wake(partitions: readonly number[] | undefined): boolean
 }
 
-/** The relays of this process. A commit wakes them even if they belong to another `createOutbox` call. */
+/** The relays of this process, by store and outbox name. Outbox objects with the same name share them. */
 const relays = new WeakMap<Store, Map<string, Set<LocalRelay>>>()
 
 /** Registers a relay. Returns a function that unregisters it. */
