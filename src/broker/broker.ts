@@ -20,8 +20,8 @@ export type PublishResult =
    */
   | { readonly kind: 'refused'; readonly error: unknown; readonly isFinal?: boolean }
   /**
-   * The message may or may not be stored: the broker did not reply, or the message was not sent because an
-   * earlier message with the same key failed.
+   * The message may or may not be stored, because the broker did not reply. A message also gets this result
+   * if it was skipped after an earlier message with the same key failed.
    */
   | { readonly kind: 'unknown'; readonly error: unknown }
 
@@ -39,8 +39,8 @@ export interface Publisher {
 }
 
 /**
- * The database server from which the relay read a batch. A broker needs this information only if it may store
- * its messages on the same server.
+ * The database server from which the relay read a batch. The store queue uses it to reject a batch that was
+ * read before a failover. Other brokers can ignore it.
  */
 export interface BatchOrigin {
   /** Identifies the running server process. Changes after a restart or a failover. */
@@ -60,10 +60,7 @@ export interface Broker extends AsyncDisposable {
   readonly name: string
   /** The number of partitions per topic. It must never change, because keys would move between partitions. */
   readonly partitions: number
-  /**
-   * The adapter's timeout for `publish`, if it has one. If a call takes 30 seconds longer than this timeout,
-   * the relay stops waiting for it.
-   */
+  /** The adapter's timeout for `publish`. The relay abandons a call 30 seconds after this timeout. */
   readonly timeoutMs?: number
   /**
    * Stores a batch and returns one result per message, in the order of `batch`.
@@ -117,15 +114,12 @@ export interface Delivery {
 }
 
 /**
- * A group's subscription to one partition. It does not reconnect by itself. If it is lost, discard the
- * messages that you have not acknowledged, and subscribe again. The broker redelivers those messages. This
- * way, at most `prefetch` messages are in memory.
+ * A group's subscription to one partition. It does not reconnect by itself, because each reconnect would add
+ * copies of the unacknowledged messages to memory. If the subscription is lost, discard those messages and
+ * subscribe again. The broker redelivers them.
  */
 export interface Subscription {
-  /**
-   * Rejects if the subscription is lost: the connection broke, or the queue was deleted. Resolves after
-   * `close`.
-   */
+  /** Resolves after `close`. Rejects if the connection breaks or the queue is deleted. */
   readonly done: Promise<void>
   /**
    * Stops the deliveries, and resolves when the broker has received all acknowledgments. Unsettled messages

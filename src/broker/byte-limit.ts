@@ -1,22 +1,15 @@
-/**
- * The limit on the total size of a subscription's unsettled messages, which are delivered but not yet
- * acknowledged or released. Above this limit, the subscription stops accepting messages.
- */
+/** Limits the memory of a subscription. A message counts until it is acknowledged or released. */
 const UNSETTLED_BYTES_MAX = 8 * 1024 * 1024
 
 /** A subscription always accepts this many messages, however large they are. */
 const PREFETCH_MIN = 4
 
-/**
- * The number of messages over which the average size is measured. If the messages have become small enough,
- * the prefetch is raised again.
- */
+/** The average message size is checked after this many messages, to see if the prefetch can be raised. */
 const SAMPLE_SIZE = 500
 
 /**
- * Computes a prefetch that keeps the unsettled messages below `UNSETTLED_BYTES_MAX`. This is needed because
- * servers limit only the number of unacknowledged messages, not their size. Each server consumer has its own
- * instance.
+ * Adapts a consumer's prefetch to the size of its messages, to stay below `UNSETTLED_BYTES_MAX`. Servers
+ * limit only the number of unacknowledged messages, not their size.
  */
 export class ByteLimit {
   /** The prefetch to switch to, or undefined while the current prefetch suits the message sizes. */
@@ -58,10 +51,7 @@ export class ByteLimit {
     this.#unsettledBytes -= bytes
   }
 
-  /**
-   * Returns the number of average-sized messages that fill half of the byte limit. The other half is a
-   * reserve for larger messages.
-   */
+  /** Aims at half of the byte limit, to leave room for messages above the average size. */
   #prefetchFor(meanBytes: number): number {
     return Math.min(
       this.#prefetchMax,

@@ -14,12 +14,10 @@ import type { Message, SubscribeOptions } from './broker.ts'
 const TopicSchema = v.object({ topic: storedName() })
 const GroupSchema = v.object({ topic: storedName(), group: storedName() })
 
-/** Validates options that consist of a topic. Throws CONFIG_INVALID if they are invalid. */
 export function resolveTopicOptions(subject: string, options: unknown): v.InferOutput<typeof TopicSchema> {
   return resolveOptions(subject, TopicSchema, options)
 }
 
-/** Validates options that consist of a topic and a group. Throws CONFIG_INVALID if they are invalid. */
 export function resolveGroupOptions(subject: string, options: unknown): v.InferOutput<typeof GroupSchema> {
   return resolveOptions(subject, GroupSchema, options)
 }
@@ -44,7 +42,6 @@ export function checkSubscription(options: SubscribeOptions, partitions: number)
   resolveOptions('subscribe', Options, options)
 }
 
-/** Returns the error for a `partitions` option that differs from the topic's actual number of partitions. */
 export function partitionCountMismatch(
   broker: string,
   topic: string,
@@ -56,10 +53,7 @@ export function partitionCountMismatch(
   return new HoldfastError('CONFIG_INVALID', { subject: broker, problems: [problem] }, options)
 }
 
-/**
- * Returns `true` if the message is valid. Otherwise describes the problem, such as a NUL character, an
- * unpaired surrogate or an empty name.
- */
+/** Returns `true` if the message is valid, or else a description of the first problem. */
 export function checkMessage(message: Message): Check {
   const { id, topic, key, payload, headers } = message
   const checks = [

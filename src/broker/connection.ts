@@ -26,8 +26,8 @@ interface ConnectionOptions {
 }
 
 /**
- * Tracks whether the driver is connected to the broker. The driver itself reconnects. This class logs each
- * outage with its address and reason, and makes calls fail early instead of waiting for the driver's timeout.
+ * Tracks the driver's connection state. Logs each outage, and makes calls fail early during the outage.
+ * Reconnecting is left to the driver.
  */
 export class BrokerConnection {
   readonly #options: ConnectionOptions

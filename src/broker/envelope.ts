@@ -1,7 +1,4 @@
-/**
- * Parses the JSON header that an adapter adds to each message. Returns an object without fields if the header
- * is missing or invalid, as in messages from other programs.
- */
+/** Parses the adapter's JSON header. Never throws, because messages from other programs lack this header. */
 export function parseEnvelope<Fields extends object>(header: unknown): Partial<Fields> {
   try {
     return Object(JSON.parse(String(header))) as Partial<Fields>

@@ -47,9 +47,7 @@ export async function publishInKeyOrder(
   return results.map((result) => result ?? notSent)
 }
 
-/**
- * Groups the indexes of the batch by key, ignoring topics. Each message without a key forms its own group.
- */
+/** Groups the indexes of the batch by key, across topics. A message without a key gets its own group. */
 function groupByKey(batch: readonly Message[]): number[][] {
   const groups: number[][] = []
   const byKey = new Map<string, number[]>()

@@ -38,9 +38,7 @@ export class BrokerLifecycle<S extends { close(): Promise<unknown> }> {
     }
   }
 
-  /**
-   * Registers and starts a subscription. Closes it if the start fails or the broker closes in the meantime.
-   */
+  /** Closes the subscription if `start` fails or the broker closes in the meantime. */
   async startSubscription(subscription: S, start: () => Promise<void>): Promise<S> {
     this.#subscriptions.add(subscription)
     try {

@@ -7,8 +7,7 @@ import { refused } from './refused.ts'
 export type PreparedTopic<T> = { readonly value: T } | { readonly failure: PublishResult }
 
 /**
- * Calls `prepare` once for each topic of a batch. If a topic fails, its entry contains `failure`, the result
- * to report for its messages. The other topics are not affected.
+ * Calls `prepare` once for each topic of a batch. A failure affects only the messages of that topic.
  * @throws the first error if all topics failed with retryable errors
  */
 export async function prepareTopics<T>(

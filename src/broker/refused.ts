@@ -10,9 +10,7 @@ export function refusedPermanently(
   return { ...refused(broker, reason, options), isFinal: true }
 }
 
-/**
- * Returns the result for a refused message that may succeed later, for example after its queue is created.
- */
+/** Refuses a message for now. A retry may succeed, for example after the queue is created. */
 export function refused(
   broker: string,
   reason: string,

@@ -30,7 +30,7 @@ import type { BrokerConnection } from './connection.ts'
 import type { BrokerLifecycle } from './lifecycle.ts'
 import { brokerUnavailable } from './unavailable.ts'
 
-/** Timeouts for requests to which an unhealthy server may never reply. */
+/** These timeouts are needed because an unhealthy server may never reply. */
 const OPEN_MS = 10_000
 const CLOSE_MS = 5_000
 
@@ -66,8 +66,8 @@ interface SubscriptionRequest {
 
 interface SubscriptionContext {
   /**
-   * The prefetch that `ByteLimit` last chose for each topic. New subscriptions start with this value, because
-   * too many large messages can break the connection.
+   * Remembers each topic's prefetch for new subscriptions. If they started with the full prefetch, large
+   * messages could break the connection.
    */
   readonly prefetches: Map<string, number>
   readonly lifecycle: BrokerLifecycle<ServerSubscription>
@@ -174,8 +174,7 @@ export class ServerSubscription implements Subscription {
     this.#ended.abort(new DOMException('the subscription was closed', 'AbortError'))
     lifecycle.forget(this)
     const closing = this.#closeConsumer().catch(() => {})
-    // If the consumer was lost, do not wait for it to close. The server would not reply, so waiting would
-    // only delay the next subscription.
+    // Do not wait for a lost consumer to close, because the server would not reply.
     if (!this.#isLost) await closing
     this.#done.resolve()
   }
@@ -209,8 +208,7 @@ export class ServerSubscription implements Subscription {
         message,
         redelivered,
         ack: () => settle(() => this.#acknowledge(acknowledge)),
-        // A release sends nothing to the server. The message stays unacknowledged, and the server redelivers
-        // it after this subscription has closed.
+        // The server is not notified. It redelivers the message after this subscription has closed.
         release: () =>
           settle(() => {
             this.#hasReleased = true

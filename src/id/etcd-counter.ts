@@ -32,9 +32,8 @@ export type EtcdCounterOptions = v.InferInput<typeof EtcdCounterOptions>
 const ATTEMPTS_MAX = 100
 
 /**
- * Keeps one counter per instance number in etcd, and advances it with compare-and-put. Each reservation of a
- * block of numbers is durable on a majority of the nodes before the numbers are used. If the response to a
- * put is lost, the block stays unused.
+ * Keeps one counter per instance number in etcd, and advances it with compare-and-put. Numbers are used only
+ * after a majority of the nodes has stored their reservation. If etcd's reply is lost, they stay unused.
  * @throws CONFIG_INVALID
  */
 export function etcdCounter(client: EtcdCounterClient, options: EtcdCounterOptions = {}): SequenceSource {

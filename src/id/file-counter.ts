@@ -44,10 +44,7 @@ async function openFile(path: string): Promise<OpenSource> {
     await owner.release()
     throw error
   }
-  /**
-   * The error of a failed write. The content of the file is then unknown, so all reservations fail until the
-   * file is opened again.
-   */
+  /** After a failed write, the file's content is unknown. Reservations fail until the file is reopened. */
   let failed: unknown
   return {
     async reserve(count) {

@@ -5,11 +5,10 @@
  * the owner listens on a unix socket, which the kernel closes when the process ends. `connect` succeeds while
  * the owner exists, even if it is suspended or busy.
  *
- * A closed socket leaves its file behind. Two processes that want to become the owner (candidates) could both
- * replace that file, so the socket files are numbered (`FILE.owner.1`, `FILE.owner.2`, …). A candidate
- * creates the next number with `link`, which fails if the file exists. It then lists the folder again and
- * withdraws if it finds a higher number. The file with the highest number is never removed, so a delayed
- * candidate always notices that it is late.
+ * A closed socket leaves its file behind, and two processes could both replace that file. The socket files
+ * are therefore numbered (`FILE.owner.1`, `FILE.owner.2`, …). To become the owner, a process creates the next
+ * number with `link`, which fails if the file exists. It then lists the folder again and withdraws if it
+ * finds a higher number. The highest file is never removed, so even a delayed process finds it.
  */
 
 import { randomUUID } from 'node:crypto'
@@ -104,10 +103,7 @@ class OwnerSockets {
     )
   }
 
-  /**
-   * Returns whether the owner with this number is running. Does not follow a symbolic link, because the link
-   * could point to the socket of another service.
-   */
+  /** Does not follow a symbolic link, because the link could point to the socket of another service. */
   async isAlive(number: number): Promise<boolean> {
     const path = this.socketPath(`${this.#name}${number}`)
     const found = await lstat(path).catch(() => undefined)

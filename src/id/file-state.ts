@@ -102,10 +102,10 @@ function checksum(digits: string): string {
 }
 
 /**
- * Stores the number durably: syncs a new file, renames it to replace the state file, and syncs the folder.
- * Then updates the copy of the number in `FILE.reserved`. That file has two slots that are written
- * alternately, so one slot stays valid if a write is interrupted. The copy is written last, so it is never
- * greater than the number in the state file.
+ * Stores the number durably, in two steps:
+ * 1. Replaces the state file: syncs a new file, renames it, and syncs the folder.
+ * 2. Updates the copy in `FILE.reserved`. This comes last, so that the copy is never ahead of the state file.
+ *    Writes alternate between two slots, so that one slot survives an interrupted write.
  * @throws ID_STATE_INVALID if a write fails. The stored number is then unknown, and the new numbers must not
  *   be used
  */
@@ -152,10 +152,7 @@ function openRecord(path: string): { file: number; created: boolean } {
   }
 }
 
-/**
- * Creates the file with O_EXCL, so that a symbolic link is never followed. Removes an existing file of that
- * name first.
- */
+/** Replaces any existing file with a new file. O_EXCL ensures that a symbolic link is never followed. */
 function createExclusive(path: string): number {
   try {
     return openSync(path, 'wx', 0o644)
@@ -167,8 +164,8 @@ function createExclusive(path: string): number {
 }
 
 /**
- * Opens a regular file. The type is checked after opening, because another process could replace the file
- * between an earlier check and the open. O_NONBLOCK prevents the call from blocking on a named pipe.
+ * Opens a regular file. Checks the type after opening, so that no process can swap the file after the check.
+ * O_NONBLOCK prevents the call from blocking on a named pipe.
  */
 function openRegular(path: string, access: number): number {
   const file = openSync(path, access | constants.O_NOFOLLOW | constants.O_NONBLOCK)

@@ -6,9 +6,7 @@ import { base62, crockford32, notAnId } from './text.ts'
 
 declare const brand: unique symbol
 
-/**
- * Text such as `ORD_0hwTUAmRwNk`. The compiler refuses the id of a customer in place of the id of an order.
- */
+/** An id such as `ORD_0hwTUAmRwNk`. Passing a customer id as an order id is a compile error. */
 export type TypedId<Prefix extends string> = `${Prefix}_${string}` & { readonly [brand]: Prefix }
 
 const IdTypeOptions = v.object({

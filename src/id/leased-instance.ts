@@ -16,9 +16,7 @@ export interface HeldInstance {
   readonly instance: number
   /** Aborts when the lease ends, before another process can acquire the instance number. */
   readonly signal: AbortSignal
-  /**
-   * Returns whether the lease is still valid. It reads the clock, so it is correct even if timers fire late.
-   */
+  /** Returns whether the lease is still valid. The result is correct even if timers fire late. */
   isHeld(): boolean
   release(): Promise<void>
 }

@@ -44,8 +44,7 @@ export function multiplicative(keys?: MultiplicativeKeys | 'public'): Permutatio
     },
     fill(out, at, count, high, low) {
       const first = encode((BigInt(high) << 32n) | BigInt(low))
-      // Consecutive ids differ by the multiplier, so each id needs only one addition. The 64-bit addition is
-      // done on two 32-bit halves.
+      // Each id is the previous id plus the multiplier. The loop adds the two 32-bit halves separately.
       let idLow = Number(first & 0xffffffffn)
       let idHigh = Number(first >> 32n)
       for (let i = at, end = at + 2 * count; i < end; i += 2) {

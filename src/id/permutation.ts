@@ -7,14 +7,14 @@
  */
 export interface Permutation {
   readonly name: string
-  /** True if the permutation uses the public default keys and the caller did not pass `'public'`. */
+  /** True if the generator should warn that the default keys are not secret. */
   readonly warnPublicKeys: boolean
   /** `encode` and `decode` accept and return 0 to 2^64 - 1. @throws CONFIG_INVALID for other values */
   encode(raw: bigint): bigint
   decode(id: bigint): bigint
   /**
-   * Encodes `count` consecutive raw values, starting with `high * 2^32 + low`, and writes the ids to `out`
-   * from index `at`. Each id is written as two 32-bit halves, low half first, which avoids a bigint per id.
+   * Encodes `count` consecutive values without allocating a bigint for each. The first value is
+   * `high * 2^32 + low`. Writes the ids to `out` from index `at`, as pairs of low half and high half.
    */
   fill(out: Uint32Array, at: number, count: number, high: number, low: number): void
 }

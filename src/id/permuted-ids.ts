@@ -19,25 +19,13 @@ const PermutedIdsOptions = v.object({
     (value) =>
       isInstance('instance', value) === true || typeof (value as InstanceSource)?.acquire === 'function',
   ),
-  /**
-   * The counter that supplies sequence numbers: `fileCounter`, `storeCounter`, `redisCounter` or
-   * `etcdCounter`.
-   */
+  /** Supplies the sequence numbers: `fileCounter`, `storeCounter`, `redisCounter` or `etcdCounter`. */
   source: objectWith<SequenceSource>('a counter, such as fileCounter(path),', 'open'),
-  /**
-   * Converts sequence numbers to ids. The default is `multiplicative()`, which warns that its keys are
-   * public.
-   */
+  /** Converts sequence numbers to ids. Default: `multiplicative()`, which warns about its public keys. */
   permutation: v.optional(objectWith<Permutation>('a permutation', 'fill'), () => multiplicative()),
-  /**
-   * How many numbers are reserved at a time, as one block. After a crash, at most two blocks remain unused.
-   * Default 4,096.
-   */
+  /** How many numbers are reserved at a time. A crash wastes at most two such blocks. Default 4,096. */
   blockSize: v.optional(count(1, RESERVE_MAX), 4096),
-  /**
-   * Whether to reserve the next block early, when less than a quarter of the current block is left. Default
-   * true.
-   */
+  /** Whether to reserve the next block when 75% of the current block is used. Default true. */
   prefetch: v.optional(flag, true),
   /** Receives warnings. Default: the console, and `process.emitWarning` for the warning about public keys. */
   log,
@@ -76,10 +64,7 @@ export interface PermutedIds extends AsyncDisposable {
   /** Fires when the lease on the instance number is lost or the generator is closed. */
   readonly signal: AbortSignal
 
-  /**
-   * Releases the file and the lease. The remaining reserved numbers are never used. It is safe to call this
-   * method more than once.
-   */
+  /** Releases the file and the lease, and discards unused numbers. It is safe to call this repeatedly. */
   close(): Promise<void>
 }
 
@@ -201,8 +186,8 @@ class Generator implements PermutedIds {
   }
 
   /**
-   * Throws if the generator has stopped or its lease has expired. The signal alone is not enough, because a
-   * process that was suspended can run this code before its timers fire.
+   * Throws if the generator has stopped or its lease has expired. Checks the lease directly, because the
+   * signal fires late if the process was suspended.
    */
   #checkHeld(): void {
     if (this.#opened?.held?.isHeld() === false) this.#lose(this.#opened.held.signal.reason)
@@ -225,9 +210,7 @@ class Generator implements PermutedIds {
     return true
   }
 
-  /**
-   * Writes up to `count` ids of the current block, starting at index `at`. Returns how many ids were written.
-   */
+  /** Writes up to `count` ids of the current block at index `at`. Returns the number of ids written. */
   #take(halves: Uint32Array, at: number, count: number): number {
     const block = this.#block
     const taken = Math.min(count, block.left)

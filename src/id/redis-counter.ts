@@ -22,8 +22,8 @@ const RedisCounterOptions = v.object({
 export type RedisCounterOptions = v.InferInput<typeof RedisCounterOptions>
 
 /**
- * Atomically raises the counter to `notBelow` and reserves a block, unless the block would exceed 2^48. Lua
- * numbers are exact in this range. Refuses a stored value such as '-5', which would restart the counter at 0.
+ * Atomically reserves a block between `notBelow` and 2^48. Lua numbers are exact in this range. An invalid
+ * stored value such as '-5' is an error, because restarting at 0 would repeat ids.
  */
 const RESERVE = `
 local stored = redis.call('get', KEYS[1]) or '0'

@@ -1,13 +1,9 @@
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { SEQUENCE_MAX } from './layout.ts'
 
-/**
- * A counter that advances before its numbers are used, so that a crash leaves a gap but never a duplicate.
- */
+/** A counter that advances before its numbers are used. A crash can leave a gap, but never a duplicate. */
 export interface SequenceSource {
-  /**
-   * True if all machines share one counter per instance, so that an instance number can move between them.
-   */
+  /** True if all machines use the same counters. `leasedInstance` requires this. */
   readonly shared: boolean
   /** @throws ID_IN_USE, ID_STATE_INVALID, or an error of the store */
   open(instance: number): Promise<OpenSource>

@@ -8,7 +8,8 @@ export interface IdText {
   /** @throws CONFIG_INVALID when `id` is not an unsigned 64-bit integer */
   encode(id: bigint): string
   /**
-   * Like `encode`, but appends a check digit. @throws CONFIG_INVALID for decimal, which has no check digit
+   * Like `encode`, but appends a check digit.
+   * @throws CONFIG_INVALID for `decimal`, which has no check digit
    */
   encodeChecked(id: bigint): string
   /**
@@ -75,8 +76,7 @@ export const crockford32: IdText = fixedLengthEncoding({
   length: 13,
   normalize: (text) =>
     text
-      // Convert only ASCII letters. `toUpperCase` would also turn invalid characters such as U+017F and
-      // U+0131 into the valid letters S and I.
+      // Convert only ASCII letters. `toUpperCase` would turn the invalid U+017F into a valid S.
       .replace(/[a-z]+/g, (letters) => letters.toUpperCase())
       .replace(/(?<=.)-(?=[^-])/g, '')
       .replace(/[IL]/g, '1')
@@ -167,9 +167,9 @@ export interface ReadId {
 }
 
 /**
- * Reads an id as decimal, base62 (11 characters, 12 with check digit) or Crockford (13 or 14), with an
- * optional prefix such as `ORD_`. Unless `form` is given, the encoding is detected from the length, and text
- * that fits several encodings is rejected.
+ * Parses an id in any encoding, with an optional prefix such as `ORD_`. Base62 has 11 characters and
+ * Crockford has 13, plus an optional check digit. Text that consists only of digits can also be decimal.
+ * Ambiguous text is rejected unless you pass the encoding as `form`.
  * @throws PAYLOAD_INVALID
  */
 export function readId(given: string, form?: ReadId['text']): ReadId {

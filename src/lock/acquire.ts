@@ -59,8 +59,7 @@ export async function requestLock(
             ? Math.max(endMs - clock.monotonic(), REPLY_TIMEOUT_MIN_MS)
             : LOCK_REPLY_TIMEOUT_MS
           inFlight = engine.enqueue(request, queueing)
-          // It is safe to start watching after sending the request. Both happen in the same tick of the event
-          // loop, so no wake-up can arrive between them.
+          // No wake-up can be missed here, because `enqueue` and `watch` run in the same event loop tick.
           if (queueing.wait) {
             unwatch ??= engine.watch(request, (grant) => {
               pushedGrant = grant ?? pushedGrant
@@ -83,8 +82,7 @@ export async function requestLock(
         } else if (reply.kind === 'refused') return undefined
         else if (reply.kind === 'full')
           throw new HoldfastError('LOCK_QUEUE_FULL', { name: request.name, entriesMax: reply.entriesMax })
-        // Repeat the request within a third of `ttlMs`, because that also keeps its queue entry from
-        // expiring.
+        // Poll at least three times per `ttlMs`, so that the queue entry does not expire.
         else pauseMs = Math.max(1, Math.min(reply.pollInMs, request.ttlMs / 3))
       } catch (error) {
         if (signal?.aborted) break

@@ -72,9 +72,9 @@ export interface Candidate extends Background {
 
 export interface Election {
   /**
-   * Campaigns until `stop`. While this candidate leads, `work` runs. When `work` ends, by itself or after
-   * `term.signal` fired, the leadership is released and another candidate can lead. If `work` throws, the
-   * error is logged, and this candidate campaigns again after `pauseMs`.
+   * Campaigns until `stop` is called, and runs `work` each time this candidate becomes the leader. The
+   * leadership is released when `work` ends. If `work` throws, the error is logged, and this candidate
+   * campaigns again after `pauseMs`.
    *
    * The order of leaders is not guaranteed, because a follower rejoins the queue at the end every 10 minutes.
    */
@@ -237,8 +237,7 @@ class Campaign extends BackgroundPart implements Candidate {
     this.#term = term
     const ended = new AbortController()
     const late = aborted(signal, ended.signal).then(() =>
-      // If the worker is stopping, no timer is needed here. The worker fires `aborting` at its own time
-      // limit.
+      // During `stop`, the worker enforces the time limit by firing `aborting`.
       Promise.race([
         aborted(life.aborting, ended.signal),
         life.stopping.aborted

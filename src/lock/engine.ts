@@ -5,10 +5,7 @@ export type LockMode = 'exclusive' | 'shared' | 'semaphore'
 /** A request for a place in the queue of a lock. */
 export interface LockRequest {
   readonly name: string
-  /**
-   * The name of the requester. It is unique for each call of `acquire`, so that the engine can match a
-   * repeated request to its existing queue entry.
-   */
+  /** Unique for each `acquire` call. The engine uses this name to recognize a repeated request. */
   readonly holder: string
   readonly mode: LockMode
   /** The number of concurrent holders: 1 for exclusive, the permits of a semaphore, `Infinity` for shared. */
@@ -22,9 +19,7 @@ export interface Grant {
   readonly token: bigint
   /** The time to live that the engine granted. */
   readonly ttlMs: number
-  /**
-   * The holder's deadline, on `clock.monotonic()`. The lease cannot expire at the engine before this time.
-   */
+  /** The lease cannot expire at the engine before this time. Compare it with `clock.monotonic()`. */
   readonly validUntilMs: number
 }
 
@@ -63,10 +58,7 @@ export interface LockInfo {
 export interface LockEngine {
   readonly name: string
   readonly clock: Clock
-  /**
-   * Returns the allowed range of `ttlMs`. It is called for each request, because the range can depend on the
-   * current ZooKeeper session.
-   */
+  /** Returns the allowed range of `ttlMs`. With ZooKeeper, the range can change with each session. */
   ttlBounds(): { readonly minMs: number; readonly maxMs: number }
   /** Joins the queue, or renews this holder's entry for another `ttlMs`. */
   enqueue(request: LockRequest, options: { readonly wait: boolean }): Promise<LockReply>
@@ -75,22 +67,18 @@ export interface LockEngine {
   /** Removes the entry of a holder or waiter. Returns whether it existed. */
   release(request: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean>
   /**
-   * Calls `wake` when the lock may be free, and passes a grant if the engine has already handed the lock
-   * over. Returns a function that stops watching. Callers start watching in the same tick as their first
-   * `enqueue`. A wake-up can be lost, so waiters also poll.
+   * Calls `wake` when the lock may be free. If the waiter already got the lock, `wake` may receive the grant.
+   * Returns a function that stops watching.
+   *
+   * Call `watch` in the same tick as the first `enqueue`. Poll as well, because a wake-up can be lost.
    */
   watch(request: LockRequest, wake: (grant?: Grant) => void): () => void
   /** Returns the locks that have holders, sorted by name. */
   list(options: { readonly limit: number }): Promise<LockInfo[]>
   show(name: string): Promise<LockInfo | undefined>
-  /**
-   * Removes all current holders, or just the holder named by `only`. Returns the previous state of the lock.
-   */
+  /** Removes all current holders, or just the holder named by `only`. Returns the lock's previous state. */
   forceRelease(name: string, only?: string): Promise<LockInfo | undefined>
-  /**
-   * Classifies an error that another method threw. If a retry cannot fix it, returns an error with the
-   * remedy.
-   */
+  /** If a retry cannot fix `error`, returns an error that explains the remedy. */
   diagnose?(error: unknown): Error | undefined
   /** Closes the connections that the engine opened itself. */
   close(): Promise<void>

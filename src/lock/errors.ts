@@ -6,9 +6,7 @@ export function nonRetryableError(engine: LockEngine, error: unknown): Error | u
   return isPermanent(error) ? (error as Error) : engine.diagnose?.(error)
 }
 
-/**
- * A table of driver errors that a retry cannot fix. The first row that matches the error's message is used.
- */
+/** The driver errors that a retry cannot fix. The first matching row applies. */
 export type Diagnoses = readonly (readonly [message: RegExp, reason: string, remedy: string])[]
 
 export function diagnoseEngineError(engine: string, diagnoses: Diagnoses, cause: unknown): Error | undefined {
@@ -19,10 +17,7 @@ export function diagnoseEngineError(engine: string, diagnoses: Diagnoses, cause:
   return new HoldfastError('LOCK_ENGINE_UNUSABLE', { engine, reason, remedy }, { cause })
 }
 
-/**
- * Returns the error for a call on a closed client. Its outcome is `unknown`, because the request may have
- * been in flight when the client was closed.
- */
+/** The outcome is `unknown`, because the request may have been sent before the client was closed. */
 export function clientClosed(engine: string, cause: unknown): Error {
   return new HoldfastError(
     'LOCK_ENGINE_UNUSABLE',

@@ -6,10 +6,7 @@ export interface HeldLock extends AsyncDisposable {
   readonly name: string
   readonly mode: LockMode
   readonly token: bigint
-  /**
-   * The name of the holder, which is unique for each `acquire` call. By default it contains the host, the
-   * process id and a counter.
-   */
+  /** Unique for each `acquire` call. By default it contains the host, the process id and a counter. */
   readonly holder: string
   /** The time to live that the engine granted. If the holder is killed, the lock expires after this time. */
   readonly ttlMs: number

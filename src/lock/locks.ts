@@ -74,10 +74,7 @@ export interface Locks extends AsyncDisposable {
   acquire(names: readonly string[], options?: AcquireLockOptions): Promise<LockSet>
   /** Acquires the exclusive lock without waiting. Returns undefined if the lock has a holder or a waiter. */
   tryAcquire(name: string, options?: TryAcquireOptions): Promise<ExclusiveLock | undefined>
-  /**
-   * Waits for a lock that other readers may hold too. A waiting exclusive request goes before later shared
-   * requests.
-   */
+  /** Acquires a read lock, which several callers can hold. Waits behind earlier exclusive requests. */
   acquireShared(name: string, options?: AcquireLockOptions): Promise<SharedLock>
   tryAcquireShared(name: string, options?: TryAcquireOptions): Promise<SharedLock | undefined>
   acquirePermit(name: string, options: SemaphoreOptions): Promise<SemaphorePermit>
@@ -86,8 +83,8 @@ export interface Locks extends AsyncDisposable {
     options: Omit<SemaphoreOptions, 'waitMs'>,
   ): Promise<SemaphorePermit | undefined>
   /**
-   * Returns the held locks of all processes, sorted by name: at most `limit` (default 1,000). `list`, `show`
-   * and `forceRelease` take ten seconds at most.
+   * Returns up to `limit` (default 1,000) held locks of all processes, sorted by name. Like `show` and
+   * `forceRelease`, it times out after ten seconds.
    * @throws LOCK_ENGINE_UNAVAILABLE, LOCK_ENGINE_UNUSABLE
    */
   list(options?: { readonly limit?: number }): Promise<LockInfo[]>
@@ -277,8 +274,7 @@ class EngineLocks implements Locks {
 
   #requestLock(request: LockRequest, options: LockWaitOptions): Promise<HeldLock | undefined> {
     const run = () => asOwnWork(() => requestLock(this.#keeper, request, options))
-    // Do not trace the requests of election candidates. They wait for as long as another process is the
-    // leader, which would look like lock contention.
+    // Do not trace election candidates, because their long waits would look like lock contention.
     if (options.observer !== undefined) return run()
     const call = { name: request.name, mode: request.mode, engine: this.engine.name }
     return channels.lock.trace(call, run, (lock) => ({ acquired: lock !== undefined }))

@@ -1,7 +1,6 @@
 /**
- * Is notified of each attempt to acquire or renew a lock. These attempts are retried internally, so callers
- * normally do not see them fail. An election uses this observer to report that the lock engine is down.
- * If a lock has an observer, its failures are not logged.
+ * Lets an election notice that the lock engine is down. The observer receives the result of each attempt to
+ * acquire or renew a lock. Failures go to the observer instead of the log.
  */
 export interface LockObserver {
   succeeded(): void

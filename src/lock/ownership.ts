@@ -28,14 +28,9 @@ export interface OwnershipOptions {
    */
   readonly keys?: readonly string[]
   readonly partitions?: number
-  /**
-   * Called for each key that this process acquires. Start the work here, but do not wait for it to finish.
-   */
+  /** Called when this process acquires a key. Start the work here, but do not wait for it to finish. */
   readonly onGained: (owned: Owned) => void
-  /**
-   * Called before a key moves to another process. Accept no new work, and resolve when the work in flight has
-   * ended.
-   */
+  /** Called before a key moves to another process. Accept no new work, and resolve when all work is done. */
   readonly onDrain?: (owned: Owned) => void | Promise<void>
   readonly onLost?: (owned: Owned) => void
   /**

@@ -13,17 +13,14 @@ export interface QueueEntry {
   readonly limit: number
 }
 
-/**
- * The maximum length of a lock's queue in the store and in Redis. It is limited because these engines rewrite
- * the whole queue when it changes.
- */
+/** Limits a lock's queue in the store and in Redis, because a change can rewrite the whole queue. */
 export const ENTRIES_MAX = 1_000
 /** Engines store this number in place of a limit of `Infinity`. */
 export const LOCK_LIMIT_MAX = 1_000_000_000
 
 /**
- * Returns true if the entry at `index` holds the lock: all earlier entries have the same mode, and their
- * number is below the entry's limit.
+ * Returns true if the entry at `index` holds the lock. It must be among the first `limit` entries, and all
+ * earlier entries must have the same mode.
  *
  * The earlier entries then hold the lock too, provided that all callers use the same limit.
  */
@@ -55,10 +52,7 @@ export function describeQueue(name: string, queue: readonly (QueueEntry & LockEn
   }
 }
 
-/**
- * Narrows `info` to one holder. Returns undefined if `holder` does not hold the lock, and `info` unchanged if
- * `holder` is undefined.
- */
+/** If `holder` is given, omits all other holders. Returns undefined if `holder` does not hold the lock. */
 export function heldBy(info: LockInfo | undefined, holder: string | undefined): LockInfo | undefined {
   if (info === undefined || holder === undefined) return info
   const holders = info.holders.filter((entry) => entry.holder === holder)

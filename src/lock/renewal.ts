@@ -34,7 +34,7 @@ import type { HeldLock } from './held-lock.ts'
 import type { LockObserver } from './observer.ts'
 import { LOCK_REPLY_TIMEOUT_MS } from './withdraw.ts'
 
-/** The objects that all locks from one `createLocks` call share. */
+/** Shared by all locks from one `createLocks` call. */
 export interface LockKeeper {
   readonly engine: LockEngine
   readonly log: Log
@@ -81,10 +81,7 @@ export class KeptLock extends Tenure implements HeldLock {
     return this.#releasing
   }
 
-  /**
-   * Releases the lock. Never rejects, so that a failed release cannot hide an error from the `await using`
-   * block.
-   */
+  /** Never rejects, so that a failed release cannot hide an error from the `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release().catch((error: unknown) => {
       this.#keeper.log.warn('could not release a lock; it expires by itself', { lock: this.name, error })

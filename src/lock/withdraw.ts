@@ -6,7 +6,7 @@ import { nonRetryableError } from './errors.ts'
 
 /** The time limit of one request to the engine. */
 export const LOCK_REPLY_TIMEOUT_MS = 5_000
-/** How long a failed `acquire` waits for the removal of its entry before it reports the outcome `unknown`. */
+/** The time limit for removing the queue entry of a failed `acquire`. */
 const WITHDRAW_MS = 2_000
 
 /** The state of an `acquire` that ended without the lock. */
@@ -19,11 +19,9 @@ interface UnfinishedAcquire {
 }
 
 /**
- * Removes the entry of an `acquire` that did not get the lock. Returns undefined if `waitMs` passed without
- * an error.
+ * Removes the queue entry of an unsuccessful `acquire`. Returns normally only if the wait timed out.
  * @throws the signal's reason, or an error that a retry cannot fix
- * @throws LOCK_ENGINE_UNAVAILABLE, with outcome `not-applied` if the entry was removed and otherwise
- *   `unknown`
+ * @throws LOCK_ENGINE_UNAVAILABLE, with outcome `unknown` if the entry could not be removed
  */
 export async function withdraw(
   engine: LockEngine,
@@ -48,9 +46,8 @@ export async function withdraw(
 }
 
 /**
- * Removes the request's entry from the queue. After an error, retries for up to `ttlMs`, even if the caller
- * is no longer waiting. A request that is still in flight could add the entry again, so the removal is
- * repeated after that request has ended.
+ * Removes the request's entry from the queue, with retries for up to `ttlMs`. Repeats the removal after
+ * `inFlight` has settled, because that request could add the entry again.
  */
 async function remove(
   engine: LockEngine,

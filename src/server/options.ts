@@ -37,10 +37,7 @@ const Options = v.object({
   ),
   /** The engine that stores the clients' locks. By default, locks are kept in the store. */
   lockEngine: v.optional(objectWith<LockEngine>('a lock engine', 'enqueue', 'renew', 'release')),
-  /**
-   * The id generator. The default generator keeps its counter in the store, has the instance number 0, and
-   * uses the default permutation keys, which are not secret.
-   */
+  /** The id generator. The default uses `storeCounter`, instance 0 and publicly known permutation keys. */
   ids: v.optional(objectWith<PermutedIds>('an id generator', 'fill', 'next')),
   /** The maximum size of a request. */
   limitBytes: v.optional(count(4_096, 100_000_000), 2_000_000),

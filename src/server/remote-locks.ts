@@ -6,10 +6,9 @@
  * restart. The holder's name contains the hash of a random secret that only the client knows. Knowing the
  * name is not enough to renew or release a lock, and clients cannot affect holders outside Thrift.
  *
- * `sweep` checks the locks that were not renewed through this server within their `ttlMs`. If the engine
- * reports that such a lock has not expired, the client is renewing at another server. Otherwise `sweep`
- * releases the lock. This is necessary for ZooKeeper, whose locks last as long as the server's session. It
- * also frees the memory that engines keep for each holder.
+ * `sweep` releases a lock if its client has not renewed it within `ttlMs`. It asks the engine first, because
+ * the client may be renewing at another server. ZooKeeper needs the sweep, because its locks last as long as
+ * the server's session. The sweep also frees the memory that engines keep for each holder.
  *
  * `renew` postpones the sweep before it calls the engine. In the opposite order, the sweep could release a
  * lock whose renewal had just been confirmed.
@@ -67,8 +66,7 @@ export class RemoteLocks {
       return { ...lock, holder: request.holder, token, validMs: Math.floor(validUntilMs - receivedAtMs) }
     } catch (error) {
       entry.state = 'abandoned'
-      // If the release fails too, the client receives that error instead, because the lock might stay held
-      // until `sweep` releases it.
+      // If this release fails, its error replaces `error`, to tell the client that the lock may be held.
       await this.#remove(request)
       throw error
     }
@@ -95,8 +93,8 @@ export class RemoteLocks {
   }
 
   async sweep(signal: AbortSignal): Promise<void> {
-    // Locks that were released at another server still count toward `locksMax`. If more than half of the
-    // limit is used, check all locks instead of waiting for their `ttlMs`.
+    // Check all locks early if more than half of `locksMax` is used. Clients may have released some of them
+    // through another server.
     const isCrowded = this.#entries.size > this.#locksMax / 2
     for (const entry of [...this.#entries.values()]) {
       if (signal.aborted) return
@@ -166,10 +164,7 @@ export class RemoteLocks {
   }
 }
 
-/**
- * Returns the owner from a holder name of the form `owner/hash`. Ignores the hash, because it comes from the
- * client. The server computes the hash again.
- */
+/** Parses `owner/hash`. The client's hash is not trusted, so the server computes it again. */
 function ownerOf({ holder }: WireLock): string {
   return holder.split('/', 1).join('')
 }

@@ -37,10 +37,7 @@ export async function serveThrift(store: Store, options: ThriftServerOptions): P
   const locks = new RemoteLocks(lockEngine, settings.locksMax)
   let ownIds: PermutedIds | undefined
 
-  /**
-   * Returns the id generator. The default generator is created on first use, because it logs a warning that
-   * its permutation keys are not secret.
-   */
+  /** Creates the default generator on first use, so that its warning appears only if clients use ids. */
   function generator(): PermutedIds {
     if (settings.ids !== undefined) return settings.ids
     ownIds ??= permutedIds({ instance: 0, source: storeCounter(store), log })

@@ -1,14 +1,9 @@
-/**
- * A process-wide pool of idle Thrift connections. Idle connections do not prevent the process from exiting.
- */
+/** A process-wide pool of idle Thrift connections. They do not prevent the process from exiting. */
 import { systemClock } from '../core/clock.ts'
 import { type Alarm, after } from '../core/timer.ts'
 import { ClientConnection, type ThriftAddress } from './client-connection.ts'
 
-/**
- * How long an idle connection is kept. It must be less than 3 seconds, because a thriftpy2 server closes idle
- * connections after that time by default.
- */
+/** Must be below 3 seconds, which is the default idle timeout of a thriftpy2 server. */
 const IDLE_MS = 2_000
 /** The maximum number of idle connections per address. */
 const IDLE_MAX = 100

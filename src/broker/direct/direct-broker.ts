@@ -25,8 +25,8 @@ export interface DirectBrokerOptions {
   /** The maximum number of concurrent calls of `handle` per batch. Default 64. */
   readonly concurrency?: number | undefined
   /**
-   * The timeout of one asynchronous call of `handle`. When it expires, `signal` is aborted and the message
-   * counts as refused. Messages with the same key wait until the call has ended. Default 10,000.
+   * The time limit of one asynchronous call of `handle`. After a timeout, `signal` is aborted and the message
+   * counts as refused. Messages with the same key still wait for that call to end. Default 10,000.
    */
   readonly timeoutMs?: number | undefined
   readonly clock?: Clock | undefined
@@ -50,10 +50,7 @@ const STORED: PublishResult = Object.freeze({ kind: 'stored' })
  */
 export function directBroker(options: DirectBrokerOptions): Broker {
   const { handle, concurrency, timeoutMs, clock } = resolveOptions('directBroker', Options, options)
-  /**
-   * The messages whose `handle` call has timed out but is still running. A message is identified by its key,
-   * or by its id if it has no key.
-   */
+  /** A key is blocked while its `handle` call is still running after a timeout. */
   const timedOut = new Set<string>()
 
   /** Calls `handle`. If `handle` is synchronous, returns the result directly instead of a promise. */

@@ -7,8 +7,8 @@ import type { KafkaAddress, Replies } from './kafka-client.ts'
 import { formatAddress, NodeConnection, type NodeConnectionOptions } from './node-connection.ts'
 
 /**
- * How long a failed request is retried. This is shorter than the timeout for opening a subscription, so that
- * the caller sees Kafka's error instead of a timeout error.
+ * How long a failed request is retried. The retries must end before `subscribe` times out, so that the caller
+ * sees Kafka's error.
  */
 const RETRY_MS = 8_000
 const PAUSE_MIN_MS = 20
@@ -38,8 +38,8 @@ export class Cluster {
   }
 
   /**
-   * Returns a shared connection to a node. Each purpose has its own connection, because a write that waits
-   * for replicas delays all later requests on its connection.
+   * Returns a shared connection to a node. Each `purpose` has its own connection, so that a slow write does
+   * not delay a metadata request, for example.
    */
   connectionTo(purpose: 'metadata' | 'produce' | 'offsets', address: KafkaAddress): NodeConnection {
     if (this.#isClosed) throw new HoldfastError('BROKER_CLOSED', { broker: 'kafka' })

@@ -41,7 +41,7 @@ interface KafkaConsumerContext {
 export class KafkaConsumer implements ServerConsumer {
   readonly #options: SubscribeOptions
   readonly #context: KafkaConsumerContext
-  /** For each unacknowledged message, the log position just before that message. The oldest comes first. */
+  /** The log positions of the unacknowledged messages, oldest first. */
   readonly #unacknowledged = new Set<KafkaPosition>()
   #next: KafkaPosition = { offset: 0n, anchor: LOG_START }
   /** Records below this offset were already delivered to an earlier consumer of the group. */
@@ -93,8 +93,7 @@ export class KafkaConsumer implements ServerConsumer {
     const isIntact = verified !== undefined || stored?.offset === this.#next.offset
     this.#deliveredBefore = isIntact ? (committed?.delivered ?? 0n) : 0n
     signal.throwIfAborted()
-    // Log the lost position before committing the new position. If the commit succeeds but its reply is lost,
-    // the retry sees only the new position and cannot report the loss.
+    // Log before the commit overwrites the lost position. A retry could no longer detect the loss.
     if (stored !== undefined && !isIntact) this.#logLostPosition(stored)
     await commitProgress(cluster, groupPartition, this.#progress())
     return reader
@@ -104,9 +103,8 @@ export class KafkaConsumer implements ServerConsumer {
     const { topics, groupPartition } = this.#context
     topics.forget(groupPartition.topic)
     return topics.leader(groupPartition.topic, groupPartition.partition).catch((error: Error) => {
-      // If access was denied, throw the driver's error instead of the CONFIG_INVALID that wraps it.
-      // CONFIG_INVALID would stop the inbox consumer permanently, although an operator may grant access
-      // later.
+      // Make "access denied" retryable, because an operator may grant access later. The CONFIG_INVALID
+      // wrapper would stop the inbox consumer permanently.
       throw hasKafkaCode(error.cause, 'TOPIC_AUTHORIZATION_FAILED') ? error.cause : error
     })
   }
@@ -162,8 +160,8 @@ export class KafkaConsumer implements ServerConsumer {
       return await reader.read(offset, FETCH_WAIT_MS)
     } catch (cause) {
       if (!isUnreadable(cause)) throw cause
-      // The next consumer will fail at the same unreadable batch. Before throwing, wait until the earlier
-      // messages are acknowledged. Otherwise they would be redelivered forever.
+      // Wait until the delivered messages are acknowledged. Every new consumer fails at this batch too, so
+      // throwing immediately would redeliver those messages forever.
       while (this.#unacknowledged.size > 0) await orAbort(this.#acknowledgment(), signal)
       const { topic, partition } = this.#context.groupPartition
       throw new Error(`offset ${offset} of ${topic}:${partition} is unreadable`, { cause })
@@ -177,8 +175,8 @@ export class KafkaConsumer implements ServerConsumer {
   }
 
   /**
-   * Commits periodically, so that the group's offset does not expire. Also reloads the topic's metadata, to
-   * detect added partitions or a new leader. The old leader may not know that it was replaced.
+   * Commits periodically, so that the group's offset does not expire. Also reloads the topic's metadata,
+   * because a fetch does not always reveal a new leader or added partitions.
    */
   async #refresh({ topicId, epoch }: PartitionLeader, events: ServerConsumerEvents): Promise<void> {
     const { cluster } = this.#context

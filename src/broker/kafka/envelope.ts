@@ -4,8 +4,8 @@ import type { NewRecord, RecordBatch, StoredRecord } from './kafka-client.ts'
 
 const ID = 'holdfast-id'
 /**
- * The time of publishing is sent as a header. If it were the record's timestamp, Kafka's retention would
- * delete the messages of an old backlog as soon as they arrive.
+ * The header for the time of publishing. The record's timestamp is not used for this, because Kafka would
+ * delete an old backlog as expired as soon as it arrives.
  */
 const PUBLISHED_AT = 'holdfast-published-at'
 
@@ -30,8 +30,8 @@ export function toKafka(message: Message, topic: string, partition: number): New
 }
 
 /**
- * Converts a record to a message, and never throws. The message gets an empty id if the id header is missing,
- * or if the id or the value is not UTF-8. The inbox stores such a message as a dead letter.
+ * Converts a record to a message, and never throws. An invalid record gets an empty id, so the inbox stores
+ * it as a dead letter. A valid record has an id header, and both its id and its value are UTF-8.
  */
 export function fromKafka(record: StoredRecord, batch: RecordBatch, topic: string): Message {
   const headers = record.headers.map(([name, value]) => [String(name), value] as const)

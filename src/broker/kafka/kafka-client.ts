@@ -22,10 +22,7 @@ export interface KafkaAddress {
   readonly port: number
 }
 
-/**
- * The fields that the adapter reads from each reply. A list is typed as a one-element tuple if the adapter
- * always requests exactly one element.
- */
+/** Kafka's replies, reduced to the fields in use. `[T]` means that the adapter requests only one item. */
 export interface Replies {
   metadataV12: {
     brokers: (KafkaAddress & { nodeId: number })[]

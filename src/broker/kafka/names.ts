@@ -13,10 +13,7 @@ export function kafkaTopicName(prefix: string, topic: string): string {
   return `${prefix}.${topic.replace(/[^\w.-]/g, '_').slice(0, 180)}--${hash}`
 }
 
-/**
- * Returns the name of the topic that stores the groups' start positions. `kafkaTopicName` never returns this
- * name, so it cannot conflict with an application's topic.
- */
+/** This name cannot conflict with an application's topic, because `kafkaTopicName` never returns it. */
 export function startPositionsTopic(prefix: string): string {
   return `${prefix}.group--starts`
 }

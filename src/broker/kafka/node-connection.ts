@@ -11,10 +11,7 @@ export interface NodeConnectionOptions {
   readonly clock: Clock
 }
 
-/**
- * A connection to one Kafka node. It never reconnects. If two requests succeed on it, the caller therefore
- * knows that the node has not restarted between them.
- */
+/** A connection to one Kafka node. It never reconnects, so that callers notice a restart of the node. */
 export class NodeConnection {
   readonly #options: NodeConnectionOptions
   readonly #address: KafkaAddress

@@ -7,9 +7,9 @@
  * - Only one call of `send` uses an identity at a time.
  * - After a batch is refused or abandoned, the identity gets a new epoch, whose sequence numbers start at 0
  *   (KIP-360).
- * - A cluster that was restored from a backup issues the same producer ids again. An identity is therefore
- *   discarded when the connection over which it was issued closes. Epochs also start at a random number, in
- *   case the producer has not yet noticed the closed connection.
+ * - An identity is discarded when its original connection closes, because the cluster may have been restored
+ *   from a backup and may issue the same producer id again. Epochs also start at a random number, in case the
+ *   producer has not yet noticed the closed connection.
  */
 import { randomInt } from 'node:crypto'
 import { orAbort } from '../../core/abort.ts'
@@ -51,9 +51,7 @@ export class Producer {
     this.#topics = topics
   }
 
-  /**
-   * Sends the entries, with retries until they are stored or refused or `signal` is aborted. Never rejects.
-   */
+  /** Retries until the entries are stored or refused, or until `signal` is aborted. Never rejects. */
   async send(entries: readonly RoundEntry[], signal: AbortSignal): Promise<PublishResult[]> {
     const rounds = new Rounds(entries)
     this.#idle = this.#idle.filter(({ issuedOver }) => !issuedOver.isClosed)
@@ -127,8 +125,7 @@ export class Producer {
     const { producerId, producerEpoch } = identity
     const records = batches.flatMap(({ entries }) => entries.map(({ content }) => content))
     const sequences = { getWithDefault: (slot: string) => identity.sequences.get(slot) ?? 0 }
-    // The server waits for its replicas for only half of the request timeout. It can then report slow
-    // replicas before the request times out.
+    // Use half of the request timeout, so that the server has time to report slow replicas.
     const waitMs = Math.floor(this.#cluster.options.requestTimeoutMs / 2)
     let error: unknown
     const reply = await connection
@@ -193,10 +190,7 @@ function recordBatchOutcome(rounds: Rounds, outcome: BatchOutcome): boolean {
   }
 }
 
-/**
- * Returns the producer's id, epoch and sequence numbers for the next round of requests. Returns undefined if
- * the producer must request a new id.
- */
+/** Updates the epoch and sequence numbers after a round. Returns undefined if a new id is needed. */
 function advance(identity: Identity, outcomes: readonly BatchOutcome[]): Identity | undefined {
   const verdicts = outcomes.map(verdictOf)
   if (verdicts.includes('fenced')) return undefined

@@ -25,10 +25,7 @@ const IS_TRANSACTIONAL = 1 << 4
 const IS_CONTROL = 1 << 5
 const ABORT_MARKER = 0
 
-/**
- * The `anchor` of the first position in the log. An anchor normally identifies the preceding record batch,
- * but the first position does not have one.
- */
+/** Marks the first position in the log, which has no preceding batch to use as its `anchor`. */
 export const LOG_START = 'start'
 
 export interface KafkaPosition {
@@ -78,8 +75,8 @@ export class KafkaReader {
   }
 
   /**
-   * Checks that the record batch before `offset` still matches the fingerprint in `anchor`. Returns the
-   * position with that batch's fingerprint, or undefined if the log no longer contains the batch.
+   * Checks that a saved position is still valid: the record batch before `offset` must match the fingerprint
+   * in `anchor`. Returns undefined if that batch was deleted or replaced.
    */
   async verify({ offset, anchor }: KafkaPosition): Promise<KafkaPosition | undefined> {
     if (offset === 0n || anchor === LOG_START) return undefined
@@ -88,10 +85,9 @@ export class KafkaReader {
     try {
       const batch = (await this.#fetch(offset - 1n, 0, ONE_BATCH)).records?.[0]
       if (batch === undefined) {
-        // The server returned no batch. If the log ends before `offset`, it was truncated. The end offset is
-        // reliable, because a new leader returns an error until it has caught up (KIP-207). If an operator
-        // has set the offset, it may lie beyond an open transaction. In that case, uncommitted records count
-        // too.
+        // Check whether the log was truncated. The end offset is reliable even after a change of leader
+        // (KIP-207). If an operator has set the offset, include uncommitted records, because the offset may
+        // lie beyond an open transaction.
         const end = await this.offset('end', anchor === undefined ? READ_UNCOMMITTED : READ_COMMITTED)
         if (end < offset) return undefined
         throw new Error(`offset ${offset - 1n} is not readable yet`)
@@ -142,10 +138,7 @@ export class KafkaReader {
   }
 }
 
-/**
- * Yields the fetched records, starting at the offset `from`. Leaves out transaction markers and the records
- * of aborted transactions.
- */
+/** Yields the records from offset `from` onward. Skips transaction markers and aborted records. */
 function* fetchedItems({ records, abortedTransactions }: Fetched, from: bigint): Generator<FetchedItem> {
   const upcoming = [...(abortedTransactions ?? [])].sort((a, b) => Number(a.firstOffset - b.firstOffset))
   const aborting = new Set<bigint>()

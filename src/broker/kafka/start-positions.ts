@@ -20,19 +20,14 @@ interface StartPositionsContext {
  */
 export class StartPositions {
   readonly #context: StartPositionsContext
-  /**
-   * A copy of the start positions in memory. It is used if the cluster is restored from a backup that does
-   * not contain them yet.
-   */
+  /** A copy in memory, in case the cluster loses the start positions in a restore. */
   readonly #recorded = new Map<string, KafkaPosition>()
 
   constructor(context: StartPositionsContext) {
     this.#context = context
   }
 
-  /**
-   * Returns the group's recorded start position. If none exists, records the position that `choose` returns.
-   */
+  /** Returns the group's start position. If none is recorded, calls `choose` and records the result. */
   async findOrRecord(
     groupPartition: GroupPartition,
     choose: () => Promise<KafkaPosition>,

@@ -11,10 +11,10 @@
  * Lost deliveries. The server numbers the deliveries of each consumer. A gap in these numbers ends the
  * subscription, because the next message would be out of order.
  *
- * Data loss on the server. A stream that has lost its latest messages reuses their sequence numbers. If a
- * delivery has a known sequence number but a newer timestamp than all earlier deliveries, it is therefore not
- * a duplicate. If the old consumer's position is beyond the end of the stream, the new consumer reads the
- * whole stream again. Publishers also check the consumers' positions before they add messages (rewind.ts).
+ * Data loss on the server. A stream that has lost its latest messages reuses their sequence numbers. The
+ * subscription therefore ends if a known sequence number arrives with a newer timestamp. If the old
+ * consumer's position is beyond the end of the stream, the new consumer reads the whole stream again.
+ * Publishers also check the consumers' positions before they add messages (rewind.ts).
  */
 import { randomBytes } from 'node:crypto'
 import { failpoint } from '../../core/failpoint.ts'
@@ -48,8 +48,8 @@ export class NatsConsumer implements ServerConsumer {
   readonly #context: NatsConsumerContext
   readonly #stream: string
   /**
-   * The latest delivery of each unacknowledged message, by stream sequence. The server ignores
-   * acknowledgments of earlier deliveries.
+   * The unacknowledged messages, by stream sequence. A redelivery replaces the entry, because the server
+   * accepts an acknowledgment only for the latest delivery.
    */
   readonly #unacknowledged = new Map<number, NatsMessageLike>()
   readonly #acknowledging = new Set<Promise<unknown>>()
@@ -110,8 +110,7 @@ export class NatsConsumer implements ServerConsumer {
     const { names, partitions, ackWaitMs } = this.#context
     const { topic, group, partition, prefetch, from } = this.#options
     const isAhead = await this.#isAhead(manager)
-    // List the consumers again. While `#isAhead` was running, a publisher may have reset them to the start of
-    // the stream and added messages.
+    // List the consumers again, because a publisher may have replaced them in the meantime (rewind.ts).
     const oldConsumers = await this.#listConsumers(manager)
     const newest = oldConsumers.at(-1)
     const end = newest?.delivered.stream_seq ?? 0
@@ -148,8 +147,7 @@ export class NatsConsumer implements ServerConsumer {
         fail(new Error(`the stream has lost messages and reused sequence number ${streamSequence}`))
         return
       }
-      // This is a redelivery. Either the subscriber is still handling the message, or the acknowledgment was
-      // lost.
+      // A redelivery: the subscriber is still handling the message, or the acknowledgment was lost.
       if (this.#unacknowledged.has(streamSequence)) this.#unacknowledged.set(streamSequence, message)
       else this.#acknowledge(message)
       return
@@ -166,10 +164,7 @@ export class NatsConsumer implements ServerConsumer {
     })
   }
 
-  /**
-   * Sends an acknowledgment, which `close` waits for. Errors are ignored, because the server then redelivers
-   * the message and `#accept` acknowledges it again.
-   */
+  /** Ignores errors. After a failed acknowledgment, the server redelivers and `#accept` retries. */
   #acknowledge(message: NatsMessageLike): void {
     const acknowledging = message
       .ackAck({ timeout: ACK_TIMEOUT_MS })

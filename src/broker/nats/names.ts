@@ -12,16 +12,12 @@ export interface NatsNames {
   /** Returns the wildcard subject that matches all partitions of a topic. */
   subjects(topic: string, partitions: number): string
   subject(topic: string, partitions: number, partition: number): string
-  /**
-   * Parses the number of partitions from a stream's subjects. Returns undefined if another program created
-   * the stream.
-   */
+  /** Reads the number of partitions from a stream's subjects. Returns undefined for other formats. */
   partitionsOf(subjects: readonly string[]): number | undefined
   /** Returns the name for a new consumer. The suffix `unique` distinguishes it from earlier consumers. */
   consumer(group: string, partition: number, unique: string): string
   /** Replaces the unique suffix of a consumer's name. Returns undefined if another program chose the name. */
   successorOf(name: string, unique: string): string | undefined
-  /** Returns true if the consumer with this name belongs to the group and partition. */
   isConsumerOf(name: string, group: string, partition: number): boolean
 }
 
@@ -41,8 +37,7 @@ export function natsNames(prefix: string): NatsNames {
       return start === undefined ? undefined : start + unique
     },
     isConsumerOf(name, group, partition) {
-      // Parse the name from the right, because the group's name can itself end in a suffix such as `_1`,
-      // which looks like a partition number.
+      // Parse from the right, because a group name such as `mail_1` seems to end in a partition number.
       const [, found, of] = /^(.*)_(\d+)_[0-9a-f]+$/.exec(name) ?? []
       return found === encodeName(group, 120) && of === String(partition)
     },

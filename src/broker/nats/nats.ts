@@ -53,10 +53,7 @@ export interface NatsOptions {
   readonly retentionMs?: number | undefined
   /** The number of replicas of new streams. Default 1. With 3, a stream survives the loss of a server. */
   readonly replicas?: number | undefined
-  /**
-   * How long the server remembers message ids to drop duplicates. Applies to new streams. Default two
-   * minutes.
-   */
+  /** How long a new stream remembers message ids to drop duplicates. Default two minutes. */
   readonly deduplicateMs?: number | undefined
   /** The server redelivers a message that is not acknowledged within this time. Default 10,000. */
   readonly ackWaitMs?: number | undefined
@@ -204,8 +201,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
         const reason = 'it is larger than the server or the stream allows'
         return refusedPermanently('nats', reason, { cause: error })
       }
-      // No stream accepts the subject: the stream was deleted, or created again with another number of
-      // partitions.
+      // Reload the topic, because its stream was deleted or now has a different number of partitions.
       if (isMissing(error) || (error as Error).name === 'JetStreamNotEnabled') topics.forget(topic)
       // Check for data loss again before the next publish. In a cluster, the server that stores the stream
       // may have restarted although this connection stayed open.
@@ -262,8 +258,8 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
 }
 
 /**
- * If a topic was idle for this long, `rewindConsumers` runs again. In a cluster, the stream's server may have
- * restarted in that time although this connection stayed open.
+ * A topic is checked for data loss again after this idle time. In a cluster, the stream's server can restart
+ * without breaking this client's connection.
  */
 const RECHECK_AFTER_IDLE_MS = 1_000
 

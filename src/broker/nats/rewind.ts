@@ -4,8 +4,7 @@ import type { NatsNames } from './names.ts'
 import type { JetStreamManagerLike, NatsConsumerInfo } from './nats-client.ts'
 
 /**
- * Finds consumers whose position is beyond the end of the stream, and replaces them with consumers that start
- * at the beginning.
+ * Restarts a consumer from the beginning if its position is beyond the end of the stream.
  *
  * A stream can lose its latest messages while its consumers keep their positions. The server would then skip
  * new messages up to those positions. The loss cannot be detected after the stream has grown again, so
@@ -20,8 +19,7 @@ export async function rewindConsumers(
   const found: NatsConsumerInfo[] = []
   for await (const info of consumers.list(stream)) found.push(info)
   if (found.length === 0) return
-  // Read the end of the stream after reading the consumers' positions. In the opposite order, a consumer of a
-  // growing stream could wrongly appear to be beyond the end.
+  // Read the end of the stream last. A healthy consumer could already have passed an older value.
   const end = (await streams.info(stream)).state.last_seq
   for (const { name, config } of found.filter(({ delivered }) => delivered.stream_seq > end)) {
     // The new name is derived from the old name, so concurrent publishers create the same consumer.

@@ -4,10 +4,7 @@ import type { Log } from '../../core/log.ts'
 import { BrokerConnection } from '../connection.ts'
 import type { RabbitChannelLike, RabbitConnectionLike } from './rabbitmq-client.ts'
 
-/**
- * The connections to which an 'error' listener was added. Without a listener, the process would crash when
- * the server closes the connection.
- */
+/** Each connection gets one permanent 'error' listener, because an unhandled error crashes the process. */
 const guarded = new WeakSet<RabbitConnectionLike>()
 
 /** Opens channels on the application's connection and observes its state. */
@@ -17,8 +14,7 @@ export class RabbitChannels {
   readonly #unlisten: () => void
 
   constructor(driver: RabbitConnectionLike, { clock, log }: { readonly clock: Clock; readonly log: Log }) {
-    // This listener is never removed, because the connection outlives the adapter and may have no other
-    // listener.
+    // Never remove this listener: the connection outlives the adapter and may have no other listener.
     if (!guarded.has(driver)) driver.on('error', () => {})
     guarded.add(driver)
     this.#driver = driver
@@ -41,8 +37,7 @@ export class RabbitChannels {
       driver.removeListener('connection', onConnection)
       driver.removeListener('connection.blocked', onBlocked)
     }
-    // Check whether the driver is already disconnected. It emits an error only for the first of several
-    // consecutive failures, and that may have happened before the listener was added.
+    // The driver reports each outage only once, possibly before the listeners above were added.
     if (!driver.ready) connection.down(lastErrorOf(driver))
   }
 
@@ -67,9 +62,7 @@ export class RabbitChannels {
   }
 }
 
-/**
- * Private fields of the driver. They are used only in logs and errors, so it is harmless if they are missing.
- */
+/** Private fields of the driver. Only logs and errors use them, so a missing field is harmless. */
 interface Internals {
   readonly _opt?: {
     readonly hosts?: readonly { readonly hostname: string; readonly port: string | number }[]

@@ -2,10 +2,7 @@ import type { Message } from '../broker.ts'
 import { parseEnvelope } from '../envelope.ts'
 import type { RabbitEnvelope, RabbitMessageLike } from './rabbitmq-client.ts'
 
-/**
- * The names of the adapter's own headers. The application's headers cannot conflict with them, because they
- * are sent as JSON inside the header `HEADERS`.
- */
+/** The adapter's own headers. To avoid conflicts, application headers are sent as JSON in `HEADERS`. */
 const KEY = 'holdfast-key'
 const PUBLISHED_AT = 'holdfast-published-at-ms'
 const HEADERS = 'holdfast-headers'

@@ -3,10 +3,7 @@ import { encodeName } from '../names.ts'
 /** Builds the names of exchanges and queues, within RabbitMQ's limit of 255 bytes. */
 export interface RabbitNames {
   exchange(topic: string): string
-  /**
-   * Returns a name that contains the topic's number of partitions. `declareTopic` stores this name in the
-   * exchange's `alternate-exchange` argument.
-   */
+  /** Encodes the number of partitions as an exchange name. `declareTopic` explains why. */
   partitions(topic: string, partitions: number): string
   queue(topic: string, group: string, partition: number): string
 }

@@ -37,8 +37,8 @@ export class PublisherChannel {
         toEnvelope(message, { exchange, partition, correlationId }),
         Buffer.from(message.payload),
       )
-      // RabbitMQ sends `basic.return` for an unroutable message before the confirmation. But the driver emits
-      // that event one turn of the event loop later, so wait for it.
+      // Wait one turn of the event loop to learn whether the message was unroutable. RabbitMQ sends
+      // `basic.return` before the confirmation, but the driver emits it late.
       await new Promise((resolve) => setImmediate(resolve))
       if (!this.#returned.delete(correlationId)) return { kind: 'stored' }
       const reason = `no queue is bound for partition ${partition} of topic ${JSON.stringify(message.topic)}; declare a group first`

@@ -46,9 +46,7 @@ export async function declareTopic(
   }
 }
 
-/**
- * Creates the exchange of a topic and the queues of a group for all partitions. Has no effect if they exist.
- */
+/** Creates the topic's exchange and the group's queues, unless they exist. */
 export async function declareGroup(
   channel: RabbitChannelLike,
   names: RabbitNames,

@@ -30,13 +30,13 @@ import { PublisherChannel } from './publisher-channel.ts'
 import { declareGroup, declareTopic } from './queues.ts'
 import type { RabbitChannelLike, RabbitConnectionLike } from './rabbitmq-client.ts'
 
-/** Timeouts for requests to which an unhealthy server may never reply. */
+/** These timeouts are needed because an unhealthy server may never reply. */
 const SETUP_MS = 10_000
 const CLOSE_MS = 5_000
 
 /**
- * RabbitMQ closes the connection with an internal error if two processes create the same queue concurrently.
- * Each process then retries after a random delay.
+ * The retry limits for declaring queues. If two processes create the same queue concurrently, RabbitMQ closes
+ * the connection with an internal error.
  */
 const DECLARE = { attemptsMax: 6, pauseMaxMs: 1_000 }
 
@@ -188,10 +188,7 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
     return undefined
   }
 
-  /**
-   * Returns the channel for publishing, and opens it if needed. If the caller times out first, the channel is
-   * kept for the next call.
-   */
+  /** Opens the channel for publishing if needed. A caller's timeout does not cancel the opening. */
   function openPublisher(): Promise<PublisherChannel> {
     if (publisher?.usable) return Promise.resolve(publisher)
     topics.clear() // the server may have lost its exchanges
@@ -248,8 +245,7 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
     try {
       await within(clock, SETUP_MS, orAbort(work(channel), lifecycle.signal))
     } finally {
-      // Do not wait for the channel to close, because that could take forever. The driver first waits for the
-      // replies to earlier calls, and a queue without a leader never replies.
+      // Do not await: `close` waits for pending replies, and a queue without a leader never replies.
       void channel.close()
     }
   }

@@ -6,7 +6,6 @@ import type { OwnTransaction, Transaction } from '../../store/transaction.ts'
 import type { Message } from '../broker.ts'
 import { serverChanged } from './origin-verifier.ts'
 
-/** A message with the number and the row id of its partition. */
 export interface PartitionedMessage {
   readonly partition: number
   readonly partitionId: bigint
@@ -18,8 +17,8 @@ export interface PartitionedMessage {
  *
  * Guarantee: the offsets of a partition become visible in order and without gaps, because the partition's row
  * is locked until COMMIT. A reader that has seen an offset has seen all offsets below it.
- * @throws STORE_UNAVAILABLE if a partition's row is missing or belongs to a different topic (see
- * `isPartitionGone`), or if the server has restarted or failed over since `serverRun` was read
+ * @throws STORE_UNAVAILABLE if a cached partition id is out of date (see `isPartitionGone`)
+ * @throws STORE_UNAVAILABLE if the server has restarted or failed over since `serverRun` was read
  */
 export async function append(
   tx: OwnTransaction,
@@ -102,10 +101,7 @@ async function lockPartitions(
   }
 }
 
-/**
- * Updates the end offset of each partition. The offsets come from a subquery instead of parameters, so the
- * statement's text does not depend on the number of partitions.
- */
+/** Updates the end offsets. The subquery keeps the SQL text the same for any number of partitions. */
 async function advance(tx: Transaction, ids: readonly bigint[]): Promise<void> {
   const partition = tx.store.table('queue_partition')
   const message = tx.store.table('queue_message')

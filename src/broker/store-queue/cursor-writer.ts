@@ -14,9 +14,8 @@ export interface CursorOwner {
 const WRITE_TIMEOUT_MS = 10_000
 
 /**
- * Stores the cursors of all subscriptions in batches. `everyMs` after the first change, one transaction
- * writes all changed cursors. If the process crashes before the write, the messages acknowledged in that
- * interval are redelivered.
+ * Stores the cursors of all subscriptions in batches. It collects changes for `everyMs`, and then writes them
+ * in one transaction. After a crash, messages with unwritten acknowledgments are redelivered.
  *
  * A failed write ends the affected subscriptions, because its cause may be a failover that lost data.
  */

@@ -11,8 +11,8 @@ export interface CursorPosition {
   /** Every message below this offset was delivered at least once. */
   readonly delivered: bigint
   /**
-   * Each write increments the version, so that a lost write is always detected. The offsets alone would not
-   * show every loss, because they do not change while an older message is still unacknowledged.
+   * Counts the writes, to detect a write that the store has lost. The offsets cannot show every loss, because
+   * some writes leave them unchanged.
    */
   readonly version: bigint
 }
@@ -101,7 +101,7 @@ export async function removeGroup(store: Store, { topic, group }: GroupName): Pr
   )
 }
 
-/** The maximum number of cursors per statement. It limits the number of distinct statements to prepare. */
+/** A small limit keeps the number of distinct prepared statements low. */
 const CURSORS_PER_STATEMENT = 8
 
 /**

@@ -1,6 +1,6 @@
 /**
- * Prevents a batch that was read before a failover from being appended after it. This matters if the outbox
- * and the queue share a database.
+ * Rejects a batch if the database has failed over since the relay read it. This matters if the outbox and the
+ * queue share a database.
  *
  * Example: a relay has sent and deleted message 1 of a key, and has read message 2. Then a lagging standby
  * takes over. On the standby, message 1 is still in the outbox, and message 2 may not exist at all. Appending
@@ -17,7 +17,7 @@ import { readServerRun } from '../../store/server-run.ts'
 import type { Store } from '../../store/store.ts'
 import type { BatchOrigin } from '../broker.ts'
 
-/** The size limit of the cache. A process relays from far fewer outbox servers than this. */
+/** The size limit of the cache. In practice, a process uses far fewer outbox servers. */
 const ORIGINS_MAX = 100
 
 export class OriginVerifier {
@@ -30,7 +30,7 @@ export class OriginVerifier {
   }
 
   /**
-   * Returns the `serverRun` that the queue's server must still have when the batch is appended.
+   * Returns the queue's `serverRun`. Pass it to `append`, which uses it to detect a later failover.
    * @throws STORE_UNAVAILABLE if the outbox's server has restarted or failed over since the batch was read
    */
   async confirm(origin: BatchOrigin, timeoutMs: number): Promise<number> {

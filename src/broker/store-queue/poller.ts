@@ -9,8 +9,8 @@
  *
  * - A poll or a cursor write fails. The cause may be a failover.
  * - The log has become shorter, or the stored cursor has moved backward. Each poll checks this.
- * - The offset that was read last now holds a different message. The next read of messages and each cursor
- *   write check this.
+ * - The last message read has been replaced by a different message at the same offset. Each read of messages
+ *   and each cursor write checks this.
  */
 
 import { PollInterval } from '../../core/poll-interval.ts'
@@ -55,9 +55,8 @@ export class Poller {
   /** The last known committed end offset, by partition id. */
   readonly #ends = new Map<bigint, bigint>()
   /**
-   * The highest end offset that this process has tried to commit, by partition id. Messages beyond this
-   * offset come from other processes, and finding them makes the poller poll faster. After a failed commit,
-   * the value is too high for a while, which only makes polling slower.
+   * The end offset of this process's own writes, by partition id. Messages beyond it come from other
+   * processes, so the poller speeds up. A failed commit leaves the value too high, which only slows polling.
    */
   readonly #attemptedEnds = new Map<bigint, bigint>()
   readonly #wakeup = new Wakeup()
@@ -85,10 +84,7 @@ export class Poller {
     if (this.#isWorthReading(subscription)) this.#wakeup.notify()
   }
 
-  /**
-   * Records the end offsets that this process is about to commit. A poll may see the new messages before
-   * `announce` is called.
-   */
+  /** Call this before COMMIT, so that a poll does not attribute the new messages to another process. */
   expect(ends: ReadonlyMap<bigint, bigint>): void {
     raise(this.#attemptedEnds, ends)
   }
@@ -119,10 +115,7 @@ export class Poller {
     )
   }
 
-  /**
-   * Polls once for all subscriptions that can accept messages. Returns true if another process has published
-   * messages. Never rejects.
-   */
+  /** Polls once. Returns true if another process has published messages. Never rejects. */
   async #read(signal: AbortSignal): Promise<boolean> {
     const wanted = [...this.#subscriptions]
       .filter((subscription) => subscription.capacity > 0)

@@ -69,9 +69,7 @@ export async function publishBatch(
   }
   return results.map((result) => result ?? notSent)
 
-  /**
-   * Stores a chunk in order. If the database rejects a value, bisects the chunk to find the invalid message.
-   */
+  /** If the database rejects a value, splits the chunk repeatedly to find the invalid message. */
   async function storeChunk(indexes: readonly number[]): Promise<void> {
     const wanted = indexes.filter((i) => !blockedKeys.isBlocked(batch[i] as Message, i))
     if (wanted.length === 0 || batchError !== undefined) return
@@ -79,8 +77,7 @@ export async function publishBatch(
       call.onStored(await store(wanted.map((i) => batch[i] as Message)))
       for (const i of wanted) results[i] = STORED
     } catch (error) {
-      // CONFIG_INVALID means that a topic does not have the configured number of partitions. The messages of
-      // other topics must still be stored.
+      // CONFIG_INVALID means that one topic has the wrong number of partitions. Other topics continue.
       const isTopicRefused = isHoldfastError(error, 'CONFIG_INVALID')
       if (!isTopicRefused && !isInvalidValue(error)) {
         batchError = error
@@ -174,10 +171,7 @@ function isInvalidValue(error: unknown): boolean {
   )
 }
 
-/**
- * Records the first refused message of each key. Later messages with that key must not be stored in any
- * topic.
- */
+/** Keeps the order: a refused message blocks all later messages with its key, in every topic. */
 class BlockedKeys {
   readonly #first = new Map<string, number>()
 

@@ -68,12 +68,12 @@ export const RANGE_BYTES_MAX = 4 * 1024 * 1024
 /** Messages above this size are loaded by a second statement, and only if they fit in `RANGE_BYTES_MAX`. */
 const LARGE_FROM_BYTES = 8 * 1024
 
-/** The maximum number of ranges per statement. It limits the number of distinct statements to prepare. */
+/** A small limit keeps the number of distinct prepared statements low. */
 const RANGES_PER_READ_MAX = 8
 
 /**
- * Returns the messages of each range, ordered by offset. The result for a range is undefined if the offset of
- * `lastRead` now holds a different message. All statements of `tx` must read the same snapshot.
+ * Returns the messages of each range, ordered by offset. Returns undefined for a range if `isReplaced`
+ * detects data loss. All statements of `tx` must read the same snapshot.
  */
 export async function readRanges(
   tx: Transaction,
@@ -92,8 +92,8 @@ export async function readRanges(
 }
 
 /**
- * Returns true if the offset of `lastRead` holds a different message. A missing row does not count, because
- * retention may have deleted it.
+ * Detects data loss: returns true if another message now has the offset of `lastRead`. A missing row is
+ * normal, because retention deletes old messages.
  */
 function isReplaced({ lastRead }: Range, rows: readonly QueueMessageRow[]): boolean {
   if (lastRead === undefined) return false
@@ -132,7 +132,7 @@ function readRangeRows(tx: Transaction, ranges: readonly Range[]): Promise<Queue
   return tx.query<QueueMessageRow>(sql.join(arms, ' union all '))
 }
 
-/** Returns the messages that fit in `RANGE_BYTES_MAX`, and loads the payloads that `readRangeRows` has omitted. */
+/** Returns the messages that fit in `RANGE_BYTES_MAX`, and loads their missing payloads. */
 async function readLarge(
   tx: Transaction,
   { partitionId, from, limit }: Range,

@@ -46,10 +46,7 @@ interface PrunablePartition {
   readonly id: bigint
   readonly first: bigint
   readonly end: bigint
-  /**
-   * All registered groups have acknowledged the messages below this offset. If no group is registered, it
-   * equals `first`.
-   */
+  /** All groups have acknowledged the messages below this offset. Equals `first` if no group exists. */
   readonly consumed: bigint
 }
 
@@ -81,9 +78,8 @@ async function findBoundary(
   const { store } = tx
   const limit = min(end, first + BigInt(BATCH))
   const message = store.table('queue_message')
-  // If the clock was ahead at some point, the oldest messages may have timestamps in the future, which would
-  // delay their deletion. For these messages, use the timestamp of the next message that is not in the
-  // future. They were appended before that message, so they are at least as old.
+  // A wrong clock may have given the oldest messages future timestamps, which would delay their deletion. Use
+  // the first valid timestamp after them instead. They are at least that old.
   const next = sql`from ${message} where partition_id = ${id} and log_offset >= ${first} and appended_at_ms <= ${store.dialect.nowMs} order by log_offset limit 1`
   const appendedAtMs = sql`case when log_offset < (select log_offset ${next}) then (select appended_at_ms ${next}) else appended_at_ms end`
   // The batch ends before the first message that must stay.
@@ -100,8 +96,8 @@ async function findBoundary(
 }
 
 /**
- * Finds and deletes old messages in the same transaction. Between two transactions, a failover could assign
- * their offsets to new messages.
+ * Finds and deletes old messages. Both steps must be in one transaction, because after a failover the same
+ * offsets could belong to new messages.
  */
 async function removeOld(tx: Transaction, id: bigint, options: QueueRetentionOptions): Promise<number> {
   const [candidate] = await findCandidates(tx, id)

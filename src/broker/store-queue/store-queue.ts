@@ -35,16 +35,16 @@ export interface StoreQueueOptions {
   /** The number of partitions per topic. It cannot change after a topic is created. Default 8. */
   readonly partitions?: number | undefined
   /**
-   * A name for the store that contains this process's outbox, such as `orders`. It must be unique among the
-   * stores that share the queue. If it is set, the queue rejects a relay after another relay has taken over.
-   * Requires the tables of `holdfast/fence` in the queue's store.
+   * Set this to make the queue reject a relay after another relay has taken over. The value names the
+   * outbox's store, such as `orders`, and each store needs a different name. Requires the tables of
+   * `holdfast/fence` in the queue's store.
    */
   readonly source?: string | undefined
   /** The poll interval while messages are arriving. Default 5. */
   readonly pollMinMs?: number | undefined
   /**
-   * The longest poll interval. While no messages arrive, the interval is a fifth of the time since the last
-   * message, up to this limit. Default 500.
+   * The longest poll interval. Polling slows down while the queue is idle: the interval is a fifth of the
+   * idle time, up to this limit. Default 500.
    */
   readonly pollMaxMs?: number | undefined
   /**
@@ -118,8 +118,8 @@ interface RunningPoller {
 const STOP_MS = 1_000
 
 /**
- * Creates a broker that keeps its messages in a SQLite file or PostgreSQL database that the services share.
- * The store needs `queueTables`, and `close` leaves it open.
+ * Creates a broker that keeps its messages in a shared SQLite file or PostgreSQL database. The store needs
+ * `queueTables`. Closing the broker does not close the store.
  *
  * Guarantee: see `Broker`. `stored` means that the message is committed. Each partition is a log in which
  * each group has a cursor. After a crash, unacknowledged messages are delivered to the next subscription

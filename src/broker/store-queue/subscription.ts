@@ -11,10 +11,7 @@ interface SubscriptionHooks {
   onProgress(subscription: QueueSubscription): void
   /** Called when a message was settled, so that the subscription may accept more messages. */
   onCapacity(subscription: QueueSubscription): void
-  /**
-   * Called when the subscription ends. If `isLost` is true, its position may be invalid and must not be
-   * stored.
-   */
+  /** Called when the subscription ends. If `isLost` is true, do not store its position. */
   onClose(subscription: QueueSubscription, isLost: boolean): Promise<void>
 }
 
@@ -69,10 +66,9 @@ export class QueueSubscription implements Subscription, PolledSubscription, Curs
   /**
    * The number of further messages that may be delivered. Three limits apply:
    * - `prefetch` limits the number of unsettled messages.
-   * - `aheadMax` also counts acknowledged messages, which must be tracked while an older message is
-   *   unsettled.
-   * - Reading pauses when the unsettled messages reach `RANGE_BYTES_MAX`. The last read can add the same
-   *   amount, so they use at most twice that much memory.
+   * - `aheadMax` limits how far reading can advance beyond the oldest unacknowledged message.
+   * - `RANGE_BYTES_MAX` limits the total size of the unsettled messages. It is checked before each read, so
+   *   the total can reach twice the limit.
    */
   get capacity(): number {
     if (this.#closed !== undefined || this.#window.openBytes >= RANGE_BYTES_MAX) return 0

@@ -29,7 +29,6 @@ export class QueueTopics {
     return this.#known.run(topic, () => this.#find(topic))
   }
 
-  /** Removes the topic from the cache. */
   forget(topic: string): void {
     this.#known.forget(topic)
   }
@@ -49,9 +48,8 @@ export class QueueTopics {
   }
 
   /**
-   * Creates the partitions of a topic. Only the process that inserts partition 0 inserts the other
-   * partitions. Otherwise a concurrent process with a higher `partitions` option could add partitions to a
-   * topic that is already in use.
+   * Creates the partitions of a topic. If several processes try concurrently, the first to insert partition 0
+   * creates them all. This matters if their `partitions` options differ.
    */
   #create(topic: string): Promise<readonly bigint[]> {
     const others = Array.from({ length: this.#partitions - 1 }, (_, i) => i + 1)

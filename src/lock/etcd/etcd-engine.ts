@@ -24,10 +24,7 @@ const Options = v.object({
   clock: v.optional(clock, systemClock),
 } satisfies EntriesOf<EtcdLocksOptions>)
 
-/**
- * The smallest allowed `ttlMs`. etcd grants leases in whole seconds, and its shortest lease is 1.5 times its
- * election timeout.
- */
+/** etcd's shortest lease is 1.5 times its election timeout, rounded up to whole seconds. */
 const ETCD_TTL_MIN_MS = 2_000
 /** The number of leases that `list` queries concurrently. */
 const LIST_CONCURRENCY = 100
@@ -115,8 +112,8 @@ class EtcdEngine implements LockEngine {
   }
 
   /**
-   * Revokes the lease, which deletes its key. The lease id is derived from the holder, so this works even if
-   * the reply to the grant was lost.
+   * Revokes the holder's lease, and etcd deletes the attached key. This works even if the reply to
+   * `leaseGrant` was lost, because the lease id is computed from the holder's name.
    */
   async release({ holder }: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean> {
     try {
@@ -244,10 +241,7 @@ class EtcdEngine implements LockEngine {
     return { entries: toKeyEntries(await this.#client.kv.range(rangeOf(prefix), this.#deadline())) }
   }
 
-  /**
-   * Watches `key` for changes after `revision`, at which the queue was read. No change since that read can be
-   * missed.
-   */
+  /** Watches `key`. Pass the `revision` at which the queue was read, so that no later change is missed. */
   #watch(holder: string, key: string, revision: string): void {
     const waiter = this.#waiters.get(holder)
     if (waiter === undefined || waiter.watching?.key === key) return
@@ -266,10 +260,7 @@ class EtcdEngine implements LockEngine {
     if (waiter !== undefined) waiter.watching = undefined
   }
 
-  /**
-   * Returns the remaining time of each entry, by key. etcd rounds this time down to whole seconds, so one
-   * second is added to round it up.
-   */
+  /** Returns the remaining time of each entry, by key. Adds one second, because etcd rounds down. */
   async #remainingMs(entries: readonly KeyEntry[]): Promise<Map<string, number>> {
     const left = new Map<string, number>()
     for (let from = 0; from < entries.length; from += LIST_CONCURRENCY) {
@@ -299,10 +290,7 @@ class EtcdEngine implements LockEngine {
     )
   }
 
-  /**
-   * Returns the gRPC deadline for a single request. Do not use it for a stream, because the stream would be
-   * closed at the deadline.
-   */
+  /** Do not use this gRPC deadline for a stream, because it would close the stream. */
   #deadline() {
     return { deadline: this.clock.now() + this.#answerMs }
   }

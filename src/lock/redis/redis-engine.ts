@@ -36,8 +36,7 @@ const POLL_MS = 200
 const LIST_CONCURRENCY = 100
 
 /**
- * Stores locks in a Redis instance or in one slot of a cluster. `acquire` and `release` are one script call
- * each.
+ * Stores locks in a Redis instance or in one slot of a cluster. `acquire` and `release` each run one script.
  *
  * Locks survive a restart if Redis runs with `appendfsync always`. After a failover, the latest grants may be
  * missing, so a lock can have two holders. If the servers' clocks agree, the second holder has the higher
@@ -55,19 +54,13 @@ export function redisLocks(client: RedisLike, options: RedisLocksOptions = {}): 
 interface Waiter {
   readonly ttlMs: number
   readonly wake: (grant?: Grant) => void
-  /**
-   * The local time just before the last request, and Redis's time in the reply. This pair is used to convert
-   * Redis's times to local times.
-   */
+  /** The time of the last request on both clocks. Used to convert Redis times to local times. */
   seen: { readonly localMs: number; readonly redisMs: number } | undefined
 }
 
 /** A whole number. It is a string with ioredis's option `stringNumbers`. */
 type RedisInteger = number | string
-/**
- * The reply of the REMOVE script: the number of removed entries, followed by one message for each waiter of
- * this engine that now holds the lock.
- */
+/** The reply of REMOVE: the number of removed entries, followed by any grants for this engine's waiters. */
 type Removed = RedisInteger | [RedisInteger, ...string[]]
 
 class RedisEngine implements LockEngine {
@@ -224,17 +217,13 @@ class RedisEngine implements LockEngine {
     for (const waiter of this.#waiters.values()) waiter.wake()
   }
 
-  /**
-   * Subscribes to this engine's channel if needed. Returns how long the waiter can wait before it must repeat
-   * its request.
-   */
+  /** Subscribes to this engine's channel if needed. Returns the longest delay until the next poll. */
   async #subscribe(): Promise<number> {
     const isNew = this.#subscribing === undefined
     try {
       this.#subscribing ??= this.#openSubscriber()
       await this.#subscribing
-      // If the subscription is new, repeat the request immediately. The lock may have been granted before the
-      // subscription started.
+      // Poll immediately after subscribing, because a grant may have been published just before.
       return isNew ? 0 : Number.POSITIVE_INFINITY
     } catch (error) {
       this.#subscribing = undefined
@@ -257,9 +246,8 @@ class RedisEngine implements LockEngine {
   }
 
   /**
-   * Tells a waiter that it was granted the lock. The message contains the time of the grant on Redis's clock,
-   * and the deadline is computed from that time. If it were computed from the arrival of the message, a
-   * delayed message would make the lock appear valid for too long.
+   * Tells a waiter that it got the lock. The lease counts from the time of the grant in Redis, so that a
+   * delayed message cannot extend the deadline.
    */
   #receiveGrant(text: string): void {
     const receivedAtMs = this.clock.monotonic()

@@ -30,10 +30,7 @@ const Options = v.object({ prefix: v.optional(storedName(), 'holdfast:') })
 const list = valueThat<readonly (string | number)[]>('an array', Array.isArray)
 const EvalOptions = v.object({ script: text, keys: list, args: v.optional(list) })
 
-/**
- * Only CROSSSLOT gets an explanation. Other errors are rethrown unchanged, because they may come from the
- * caller's script.
- */
+/** Lists only CROSSSLOT, because other errors may come from the caller's own script. */
 const DIAGNOSES: Diagnoses = [
   [
     /^CROSSSLOT\b/,

@@ -273,10 +273,7 @@ return answer
   1,
 )
 
-/**
- * Reads the entries of a lock. KEYS: lock. Returns {now, entries…}. A single entry is converted to the format
- * of a queue entry.
- */
+/** Reads a lock. KEYS: lock. Returns {now, entries…}, always in the format of queue entries. */
 export const READ_QUEUE = new Script(
   `${SINGLE_ENTRY_LUA}
 local key, now = KEYS[1], clock()

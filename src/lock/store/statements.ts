@@ -1,6 +1,6 @@
 /**
- * Each change of a lock is one statement that reads only the lock's row. On PostgreSQL, a statement that
- * waited for a row sees the newest version of that row, but all other rows as they were before the wait.
+ * Each change of a lock is one statement that reads only the lock's row. Reading other rows would be unsafe:
+ * after waiting for a row lock, PostgreSQL reloads only the locked row.
  *
  * **Time.** Entries store durations, which are measured from `changed_ms`. Each request and renewal subtracts
  * the elapsed time from them and sets `changed_ms` to the current time. If the clock was set back, the
@@ -8,12 +8,11 @@
  * statement waits for the row, it must read the clock after the wait. An earlier reading would look as if the
  * clock had been set back, and the waiting time would be subtracted twice.
  *
- * **Tokens** are never lower than the store's time in microseconds. New tokens are therefore higher than any
- * tokens that were lost in a failover or a restore. If the clock was ahead, the token is too high, but it
- * cannot be lowered, because fences have accepted it. Instead, the token advances at half the speed of the
- * clock. It still exceeds lost tokens, and the clock eventually catches up. This rule applies only while the
- * token is ahead of the clock. Otherwise, correcting a clock that was years behind would move the token years
- * ahead.
+ * **Tokens** are never lower than the store's time in microseconds, so they keep growing after a failover or
+ * a restore. A wrong clock can leave a token ahead of the real time. That token cannot be lowered, because
+ * fences have accepted it. Instead, it advances at half the speed of the clock until the clock catches up. It
+ * thus still exceeds any lost tokens. Other tokens do not follow the half-speed rule, because correcting a
+ * clock that was years behind would move them years ahead.
  */
 import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
@@ -28,9 +27,7 @@ export interface LockRow {
 
 const ROW = sql.raw('cast(token as text) as token, cast(entries as text) as entries')
 
-/**
- * The fast path of `enqueueStatement` for an existing row with an empty queue. Returns no row in other cases.
- */
+/** The fast path of `enqueueStatement`. Returns a row only if the lock exists and its queue was empty. */
 export function enqueueIfEmptyStatement(store: Store, request: LockRequest): Sql {
   const { greatest, nowMs } = store.dialect
   return sql`update ${store.table('lock')}
@@ -64,8 +61,8 @@ export function enqueueStatement(store: Store, request: LockRequest, wait: boole
 }
 
 /**
- * Renews the holder's entry unless it has expired, and returns a `LockRow`. If the statement waits for
- * another update of the row, PostgreSQL evaluates SET again.
+ * Renews the holder's entry unless it has expired, and returns a `LockRow`. Concurrent updates are safe,
+ * because PostgreSQL evaluates SET again after waiting for the row.
  */
 export function renewStatement(store: Store, request: LockRequest): Sql {
   return sql`update ${store.table('lock')} as l set ${advance(store, request, sql`false`)}

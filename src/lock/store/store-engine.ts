@@ -176,18 +176,12 @@ class StoreEngine implements LockEngine {
     return readHeldLocks(this.#store, where, limit).catch(this.#explain)
   }
 
-  /**
-   * Runs a statement with priority (`urgent`). The pool may be full of transactions that are themselves
-   * waiting for this statement.
-   */
+  /** Runs with priority, because transactions that wait for this lock may have filled the pool. */
   #write<R extends object>(statement: Sql): Promise<R[]> {
     return this.#store.autocommit<R>(statement, URGENT).catch(this.#explain)
   }
 
-  /**
-   * Throws SCHEMA_REVISION if a statement failed because the lock tables are missing or incompatible.
-   * Otherwise rethrows `error`.
-   */
+  /** Rethrows `error`, or throws SCHEMA_REVISION if the cause is a missing or incompatible lock table. */
   readonly #explain = async (error: unknown): Promise<never> => {
     if (!isHoldfastError(error, 'STATEMENT_FAILED')) throw error
     const found = await this.#store
@@ -211,8 +205,8 @@ class StoreEngine implements LockEngine {
     wakersOf(this.#store).wake(name, next)
     const { notify } = this.#store.dialect
     if (this.#listener === undefined || notify === undefined) return
-    // Send NOTIFY as a separate statement. As part of the release, it would hold a database-wide lock during
-    // the commit. If the notification is lost, the waiters still poll.
+    // Send NOTIFY separately, because it takes a database-wide lock during the commit. A lost notification is
+    // harmless, because waiters also poll.
     this.#store.autocommit(notify.send(this.#channel, name), URGENT).catch(() => {})
   }
 }
@@ -245,10 +239,7 @@ function queueOf(row: LockRow | undefined, elapsedMs = 0): Entry[] {
     }))
 }
 
-/**
- * Returns true if a retry cannot fix the error. The error of a read-only server (25006) is retryable, because
- * a failover may be in progress.
- */
+/** A read-only server (SQLSTATE 25006) is worth a retry, because a failover may be in progress. */
 function isNonRetryable(error: unknown): error is Error {
   if (isHoldfastError(error, 'STATEMENT_FAILED')) return error.details.sqlState !== '25006'
   if (!isHoldfastError(error, 'STORE_UNAVAILABLE'))
@@ -259,8 +250,6 @@ function isNonRetryable(error: unknown): error is Error {
 
 /** The codes for a refused login, a missing database and a malformed address. */
 const NON_RETRYABLE_CODE = /^(28...|3D000|ERR_INVALID_URL)$/
-/**
- * Permanent errors that are recognized by their message, because the drivers have no common code for them.
- */
+/** The drivers have no common code for these errors. */
 const NON_RETRYABLE_MESSAGE =
   /^SASL|does not support SSL|certificate|unable to open|not a database|is malformed/i

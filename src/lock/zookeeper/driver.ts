@@ -14,8 +14,8 @@ interface DriverInternals {
 const [DISCONNECTED, CLOSING] = [0, -1]
 
 /**
- * Discards a partly received packet when the connection is lost. Otherwise the bytes of the next connection
- * would be appended to it, and the resulting parse error could not be caught.
+ * Discards a partly received packet when the connection is lost. The driver would append the next
+ * connection's bytes to that packet, and crash with an uncaught parse error.
  *
  * Listens to the connection manager, because the client emits `disconnected` only after a complete handshake.
  */
@@ -27,8 +27,8 @@ export function discardPartialPackets(client: ZookeeperLike): void {
 }
 
 /**
- * Shuts down a client that is not connected. Calling `close` in this state would send the close request
- * before the handshake. The handshake's reply would then cause an error that cannot be caught.
+ * Shuts down a client that is not connected. The driver's `close` would send its request before the
+ * handshake, and then crash with an uncaught error.
  */
 export function closeUnconnected(client: ZookeeperLike): void {
   const { connectionManager: manager } = client as DriverInternals

@@ -54,15 +54,9 @@ class ZookeeperEngine implements LockEngine {
   readonly #open: () => ZookeeperLike
   readonly #root: string
   readonly #waiters = new Map<string, Waiter>()
-  /**
-   * The session in which each holder made its request. A node from an earlier session does not count, because
-   * ZooKeeper can delete it at any time.
-   */
+  /** Detects holders from an earlier session. ZooKeeper can delete their nodes at any time. */
   readonly #sessionByHolder = new Map<string, ZookeeperSession>()
-  /**
-   * The releases that failed, as a map from holder to lock name. They must be retried, because a node does
-   * not expire while its session is alive.
-   */
+  /** The releases to retry (holder to lock name). A node never expires while its session is alive. */
   readonly #failedReleases = new Map<string, string>()
   #isRetrying = false
   #session: ZookeeperSession | undefined
@@ -108,8 +102,7 @@ class ZookeeperEngine implements LockEngine {
     let queue = first ? [] : await this.#queue(session, name)
     if (!queue.some((entry) => entry.holder === holder)) {
       await session.createSequential(nodeOf(this.#root, name), entryPrefix(request)).catch(failedWithoutNode)
-      // The caller may have withdrawn its request while the driver was reconnecting. In that case, remove the
-      // node that was just created.
+      // Remove the new node if the caller has withdrawn its request in the meantime.
       if (!this.#sessionByHolder.has(holder)) {
         await this.release(request)
         return { kind: 'waiting', ahead: 0, pollInMs: ttlMs }
@@ -165,8 +158,7 @@ class ZookeeperEngine implements LockEngine {
     const mine = (await this.#queue(session, name)).filter((entry) => entry.holder === holder)
     let removed = false
     for (const { path } of mine) removed = (await session.remove(path)) || removed
-    // Delete the lock's parent node if its queue is empty. This does not reset the tokens, because they come
-    // from ZooKeeper's global transaction counter.
+    // Deleting the parent node does not reset the tokens, because they come from a global counter.
     session.removeIfEmpty(nodeOf(this.#root, name))
     return removed
   }
