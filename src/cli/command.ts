@@ -48,7 +48,6 @@ export interface Invocation {
   readonly io: Io
 }
 
-/** The result of a command. */
 export interface Report {
   readonly exitCode: number
   /** The human-readable output, one entry per line. Line breaks inside an entry are escaped. */

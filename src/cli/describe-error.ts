@@ -14,13 +14,10 @@ interface DescribedError {
 /** Error codes for a server that is unreachable or unusable. */
 const UNAVAILABLE = ['STORE_UNAVAILABLE', 'LOCK_ENGINE_UNAVAILABLE', 'LOCK_ENGINE_UNUSABLE']
 
-/** Errors that keep a race test from running. Their exit code must not be 1, which means "race found". */
+/** Errors that prevent a race test from running. They must not use exit code 1, which means "race found". */
 const NOT_SEARCHED = ['RACE_BUSY', 'RACE_CLONE_FAILED', 'RACE_MODULE_UNLOADABLE']
 
-/**
- * The error for an invalid URL, which `pg` reports only when it connects. The message omits the URL, because
- * the URL might contain a password.
- */
+/** `pg` detects an invalid URL only when it connects. Do not print the URL: it might contain a password. */
 const INVALID_ADDRESS = usageError(
   'the postgres:// address is invalid: percent-encode special characters in the password',
 )
@@ -54,9 +51,7 @@ export function describeCommandError(error: unknown): DescribedError {
   }
 }
 
-/**
- * Returns the driver's message in parentheses. It names the actual cause, such as a wrong host or password.
- */
+/** Returns the driver's message in parentheses, to show the actual cause, such as a wrong password. */
 function driverMessage({ code: ours, cause }: Error & { readonly code: string }): string {
   if (![...UNAVAILABLE, 'STATEMENT_FAILED'].includes(ours) || !(cause instanceof Error)) return ''
   const { code, message, errors } = cause as Error & { code?: string; errors?: unknown[] }
@@ -67,7 +62,7 @@ function driverMessage({ code: ours, cause }: Error & { readonly code: string })
   return detail === undefined ? '' : ` (${detail})`
 }
 
-/** Returns extra advice for command-line users to append to the error message, or an empty string. */
+/** Returns advice to append to the error message, or an empty string. */
 function remedy({ code, message }: Error & { readonly code: string }): string {
   if (code === 'LOCK_ENGINE_UNAVAILABLE' || /could not be reached|lost the connection/.test(message))
     return ': check the address and that the server is running'

@@ -18,8 +18,8 @@ export async function importModule(file: string): Promise<Record<string, unknown
 }
 
 /**
- * Prefers `tsx` from the user's project, because it supports enums, decorators and CommonJS packages.
- * Otherwise relies on the type stripping of Node 22.18 and later.
+ * Enables TypeScript imports. Prefers the project's `tsx`, which supports enums, decorators and CommonJS. If
+ * `tsx` is not installed, relies on the type stripping of Node 22.18 and later.
  */
 async function registerTypeScript(path: string): Promise<void> {
   if ((await registerTsx(path)) || (process.features as { typescript?: unknown }).typescript) return

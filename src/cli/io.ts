@@ -7,10 +7,7 @@ export interface Io {
   readonly env: Readonly<Record<string, string | undefined>>
 }
 
-/**
- * Returns the standard streams. A closed pipe (`holdfast status | head -1`) ends the process without an
- * error.
- */
+/** Returns the standard streams. The process exits quietly if a pipe closes, as with `| head -1`. */
 export function processIo(): Io {
   for (const stream of [process.stdout, process.stderr]) {
     stream.on('error', (error: NodeJS.ErrnoException) => {

@@ -13,7 +13,7 @@ export function tableNamesOf({ migrations }: TableSet, dialect: 'sqlite' | 'post
   return [...names]
 }
 
-/** Returns the prefixed names of the tables in `names` that do not exist. */
+/** Checks which of the tables do not exist, and returns their names with the configured prefix. */
 export async function missingTables(store: Store, names: readonly string[]): Promise<string[]> {
   if (store.dialect.name === 'sqlite') {
     const rows = await store.read<{ name: string }>("select name from sqlite_master where type = 'table'")

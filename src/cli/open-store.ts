@@ -11,7 +11,6 @@ import { loadDriver } from './load-driver.ts'
 import { checkInstalledRevisions } from './revisions.ts'
 import { loadSqlite } from './sqlite-driver.ts'
 
-/** The options of every command that uses a store. */
 export const STORE_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   store: {
     type: 'string',
@@ -158,7 +157,6 @@ async function openPostgres(
   return { kind: 'postgres', store, pool, label: withoutPassword(url) }
 }
 
-/** The classes of `pg` that commands use. */
 interface PgDriver {
   readonly Pool: new (options: object) => PgPool
   readonly Client: new (options: object) => SpecClient

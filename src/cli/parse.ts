@@ -3,7 +3,6 @@ import { usageError } from './cli-error.ts'
 import type { Command, OptionSpec } from './command.ts'
 import { STORE_OPTIONS } from './open-store.ts'
 
-/** The options that every command accepts. */
 export const COMMON_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   json: { type: 'boolean', summary: 'print one JSON object on standard output' },
   verbose: { type: 'boolean', summary: 'show the stack trace of an error' },
@@ -108,10 +107,7 @@ function parseCommand(command: Command, argv: readonly string[]): Parsed {
   return { kind: 'run', command, values, positionals }
 }
 
-/**
- * Shortens an error of Node's `parseArgs` to its first sentence. Replaces Node's "argument is ambiguous" with
- * a message that explains the problem.
- */
+/** Makes an error of Node's `parseArgs` readable: shortens it, or explains "argument is ambiguous". */
 function describeParseError(message: string): string {
   const [, option] = /^Option '(?:-\w, )?--([\w-]+)(?: <value>)?' argument is ambiguous/.exec(message) ?? []
   if (option !== undefined)

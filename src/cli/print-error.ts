@@ -19,7 +19,7 @@ export function printCommandError(
 
 /**
  * Formats the output for `--json`. Bigints become strings, because JSON parsers round numbers above 2^53.
- * Control characters that JSON allows are escaped too, because terminals interpret some of them.
+ * Control characters are escaped, so that the output is safe to print in a terminal.
  */
 export function toJson(data: unknown): string {
   return `${printable(JSON.stringify(data, (_, value) => (typeof value === 'bigint' ? value.toString() : value)))}\n`

@@ -55,7 +55,7 @@ export interface DroppedTables {
   readonly tables: readonly string[]
 }
 
-/** Finds tables that were installed but no longer exist. Checks only table sets at the current revision. */
+/** Finds tables that were installed but no longer exist. Skips table sets of an older or newer revision. */
 export async function findDroppedTables(
   store: Store,
   sets: readonly TableSet[],
@@ -87,8 +87,8 @@ export function describeDroppedTables({ capability, tables }: DroppedTables): st
 }
 
 /**
- * Compares the installed revision (`found`) with the revision that this code expects (`needed`). Newer tables
- * are usable only if `needed` is at least `readableFrom`.
+ * Compares the installed revision (`found`) with the expected revision (`needed`). Older code can use newer
+ * tables if it expects revision `readableFrom` or later.
  */
 export function stateOf(found: number, needed: number, readableFrom: number): Revision['state'] {
   if (!Number.isInteger(found)) return 'unreadable'

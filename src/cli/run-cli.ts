@@ -8,8 +8,8 @@ import { printCommandError, toJson } from './print-error.ts'
 import { escaping, terminalText } from './terminal-text.ts'
 
 /**
- * Runs one command and returns its exit code. Never throws. An error is printed to standard error, and with
- * `--json` also as `{ error }` to standard output.
+ * Runs one command and returns its exit code. Never throws: errors are printed to standard error. With
+ * `--json`, standard output also receives `{ error }`.
  */
 export async function runCli(
   argv: readonly string[],

@@ -23,9 +23,7 @@ function paint(line: string): string {
   )
 }
 
-/**
- * Splits and indents untrusted text, such as a stack trace, so that it cannot imitate Holdfast's own output.
- */
+/** Indents each line of untrusted text, so that the text cannot imitate Holdfast's own output. */
 export function indentStoredText(text: string): string[] {
   return text.split('\n').map((line) => `  ${line}`)
 }

@@ -3,10 +3,7 @@ import { type Invocation, textValue } from './command.ts'
 
 const LIMIT_MAX = 100_000
 
-/**
- * Returns the value of an integer option, or undefined if it is absent. Throws a usage error if it is
- * invalid.
- */
+/** Reads an integer option. Returns undefined if it is absent, and throws a usage error if it is invalid. */
 export function wholeNumber(
   invocation: Invocation,
   name: string,
@@ -19,7 +16,6 @@ export function wholeNumber(
   throw usageError(`--${name} must be a whole number from ${min} to ${max}, got "${text}"`)
 }
 
-/** Returns the value of `--limit`. Throws a usage error if it is invalid. */
 export function readLimit(invocation: Invocation, byDefault: number): number {
   return wholeNumber(invocation, 'limit', { min: 1, max: LIMIT_MAX }) ?? byDefault
 }

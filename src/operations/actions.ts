@@ -80,17 +80,14 @@ export async function actOnBatch(
 interface CommandOptions {
   readonly actor: string
   readonly dryRun: boolean
-  /**
-   * The maximum number of selected items, which are all held in memory. This limit does not apply to dead
-   * letters. Default 1,000,000.
-   */
+  /** Limits memory use by limiting the selection. Does not apply to dead letters. Default 1,000,000. */
   readonly itemsMax?: number
 }
 
 /**
- * Runs all batches of an action for the command line, and yields the ids that each batch has changed. With
- * `dryRun`, it yields the selected ids and writes nothing. If an item fails, it records the batch in the
- * audit log and throws the first error.
+ * Runs a whole bulk action for the command line, and yields the changed ids after each batch. A dry run
+ * yields the selected ids and writes nothing. If an item fails, its error is thrown after the batch has been
+ * recorded in the audit log.
  * @throws CONFIG_INVALID if more than `itemsMax` items match; nothing is changed
  */
 export async function* actOnAll(
@@ -195,7 +192,7 @@ async function readPlan(store: Store, { id, action }: Pick<ActionPlan, 'id' | 'a
   })
 }
 
-/** Claims the next batch by saving the new progress. Returns false if a concurrent request was first. */
+/** Claims the next batch by saving the new progress. Returns false if another request claimed it first. */
 function claimBatch(
   store: Store,
   id: string,

@@ -108,9 +108,7 @@ function writeResults(
   )
 }
 
-/**
- * Runs an action on a single item and records it in the audit log. Passes on the result or error of `work`.
- */
+/** Runs `work` and records it in the audit log as an action on one item. Rethrows errors from `work`. */
 export async function audited<T>(
   store: Store,
   { item, ...entry }: NewEntry & { readonly item: string },
@@ -119,7 +117,7 @@ export async function audited<T>(
 ): Promise<T> {
   const id = await openEntry(store, entry)
   await recordStart(store, id, [item])
-  // If recording fails, the entry stays `unknown`. That failure must not hide the result of `work`.
+  // Ignore an audit log error here, so that it cannot hide the result of `work`. The entry stays `unknown`.
   const end = (result: ItemResult) => recordResults(store, id, [result], true).catch(() => {})
   try {
     const value = await work()

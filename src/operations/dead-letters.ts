@@ -71,7 +71,7 @@ export async function showLetter(reader: BoundedReader, id: string): Promise<Let
   }
 }
 
-/** Returns the topic and key of each dead letter by its id. The message id replaces a missing key. */
+/** Maps each dead letter's id to a label: its topic and key. Uses the message id if there is no key. */
 export async function labelLetters(
   { store }: BoundedReader,
   ids: readonly string[],
@@ -97,13 +97,13 @@ export async function scanLetters(
     cause !== undefined && isNarrow && sql`cause = ${cause}`,
     condition,
   )
-  // If the filter has no value for the index's first column, scan one range for each value of that column.
+  // The index starts with `column`. To use the index without a filter on `column`, scan once per value.
   const column = lead === undefined ? 'source' : 'topic'
   const isIndexed = isNarrow || fields.topic !== undefined || fields[column] !== undefined
   const found = isIndexed ? undefined : await findKeys(reader, { table: 'dead_letter', columns: [column] })
   return {
     from: store.table('dead_letter'),
-    // `+ 0` keeps the planner from using an index on the time, so it looks up the ids by primary key.
+    // `+ 0` disables the index on `failed_at_ms`, so that the planner looks up the ids by primary key.
     time: fields.ids === undefined ? 'failed_at_ms' : 'failed_at_ms + 0',
     ranges:
       found === undefined || found.hasMore

@@ -10,10 +10,7 @@ const PAGE = { limit: 20 }
 /** The row limit of each text search. It is low because `find` runs many searches in one request. */
 const SEARCHED_MAX = 1_000
 
-/**
- * Implements the studio's search box. If some tables cannot be read, the search continues and its result
- * includes a note about them.
- */
+/** Implements the studio's search box. Skips unreadable tables and reports them in `notes`. */
 export async function find(context: Context, search: string): Promise<FoundItems> {
   const notes = new Set<string>()
   const few = (reader: BoundedReader): BoundedReader => ({ ...reader, countMax: SEARCHED_MAX })

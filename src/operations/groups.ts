@@ -16,8 +16,8 @@ export interface Grouping<Column extends string> {
   readonly table: string
   readonly columns: readonly Column[]
   /**
-   * The column that follows `columns` in the index. Omit it if the table has no such index. In that case,
-   * only the first rows of the table are counted.
+   * Set this if the table has an index on `(...columns, order)`. Without such an index, only the first rows
+   * of the table are counted.
    */
   readonly order?: string
   /** True if the index exists only on PostgreSQL. */
@@ -91,8 +91,8 @@ async function countGroupsUncached<Column extends string>(
 }
 
 /**
- * Returns the distinct value combinations of `columns`. The result limit applies separately under each value
- * of the preceding column. For example, a topic with many failure causes cannot hide other topics.
+ * Lists the groups: the distinct values of `columns`, such as pairs of topic and failure cause. In that
+ * example, each topic has its own result limit, so a topic with many causes cannot crowd out other topics.
  */
 export async function findKeys<Column extends string>(
   reader: BoundedReader,

@@ -6,7 +6,7 @@ import type { HeldLockView, LockFilter, LocksAndLeases } from './model.ts'
 import { type BoundedReader, COUNT_MAX, type Context } from './reader.ts'
 
 const LOCKS_MAX = 1_000
-/** The lock table keeps a row for every name that was ever locked, and has no index of the held locks. */
+/** Limits the scan for held locks. They have no index, and the table also keeps every released lock. */
 const NAMES_MAX = 10_000
 
 interface LockList<Lock> {
@@ -35,8 +35,8 @@ export async function readLocksAndLeases(context: Context, name?: string): Promi
 }
 
 /**
- * Returns the held locks, longest held first, with a note if the list may be incomplete. If the lock `name`
- * is held, the list always includes it.
+ * Lists the held locks, longest held first. If the list might be incomplete, the result has a note. Pass
+ * `name` to make sure that a particular held lock is included.
  */
 export async function listLocks(
   context: Context,
@@ -57,7 +57,7 @@ export async function listLocks(
   }
 }
 
-/** Returns the locks whose holders match the filter. Holders that do not match are omitted. */
+/** Returns the matching lock holders, grouped by lock. */
 export async function selectHolders(context: Context, { name, holder, search = '' }: LockFilter) {
   const { locks: held, note } =
     name === undefined

@@ -15,7 +15,7 @@ import { allOf, type BoundedReader, countRows, numberOrNull, unionOf } from './r
 import { type PageRequest, type PositionedRow, RANGES_MAX, readPage } from './scan.ts'
 import { withoutHolder } from './unattended.ts'
 
-/** The part of Holdfast whose tables hold the messages in each state. */
+/** Maps each message state to the part of Holdfast that stores such messages. */
 export const PART_OF = {
   ready: 'outbox',
   blocked: 'outbox',
@@ -132,7 +132,7 @@ function selectOf({ table }: Store, state: MessageState): Sql {
   }
 }
 
-/** Returns a WHERE condition with an ORDER BY clause for each index range that can match the filter. */
+/** Returns the index ranges to read for the filter, each as an SQL condition with an ORDER BY clause. */
 async function findHeads(reader: BoundedReader, filter: Filter): Promise<Sql[]> {
   const { state, source, topic, key } = filter
   if (state === 'queued') return findCursors(reader, filter)

@@ -46,7 +46,7 @@ export interface Operations {
   sagas(query?: Query<SagaSelection>): Promise<Page<SagaSummary> | null>
   saga(id: string): Promise<SagaStory | null>
 
-  /** If the lock `name` is held, even an incomplete list includes it. */
+  /** Lists held locks and leases. Pass `name` to include that lock even if the list is truncated. */
   locks(name?: string): Promise<LocksAndLeases>
   twoPhase(): Promise<TwoPhaseView | null>
   /** Returns null if the store is not a replica. */

@@ -24,10 +24,7 @@ export async function findSagas(
   })
 }
 
-/**
- * Returns whether the signal name is reserved for replies to a saga's messages. Operators must not send such
- * signals.
- */
+/** Replies reach a saga as signals with a reserved prefix. Operators must not send such signals. */
 export function isReply(signalName: string): boolean {
   return signalName.startsWith('reply:')
 }

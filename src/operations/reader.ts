@@ -7,7 +7,7 @@ import type { OperationsOptions } from './options.ts'
 
 export const COUNT_MAX = 10_000
 
-/** A store with the row limit and the redaction that apply to one read. */
+/** The store and the settings for one read, such as its row limit. */
 export interface BoundedReader {
   readonly store: Store
   readonly nowMs: number

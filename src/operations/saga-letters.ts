@@ -13,14 +13,14 @@ const HEADERS_BYTES_MAX = 16_384
 
 export interface AwaitedReply {
   readonly step: string
-  /** The identity under which the saga sent the command. */
+  /** Identifies the sending saga in the headers of the command and its reply. */
   readonly caller: string
 }
 
 /**
- * Finds the dead letters that are the command or the reply of a waiting step. The index on the key selects
- * the candidates. Their headers then exclude other steps, and earlier sagas with the same id. A command with
- * its own `key` is not found, because the journal does not record that key.
+ * Finds dead letters that keep a saga step waiting: the step's command or its reply. Looks them up by message
+ * key, then checks their headers to exclude other steps and earlier sagas with the same id.
+ * A command with a custom `key` cannot be found, because the journal does not record that key.
  */
 export async function findSagaLetters(
   reader: BoundedReader,

@@ -103,7 +103,7 @@ function actionsOf(
     'sagas.retry': state === 'stuck',
     'sagas.skip': stuck.position !== undefined,
     'sagas.compensate': state === 'stuck' && Number(row.compensations) === 0,
-    // A signal cannot replace a reply, but a parallel branch may wait for a signal.
+    // While the saga waits for a reply, offer this action only if a parallel branch waits for a signal.
     'sagas.signal': state === 'running' && (waitsFor !== 'reply' || awaitedSignals.length > 0),
     'sagas.cancel': state === 'running' && !cancelRequested && Number(row.pivots) === 0,
     'sagas.purge': state === 'completed' || state === 'failed' || state === 'cancelled',

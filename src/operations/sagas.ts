@@ -60,9 +60,8 @@ export async function groupSagas(reader: BoundedReader, grouping = ALL): Promise
 }
 
 /**
- * Splits the count of sagas that runners have in memory into two groups: running a step (`step`) and waiting
- * for a retry (`retry`). A saga stays in memory during a short retry delay, so only its journal shows the
- * difference.
+ * Counts how many in-memory sagas are running a step and how many are waiting for a retry. This requires the
+ * journal, because a saga's own row does not show a short retry delay.
  */
 async function splitInMemory(
   { store, nowMs, countMax }: BoundedReader,
@@ -205,8 +204,8 @@ function shownReason({ store }: BoundedReader): Sql {
 }
 
 /**
- * Returns one index range for each combination of saga name and `standing` (the state and the awaited event)
- * that matches the filter. Returns undefined if there are too many combinations.
+ * Returns the index ranges to scan for the filter, or undefined if there are too many. Each range covers one
+ * saga name and one value of the column `standing`, such as `running/timer`.
  */
 async function findRanges(
   reader: BoundedReader,

@@ -92,9 +92,9 @@ async function countScan(reader: BoundedReader, scan: Scan) {
 }
 
 /**
- * Searches the first `countMax` rows, and returns a `Scan` that selects the matching rows. If `redact` is
- * set, the search runs in this process on the redacted text, so that an operator cannot guess a secret from
- * the results or the response time.
+ * Searches the first `countMax` rows, and returns a `Scan` of the matches. If `redact` is set, the text is
+ * redacted first and searched in this process. Searching the raw text would let an operator guess a secret
+ * from the results or the response time.
  */
 export async function applySearch(
   reader: BoundedReader,
@@ -153,9 +153,7 @@ export async function applySearch(
   }
 }
 
-/**
- * Returns the ids for the requested page. Returns all ids if the last row of the previous page was deleted.
- */
+/** Returns the ids for one page. Falls back to all ids if the cursor `after` is not among the matches. */
 function idsForPage(matches: readonly PositionedRow[], { after, limit }: PageRequest): readonly string[] {
   const start =
     after === undefined

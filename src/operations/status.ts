@@ -11,7 +11,7 @@ import { readUnattended, type Unattended } from './unattended.ts'
 
 interface OutboxStatus {
   readonly name: string
-  /** The number of ready and blocked messages, which the broker has not accepted yet. */
+  /** The number of messages waiting to reach the broker. Excludes delayed messages. */
   readonly backlog: number
   /** The lag: the age of the oldest message in the backlog, on the store's clock. */
   readonly oldestAgeMs: number
@@ -37,7 +37,7 @@ interface RetriedGroup {
   readonly attemptsMax: number
 }
 
-/** Messages that wait in the inbox because they, or earlier messages with the same key, have failed. */
+/** Failed messages that wait in the inbox, and later messages with the same key. */
 interface ParkedMessages {
   /** The consumer group, as `inbox/<group>`. */
   readonly scope: string

@@ -28,8 +28,8 @@ import { applySearch, type PageRequest, type PositionedRow, readRows, type Scan 
 import { readTransactions, recoverTransaction } from './two-phase.ts'
 
 /**
- * An item that a bulk action has selected. `seen` records the item's state when the action was planned, so
- * that `change` can skip an item that has changed since. `seen` contains:
+ * An item that a bulk action has selected. `seen` is a snapshot from the time of planning, which lets the
+ * action skip items that have changed. The snapshot contains:
  * - for a dead letter, the time of the failure
  * - for a saga, its incarnation, which distinguishes it from a later saga with the same id
  * - for a lock, its holders
@@ -41,8 +41,8 @@ export interface Targets {
   /** The number of items per call of `change`, and per batch. */
   readonly sizes: { readonly change: number; readonly batch: number }
   /**
-   * True if `select` can fetch more pages later and still return only items that matched when the action was
-   * planned. Each item's `seen` value must then be the time at which the item began to match.
+   * Set this to fetch a large selection batch by batch instead of storing it in the plan. `select` must
+   * ignore items newer than `asOfMs`, and `seen` must be the item's timestamp.
    */
   readonly canContinue?: boolean
   /** Returns the items that were eligible for the action at the time `asOfMs`, oldest first. */
@@ -75,8 +75,7 @@ function letters(context: Context, verb: 'retry' | 'purge', filter: LetterFilter
     canContinue: true,
     labels: (ids) => context.read('dead-letter', (reader) => labelLetters(reader, ids)),
     async select(page, asOfMs) {
-      // If ids are given, do not add an age filter. It would hide dead letters with a timestamp in the
-      // future.
+      // Do not add an age filter to explicit ids. It would hide dead letters with a future timestamp.
       const bounded = filter.ids === undefined ? { ...filter, olderThanMs: filter.olderThanMs ?? 0 } : filter
       const { rows, note } = await selectRows(
         context,
@@ -123,8 +122,8 @@ function sagas(context: Context, request: SagaRequest): Targets {
   const filter = fieldsOf<SagaSelection>(request.filter)
   const states = SAGA_STATES[request.action]
   const isPurge = request.action === 'sagas.purge'
-  // The action must skip a saga that became stuck on a different step after the action was planned. To detect
-  // this, remember the end of `reason`, which contains the step's position.
+  // A saga might resume after the action is planned and get stuck on another step. The action must skip such
+  // a saga. The end of `reason` identifies the step, so save it for comparison.
   const stuckOn = states.every((state) => state === 'stuck')
     ? sql`substr(reason, ${store.dialect.greatest}(1, length(reason) - 300))`
     : sql`null`

@@ -16,7 +16,7 @@ export interface TwoPhaseStatus {
 }
 
 export interface PreparedStatus {
-  /** The number of Holdfast's prepared transactions in this database that belong to the current role. */
+  /** How many Holdfast transactions the current role has left prepared in this database. */
   readonly count: number
   readonly oldestAgeMs: number
 }
@@ -88,9 +88,8 @@ export interface BranchWithDecision extends Pick<PreparedBranch, 'id' | 'partici
 }
 
 /**
- * Returns the decisions and prepared transactions of one decision log that match the filter. In the result,
- * `known` maps transaction ids to decisions. `known` also includes a decision that is marked as finished if
- * its transaction is still prepared.
+ * Reads the matching decisions and prepared transactions of one decision log. The returned map `known` has
+ * the decisions by transaction id. For prepared transactions, it includes even finished decisions.
  */
 export async function readLog(
   store: Store,

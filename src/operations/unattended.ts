@@ -23,8 +23,8 @@ export interface Unattended {
 }
 
 /**
- * Finds waiting work that no process handles, except sagas. A message is reported if no process holds the
- * lease of its partition. This includes partitions for which no worker is configured.
+ * Finds waiting work that no process handles. For example, a message is reported if no worker holds the lease
+ * of its partition. Does not check sagas.
  */
 export async function readUnattended(store: Store): Promise<Unattended[]> {
   const found: Unattended[] = []
@@ -173,8 +173,8 @@ const REQUESTED: Grouping<'source' | 'topic'> = {
 }
 
 /**
- * Finds dead letters whose retry was requested, but whose consumer is not running. This affects only inboxes:
- * retrying a dead letter of an outbox immediately moves it back into the outbox.
+ * Finds requested retries of dead letters that cannot run because there is no consumer. Outbox retries need
+ * no consumer: they move the message back into the outbox immediately.
  */
 export async function findUnattendedRetries(reader: BoundedReader): Promise<Unattended[]> {
   const { groups } = await countGroups(reader, REQUESTED)
@@ -190,9 +190,8 @@ export async function findUnattendedRetries(reader: BoundedReader): Promise<Unat
 }
 
 /**
- * The age at which an unfinished two-phase transaction causes a warning. A coordinator normally finishes
- * within seconds. The recovery worker holds no lease, so old transactions are the only sign that it is not
- * running.
+ * Warn about two-phase transactions that stay unfinished for this long. They normally take seconds. An old
+ * transaction is the only sign of a stopped recovery worker, because that worker holds no lease.
  */
 const OLD_TWO_PHASE_MS = 60_000
 
@@ -222,10 +221,7 @@ function toWaiting<Column extends string>({ key, count, oldestAgeMs }: Group<Col
   return { ...key, messages: `${count.value}${count.isCapped ? '+' : ''}`, oldest: oldestAgeMs }
 }
 
-/**
- * Returns the groups whose lease has no holder. If `leaseOf` returns only a scope, the group is returned if
- * no lease in that scope has a holder.
- */
+/** Returns the groups whose lease is not held. If `leaseOf` omits the name, any lease in the scope counts. */
 export async function withoutHolder<G extends { readonly key: unknown }>(
   { store, nowMs }: BoundedReader,
   groups: readonly G[],

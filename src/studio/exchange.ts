@@ -43,7 +43,7 @@ export function toExchange(request: unknown, response: unknown): Exchange {
   }
 }
 
-/** If a Hono middleware has already consumed the body, it is read from `cached`. */
+/** `cached` provides the request body if a Hono middleware has already consumed the stream. */
 function fromFetch(request: Request, cached: Pick<Request, 'text'>): Exchange {
   const url = new URL(request.url)
   return {
@@ -56,7 +56,7 @@ function fromFetch(request: Request, cached: Pick<Request, 'text'>): Exchange {
   }
 }
 
-/** `parsed` is the result of the application's body parser, if one has read the stream. */
+/** `parsed` provides the request body if the application's body parser has already consumed the stream. */
 function fromNode(request: IncomingMessage, parsed: unknown): Omit<Exchange, 'send'> {
   const header = (name: string) => request.headers[name]?.toString()
   return {

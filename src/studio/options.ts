@@ -12,10 +12,7 @@ export interface StudioOptions<Request = unknown> extends OperationsOptions {
    * audit log records. Any other result, including `true`, denies the action.
    */
   readonly authorize: (request: Request, action: StudioAction) => AuthorizeResult | Promise<AuthorizeResult>
-  /**
-   * The origins of the server, such as `https://admin.example.com`. Not needed for `localhost` or IP
-   * addresses.
-   */
+  /** The server's origins, such as `https://admin.example.com`. Not needed for localhost or IP addresses. */
   readonly origins?: readonly string[] | undefined
   /** Refuses all actions. Default false. */
   readonly readOnly?: boolean | undefined

@@ -24,10 +24,7 @@ export const READS = [
   'audit',
 ] as const satisfies readonly (keyof Operations)[]
 
-/**
- * How long the server caches a result that has a count such as "10,000+". These results are expensive,
- * because the query reads thousands of rows.
- */
+/** How long to cache a result with a count such as "10,000+". Such counts are expensive to compute. */
 export const LARGE_FRESH_MS = 20_000
 
 /**
@@ -51,7 +48,7 @@ export const ACTIONS = [
   'two-phase.recover',
 ] as const satisfies readonly ActionName[]
 
-/** The permissions that `authorize` decides on. `read` allows opening the studio and viewing all its data. */
+/** The permissions that `authorize` checks. `read` allows opening the studio and viewing all its data. */
 export type StudioAction = 'read' | ActionName
 
 export interface StudioReads extends Pick<Operations, (typeof READS)[number]> {
@@ -64,5 +61,5 @@ export interface StudioAccess {
   readonly allowed: readonly ActionName[]
 }
 
-/** The header in which the page sends `holdfast studio` its login token, and later its session secret. */
+/** The authentication header for `holdfast studio`. It carries the login token or the session secret. */
 export const SESSION_HEADER = 'x-holdfast-session'

@@ -35,9 +35,7 @@ export function jsonReply(status: number, value: unknown): StudioReply {
   return { status, headers, body: JSON.stringify(value ?? null) }
 }
 
-/**
- * Converts an error to a reply. The message of an unknown error may contain secrets, so it is only logged.
- */
+/** Converts an error to a reply. Unknown errors are logged but not sent, because they may contain secrets. */
 export function errorReply(error: unknown, log: Log): StudioReply {
   if (error instanceof HttpRefusal) return jsonReply(error.status, { message: error.message })
   if (isHoldfastError(error, 'CONFIG_INVALID')) return jsonReply(400, { message: error.message })

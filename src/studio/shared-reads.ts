@@ -11,10 +11,7 @@ export const READ_LIMITS = {
   sizeMax: 8_000_000,
 }
 
-/**
- * A result is cached for the duration of its query multiplied by this factor, so that a slow database is
- * queried less often.
- */
+/** Reduces the load on a slow database: if a query takes 2 seconds, its result is cached for 20 seconds. */
 const REST_FACTOR = 10
 const FRESH_MAX_MS = 30_000
 
@@ -64,9 +61,7 @@ export class SharedReads {
     return this.#turnstile.enter().then((leave) => read().finally(leave))
   }
 
-  /**
-   * Empties the cache. Also forgets running reads, because their results might predate an operator's action.
-   */
+  /** Empties the cache after an action. Reads in flight might be stale, so they are not reused either. */
   clear(): void {
     this.#entries.clear()
   }

@@ -5,9 +5,7 @@ export const STANDARD_INPUT = '-'
 
 /** The input of the child process. It must be serializable as JSON. */
 export interface CheckJob extends Omit<CheckHistoryOptions, 'model' | 'expired' | 'configurationsMax'> {
-  /**
-   * The history to check: a file, a folder of logs in the Cobra checker's format, or `-` (standard input).
-   */
+  /** The history to check: a file, a folder of Cobra logs, or `-` for standard input. */
   readonly path: string
   readonly model: ModelName
   /** The path of a module that exports a custom model. It overrides `model`. */
@@ -16,7 +14,6 @@ export interface CheckJob extends Omit<CheckHistoryOptions, 'model' | 'expired' 
   readonly timeoutMs?: number
 }
 
-/** The result that the child process sends to its parent. */
 export type CheckJobResult =
   | { readonly kind: 'verdict'; readonly verdict: Verdict }
   | { readonly kind: 'malformed'; readonly code: string; readonly message: string }

@@ -11,10 +11,7 @@ interface CheckLimits {
 }
 
 const MEMORY_POLL_MS = 50
-/**
- * The child process stops searching after this fraction of the timeout, so that it can report its findings
- * before the parent kills it.
- */
+/** Gives the child process time to report before it is killed: it stops searching at 95% of the timeout. */
 const SOFT_TIMEOUT_FRACTION = 0.95
 
 /**

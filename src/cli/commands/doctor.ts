@@ -16,7 +16,7 @@ import { type OpenedStore, STORE_OPTIONS, withStore } from '../open-store.ts'
 import { findDroppedTables, readRevisions } from '../revisions.ts'
 import { wholeNumber } from '../whole-number.ts'
 
-/** The default lease duration of a relay, which is the shortest default of all workers. */
+/** The default lease duration of a relay. No other worker has a shorter default. */
 const LEASE_MS = 5_000
 
 export const doctorCommand: Command = {
@@ -105,7 +105,6 @@ interface Plan {
   readonly schema: string | undefined
 }
 
-/** Reads the options that describe the user's deployment. Throws a usage error if one is invalid. */
 function readPlan(invocation: Invocation): Plan {
   const lease = textValue(invocation, 'lease')
   const poolSize = wholeNumber(invocation, 'pool-size', COUNT)

@@ -179,10 +179,7 @@ function lines(data: object): string[] {
   return entries.map(([name, value]) => `${name.padEnd(width)}  ${value}`)
 }
 
-/**
- * Builds the permutation from the options. If no key is given, uses the publicly known default keys without
- * logging a warning.
- */
+/** Builds the permutation from the options. Falls back to the public default keys without a warning. */
 function permutationOf(invocation: Invocation): Permutation {
   const name = textValue(invocation, 'permutation') ?? 'multiplicative'
   const [multiplier, offset, key] = ['multiplier', 'offset', 'key'].map((option) =>

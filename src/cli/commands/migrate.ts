@@ -98,7 +98,7 @@ function setsOf(list: string | undefined): readonly TableSet[] {
   return tablesFor(parts)
 }
 
-/** Implements --diff. Migrations do not recreate dropped tables, so the output lists them in SQL comments. */
+/** Implements --diff. Adds SQL comments about dropped tables, because migrations do not recreate them. */
 async function reportDiff(store: Store, sets: readonly TableSet[]): Promise<Report> {
   const statements = await diffMigrations(store, sets)
   const problems = (await findDroppedTables(store, sets, await readRevisions(store, sets))).map(

@@ -92,7 +92,7 @@ export const raceCommand: Command = {
     const { searched, databases } = await withExitGuard(invocation, () => searchAll(files, invocation))
     const reports = searched.flatMap((one) => (isFailure(one) ? [] : one.report))
     const failures = searched.filter(isFailure)
-    // A single failure is reported as the error of the command.
+    // If the only result is an error, throw it instead of printing a report.
     if (reports.length === 0 && failures.length === 1) throw failures[0]?.cause
     const found = reports.some(({ finding }) => finding !== undefined)
     const isClean = failures.length === 0 && reports.every(({ ok }) => ok)
@@ -130,8 +130,8 @@ function writeOutputs(invocation: Invocation, searched: readonly RaceFileResult[
 const END_MS = 1_000
 
 /**
- * Closes the pools. `pool.end()` waits forever if a task never released its client, so any remaining clients
- * are closed directly after `END_MS`.
+ * Closes the pools. Any client that is still open after `END_MS` is closed by force, because `pool.end()`
+ * would wait forever for a leaked client.
  */
 async function endPools(pools: readonly RacePool[]): Promise<void> {
   const waitBriefly = (ends: readonly unknown[]) => Promise.race([Promise.allSettled(ends), delay(END_MS)])
@@ -160,9 +160,7 @@ function raceOptionsFromFlags(invocation: Invocation): RaceOptions {
   return replay === undefined ? options : { ...options, replay }
 }
 
-/**
- * If the race test defines no store and `--store` names a SQLite file, returns a copy that uses that file.
- */
+/** Applies `--store sqlite:PATH` to a race test, unless the test defines its own store. */
 function withSqliteStore(race: Race, invocation: Invocation): Race {
   if (race.definition.store !== undefined || textValue(invocation, 'store') === undefined) return race
   const address = storeAddress(invocation)

@@ -68,8 +68,7 @@ export const serveCommand: Command = {
         'serve does not use HOLDFAST_LOCKS: export lockEngine from --module, or unset the variable',
       )
     const options = { ...network, ...offered }
-    // The store may be unreachable or not migrated yet. The server then waits, and `health` reports the
-    // cause.
+    // Start even if the store is unreachable or not migrated yet. The health check reports the problem.
     if (store === undefined)
       return withStore(invocation, (opened) => runUntilSignal(invocation, opened.store, options), {
         anyRevision: true,
@@ -117,8 +116,8 @@ function readOptions(invocation: Invocation): ThriftServerOptions {
   return {
     port,
     host: textValue(invocation, 'host'),
-    // Pass on an empty token or certificate, so that the server rejects it. Treating it as absent would turn
-    // off authentication or TLS.
+    // An empty token or certificate must reach the server's validation and fail there. Ignoring the empty
+    // value would turn off authentication or TLS.
     token: readFile(invocation, 'token-file')?.trim() ?? invocation.io.env.HOLDFAST_TOKEN,
     tls: cert === undefined || key === undefined ? undefined : { cert, key },
     allowPlaintext: hasFlag(invocation, 'allow-plaintext'),

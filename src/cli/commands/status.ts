@@ -60,7 +60,7 @@ export const statusCommand: Command = {
     return withStore(invocation, async ({ store, label }) => {
       const rates = overMs === undefined ? undefined : await measureRates(store, overMs)
       const found = await readStatus(store)
-      // Report dropped tables. Otherwise it would look as if the application did not use their feature.
+      // Report dropped tables, so that the operator does not mistake them for an unused feature.
       const dropped = await findDroppedTables(store, allTables, await readRevisions(store, allTables))
       const problems = [...dropped.map(describeDroppedTables), ...exceededLimits(found, bounds)]
       return {

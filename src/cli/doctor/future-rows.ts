@@ -10,11 +10,11 @@ interface StoredTimes {
   /** Columns with the time of a past event. */
   readonly past?: readonly string[]
   /**
-   * Columns with a deadline that should be in the near future. The deadlines of delayed messages and saga
-   * sleeps are not listed, because they can be arbitrarily far ahead.
+   * Columns with a deadline that should be in the near future. Do not list a column whose deadline can be
+   * arbitrarily far ahead, such as the end of a saga's sleep.
    */
   readonly near?: readonly string[]
-  /** The column with the row's time to live, which limits how far ahead its deadline can be. */
+  /** The time-to-live column. A row is reported if its deadline is further away than its time to live. */
   readonly ttl?: string
 }
 
@@ -48,7 +48,7 @@ const CHECK = 'future-rows'
 const NEAR_MS = 900_000
 const COUNTED_MAX = 1_000
 const NAMED_MAX = 3
-/** The time limit for checking one table. Most timestamp columns have no index, so the check scans it. */
+/** The time limit per table. The check often scans the whole table, because few timestamps are indexed. */
 const TIMEOUT_MS = 5_000
 
 /** Returns one finding for each table that has implausible future timestamps or could not be read. */

@@ -6,7 +6,7 @@ import type { PostgresFacts, TableFacts } from './postgres-facts.ts'
 interface PoolPlan {
   /** The shortest lease duration. The row locks of a frozen process must be released within this time. */
   readonly leaseMs: number
-  /** The maximum number of connections of all application processes. Undefined without --pool-size. */
+  /** How many connections all application processes can open in total. Undefined without --pool-size. */
   readonly poolConnections: number | undefined
 }
 

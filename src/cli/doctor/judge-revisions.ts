@@ -1,10 +1,7 @@
 import { type DroppedTables, describeDroppedTables, type Revision } from '../revisions.ts'
 import { type DoctorFinding, note, ok, problem } from './finding.ts'
 
-/**
- * Checks the revisions of Holdfast's tables. An application might install only the features that it uses, so
- * uninstalled tables count as a problem only if no feature is installed.
- */
+/** Checks the revisions of Holdfast's tables. At least one feature must be installed. */
 export function judgeRevisions(revisions: readonly Revision[]): DoctorFinding[] {
   if (revisions.every((r) => r.state === 'missing')) {
     return [

@@ -6,9 +6,7 @@ interface ProxyFacts {
   readonly announced: number | undefined
   /** The id of the server process that ran the first query. */
   readonly first: number
-  /**
-   * The id of the server process that ran the second query, while another connection was in a transaction.
-   */
+  /** The id of the server process that ran the second query. A pooling proxy makes it differ from `first`. */
   readonly second: number
 }
 

@@ -15,9 +15,7 @@ export interface HuntSession {
   readonly cache: HuntCache
   /** Aborts when the process receives a signal to exit. */
   readonly signal: AbortSignal
-  /**
-   * Runs `work`. While it runs, Ctrl-C aborts the AbortSignal passed to `work` instead of ending the hunt.
-   */
+  /** Runs `work` and lets the user abort it with Ctrl-C. The rest of the hunt still runs. */
   untilCtrlC<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T>
 }
 

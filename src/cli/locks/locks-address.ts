@@ -2,7 +2,6 @@ import { usageError } from '../cli-error.ts'
 import { type Invocation, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
 
-/** The options of all `locks` commands. */
 export const LOCKS_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   locks: {
     type: 'string',
@@ -87,10 +86,7 @@ function ensemble(kind: 'etcd' | 'zookeeper', rest: string, named: string): Ense
   }
 }
 
-/**
- * Adds the default port to a host name or an `[IPv6]` address that has none. Returns undefined for an invalid
- * host.
- */
+/** Returns `host:port`, with the default port if needed. Returns undefined if the host is invalid. */
 function withPort(host: string, byDefault: number): string | undefined {
   const [, name, port] = /^([^\s:[\]]+|\[[0-9a-f:.]+\])(?::(\d{1,5}))?$/i.exec(host) ?? []
   if (name === undefined || Number(port ?? 1) > 65_535) return undefined

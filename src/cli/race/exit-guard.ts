@@ -18,9 +18,9 @@ export function exitAsCommand(code: number): never {
 let isFinished = true
 
 /**
- * Runs `work`. If the process is about to exit before `work` has finished, prints an error and exits with
- * code 2. This covers `process.exit` in the user's code, uncaught exceptions and an empty event loop. Node
- * would otherwise exit with 0 or 1, which mean "no race found" and "race found".
+ * Runs `work`, and reports an early exit of the process as an error with exit code 2. Node's own codes would
+ * mislead: 0 means "no race found" and 1 means "race found". An early exit can come from `process.exit` in
+ * the user's code, an uncaught exception or an empty event loop.
  */
 export async function withExitGuard<T>(invocation: Invocation, work: () => Promise<T>): Promise<T> {
   const end = (error: unknown): never => exitAsCommand(printFailure(error, invocation))

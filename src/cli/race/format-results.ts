@@ -13,7 +13,6 @@ export interface SearchFailure {
   readonly race: string | undefined
   readonly code: string
   readonly message: string
-  /** The original error. */
   readonly cause: unknown
 }
 

@@ -20,10 +20,7 @@ interface Address {
 interface GuardedDatabase {
   /** The database's name in messages, for example `"shop" on 127.0.0.1:5432`. */
   readonly name: string
-  /**
-   * Cleans up after the search. Empties a PostgreSQL database that was empty before, or restores a SQLite
-   * file.
-   */
+  /** Removes the test data. Restores a SQLite file, or empties a PostgreSQL database that started empty. */
   clear(): Promise<void>
 }
 
@@ -37,13 +34,14 @@ const TABLES = `
   order by 1`
 
 /**
- * Checks that these race tests are allowed to change their databases, and returns the databases.
+ * Checks that the race tests are allowed to change their databases, and returns the databases.
  *
- * If a PostgreSQL database has rows, --store must name it. Otherwise a forgotten environment variable or .env
- * file could cause real rows to be deleted. The rows of a SQLite file are saved and restored, so the file
- * needs --store only if DATABASE_URL points to it.
+ * A forgotten environment variable or .env file could point the tests at real data. The user must therefore
+ * confirm these databases with --store:
+ * - a PostgreSQL database that has rows
+ * - the SQLite file in DATABASE_URL, if it has rows (all SQLite files are restored after the tests)
  *
- * @throws CliError if the user must confirm a database with --store; no row has been changed
+ * @throws CliError if a database is not confirmed; no row has been changed
  */
 export async function guardDatabases(
   races: readonly Race[],
@@ -143,10 +141,7 @@ function addressOf(client: unknown): string {
   return `"${database}" on ${host}:${port}`
 }
 
-/**
- * Returns the address of the database that tests are allowed to change: the temporary server, or the value of
- * --store. The test's own `pg` driver parses the address.
- */
+/** Returns the address of the temporary server or of --store. Tests are allowed to change this database. */
 function confirmedAddress(
   pool: RacePool | undefined,
   invocation: Invocation,

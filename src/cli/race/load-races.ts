@@ -11,8 +11,8 @@ import { importModule } from '../import-module.ts'
  * @throws CliError if the file cannot be imported or does not export a race test
  */
 export async function loadRaces(path: string, spinMs?: number): Promise<Race[]> {
-  // The file may keep references to timers, clocks or random functions, so they are patched before it loads.
-  // The patches stay until the process exits.
+  // Patch timers, clocks and random functions first, so that the test file cannot capture the originals. The
+  // patches stay until the process exits.
   installVirtualGlobals()
   const races = exportedRaces(await watchLoading(path, () => importModule(path), spinMs))
   if (races.length === 0) {

@@ -23,7 +23,7 @@ interface RaceFileDatabase {
   readonly temporaryUrl?: string
   /** Starts the temporary server, if there is one. */
   start?(): Promise<void>
-  /** Call this after loading the test file. Starts the temporary server if a test's pool has its address. */
+  /** Starts the temporary server if a test needs it. Call this after loading the test file. */
   ready(races: readonly Race[]): Promise<void>
   /** Returns a clearer error if the file failed to load because no database was running. */
   explain(error: unknown): unknown
@@ -107,8 +107,8 @@ interface Reserved extends RaceFileDatabase {
 }
 
 /**
- * Listens on a free port until the temporary server starts on it. This keeps other processes from taking the
- * port, and detects a race file that connects too early.
+ * Reserves a free port for the temporary server by listening on the port. The listener also detects if a race
+ * file connects before the server has started.
  */
 async function reserve(
   installed: InstalledPostgres,
@@ -157,17 +157,14 @@ function close(holder: Server): Promise<void> {
   return new Promise((resolve) => holder.close(() => resolve()))
 }
 
-/**
- * Returns whether the pool would connect to `port`. Reads the port from an unconnected client, so that pg's
- * own defaults and URL parsing apply.
- */
+/** Returns whether the pool would connect to `port`. Creates a client so that pg resolves the options. */
 function connectsToPort({ Client, options }: RacePool, port: number): boolean {
   return Number(new Client(options).port) === port
 }
 
 /**
- * Suppresses the `error` events of clients of the temporary server, which is about to stop. If the race file
- * left a pool open without an error listener, the event would crash the process before it prints the report.
+ * Suppresses connection errors when the temporary server stops. A race file might have left a pool open
+ * without an `error` listener. An error on that pool would crash the process before the report is printed.
  */
 function suppressClientErrors({ prototype }: RacePool['Client'], port: number): void {
   const { emit } = prototype
@@ -191,9 +188,7 @@ function isNamed(env: Invocation['io']['env']): boolean {
   return existsSync('.env') && pattern.test(readFileSync('.env', 'utf8'))
 }
 
-/**
- * `new pg.Pool()` ignores DATABASE_URL. If only that variable is set, returns the equivalent PG* variables.
- */
+/** Derives the PG* variables from DATABASE_URL if none is set, because `new pg.Pool()` ignores the URL. */
 function pgVariablesFromUrl(env: Invocation['io']['env']): Readonly<Record<string, string>> {
   const url = env.DATABASE_URL ?? ''
   if (!/^postgres(ql)?:\/\//.test(url) || !URL.canParse(url) || isAnySet(env, PG_NAMES)) return {}
@@ -237,10 +232,7 @@ function setEnvironment(values: Readonly<Record<string, string>>): () => void {
   }
 }
 
-/**
- * Returns whether a connection was refused. Also checks `cause`, because the error from loading a file wraps
- * the driver's error.
- */
+/** Also checks `cause`, because the driver's error is wrapped if it occurs while a test file loads. */
 function isConnectionRefused(error: unknown): boolean {
   const { code, cause } = error as { code?: unknown; cause?: { code?: unknown } }
   return code === 'ECONNREFUSED' || cause?.code === 'ECONNREFUSED'

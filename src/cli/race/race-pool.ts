@@ -20,10 +20,7 @@ export interface RacePool {
   readonly _clients?: readonly RaceClient[]
 }
 
-/**
- * Returns the pg Pool of a race test, even if `postgres(pool)` wraps it. Returns undefined if the test uses
- * another kind of store.
- */
+/** Returns the test's pg Pool, if it has one. Also finds a pool that is wrapped in `postgres(pool)`. */
 export function findRacePool({ definition: { store } }: Race): RacePool | undefined {
   const pool = (poolOfStore.get(store as Store) ?? store) as Partial<RacePool> | undefined
   return typeof pool?.Client === 'function' && pool.options !== undefined ? (pool as RacePool) : undefined

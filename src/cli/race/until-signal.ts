@@ -4,9 +4,8 @@ import { CliError } from '../cli-error.ts'
 export const EXIT_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 
 /**
- * Runs `work`. If `handlesSignals` is true, SIGINT, SIGTERM and SIGHUP abort `work` so that it can clean up.
- * The command then exits with the usual code for that signal. Repeating the signal ends the process
- * immediately.
+ * Runs `work`. With `handlesSignals`, a signal such as SIGINT aborts `work` and lets it clean up before the
+ * process exits. If the same signal arrives again, the process exits immediately.
  */
 export async function untilSignal(
   handlesSignals: boolean,

@@ -16,9 +16,7 @@ const MARKS: Readonly<Partial<Record<CallRow['kind'], string>>> = {
   compensate: '↩',
 }
 
-/**
- * Formats a saga: a summary, then one line for each call in its journal, with the time since the saga began.
- */
+/** Formats a saga as a summary followed by one line per call. Times are relative to the saga's start. */
 export function printSagaTimeline(saga: SagaDetails): string[] {
   const head = alignColumns([
     ['saga', saga.name],

@@ -9,7 +9,7 @@ export interface Rates {
 }
 
 interface RateSample {
-  /** The last sequence number assigned. It counts all published messages, including deleted rows. */
+  /** The latest sequence number. Unlike a row count, it does not drop when messages are deleted. */
   readonly last: number
   readonly waiting: number
   readonly atMs: number

@@ -6,7 +6,6 @@ import { truncateToLine } from '../sagas/one-line.ts'
 import { alignColumns } from '../text-table.ts'
 import type { Rates } from './measure-rates.ts'
 
-/** Formats the output of `holdfast status`. */
 export function printStatus(status: Status, rates: Rates | undefined): string[] {
   const { outboxes, queueGroups, retried, leases, deadLetters, twoPhase, prepared } = status
   const sections = [

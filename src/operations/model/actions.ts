@@ -24,9 +24,7 @@ export type ActionRequest =
       readonly name: string
       readonly payload?: unknown
     }
-  /**
-   * Releases a lock only from the holders that it had when the action was planned, not from later holders.
-   */
+  /** Releases locks. A holder keeps its lock if it acquired the lock after the action was planned. */
   | { readonly action: 'locks.release'; readonly filter: ActionTarget<LockFilter> }
   | {
       readonly action: 'two-phase.recover'
@@ -39,7 +37,7 @@ export interface ActionPlan {
   readonly id: string
   readonly action: ActionName
   readonly count: Count
-  /** The first ten items: the topic and key of a dead letter, otherwise the id. */
+  /** The ids of the first ten items. Dead letters are shown by topic and key instead. */
   readonly sample: readonly string[]
   /** A notice for the operator if the plan does not cover all matching items, otherwise null. */
   readonly note: string | null

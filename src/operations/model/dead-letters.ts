@@ -10,8 +10,8 @@ export interface LetterFilter {
   readonly key?: string
   readonly olderThanMs?: number
   /**
-   * A substring of the message id, key, reason or payload. Only the newest 10,000 rows that match the other
-   * fields are searched.
+   * Text to find in the message id, key, reason or payload. The other filters apply first, and only the
+   * newest 10,000 remaining rows are searched.
    */
   readonly search?: string
 }

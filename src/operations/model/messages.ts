@@ -13,7 +13,7 @@ export interface OutboxView {
   readonly ready: Count
   /** Messages that the broker refused, and later messages with the same key. */
   readonly blocked: Count
-  /** The number of messages that the broker refused, without the messages that only wait behind them. */
+  /** How many messages the broker refused. Unlike `blocked`, excludes the messages waiting behind them. */
   readonly failing: number
   readonly delayed: Count
   /** The lag: the age of the oldest ready or blocked message. */
@@ -45,7 +45,7 @@ export interface ParkedView {
  */
 export type MessageState = 'ready' | 'blocked' | 'delayed' | 'queued' | 'parked'
 
-/** Selects waiting messages, oldest first. Covers only about 10,000 messages: see messages.ts. */
+/** Selects waiting messages, oldest first. Reads only about 10,000 messages: see ../messages.ts. */
 export interface MessageQuery extends Paging {
   readonly filter: {
     readonly state: MessageState

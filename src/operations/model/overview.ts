@@ -24,7 +24,7 @@ export interface Now extends DeliveryOverview {
   readonly warnings: readonly Warning[]
 }
 
-/** Reports work that no process handles or, if `kind` is `unreadable`, tables that could not be read. */
+/** A warning about work that no process handles. The kind `unreadable` reports unreadable tables instead. */
 export interface Warning {
   readonly kind:
     | 'outbox'

@@ -3,10 +3,7 @@ import type { Count } from './lists.ts'
 
 export interface ReplicaView {
   readonly replica: string
-  /**
-   * The maximum time by which this replica's data can lag behind its peers. Null until this replica has
-   * pulled changes from every peer.
-   */
+  /** An upper bound on how far this replica lags behind. Null until it has pulled from every peer. */
   readonly staleMs: number | null
   readonly peers: readonly {
     readonly replica: string

@@ -32,8 +32,8 @@ export interface SagaSelection {
   readonly waitsFor?: SagaWait
   readonly olderThanMs?: number
   /**
-   * A substring of the id, reason or input. Only the newest 10,000 rows that match the other fields are
-   * searched.
+   * Text to find in the id, reason or input. The other filters apply first, and only the newest 10,000
+   * remaining rows are searched.
    */
   readonly search?: string
 }
@@ -66,7 +66,7 @@ export interface SagaStory extends SagaSummary {
   readonly actions: readonly SagaAction[]
   /** The names of the signals for which the saga waits. */
   readonly awaitedSignals: readonly string[]
-  /** The commands and replies of waiting steps that are dead letters in this store. */
+  /** Dead letters that keep a step waiting: the step's command or its reply. Covers only this store. */
   readonly deadLetters: readonly SagaLetter[]
   readonly input: Content | null
   readonly output: Content | null
@@ -94,9 +94,7 @@ export interface TimelineEntry {
    * `kind` is `compensate` or `confirm`.
    */
   readonly step: string
-  /**
-   * The kind of call, such as `step`, `transaction`, `sleep`, `receive`, `child`, `pivot` or `compensate`.
-   */
+  /** For example `step`, `transaction`, `sleep`, `receive`, `child`, `pivot` or `compensate`. */
   readonly kind: string
   /**
    * `failing`: the call or its undo is being retried, or is stuck.

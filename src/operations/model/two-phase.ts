@@ -2,7 +2,7 @@ export interface TwoPhaseView {
   /** Unfinished transactions, oldest first, at most 1,000. */
   readonly transactions: readonly UnfinishedTwoPhase[]
   readonly unreachable: readonly string[]
-  /** False if the option `participants` is not set. Only this database is then searched. */
+  /** True if the option `participants` is set. Without that option, only this database is searched. */
   readonly canRecover: boolean
 }
 

@@ -15,7 +15,7 @@ export interface Intent {
 
 const ActionsContext = createContext({ allowed: [] as readonly ActionName[], begin: (_: Intent): void => {} })
 
-/** Renders the action dialog at the top level, so that it stays open when the action removes its item. */
+/** Renders the action dialog at the top level, so that it stays open if the affected row disappears. */
 export function Actions({ allowed, children }: Parent & { allowed: readonly ActionName[] }) {
   const [intent, begin] = useState<Intent | undefined>(undefined)
   return (

@@ -13,9 +13,8 @@ interface BulkProps {
 }
 
 /**
- * Shows action buttons for the selected rows. If no row is selected, they apply to all matches of the filter.
- * A row stays selected when a refresh removes it from the page. Otherwise the buttons could switch to all
- * matches without the operator noticing.
+ * Shows action buttons for the selected rows, or for all matching rows if nothing is selected. A refresh
+ * never deselects a row, because an empty selection would silently extend the action to all matching rows.
  */
 export function Bulk({ page, filter, actions, children }: BulkProps) {
   const [ids, setIds] = useState<readonly string[]>([])

@@ -18,9 +18,7 @@ const EMPTY_BATCH: ActionBatch = {
   isDone: false,
 }
 
-/**
- * Runs the batches of a plan. If the operator stops or closes the dialog, the current batch still finishes.
- */
+/** Runs the batches of a plan. The current batch finishes even if the operator stops the action. */
 export function ActionProgress({ plan, onClose }: { plan: ActionPlan; onClose: () => void }) {
   const [{ results, totals, isDone }, setBatch] = useState(EMPTY_BATCH)
   const [isRunning, setRunning] = useState(true)

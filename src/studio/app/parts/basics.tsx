@@ -42,7 +42,6 @@ export function Breadcrumb({ children }: Parent) {
   )
 }
 
-/** The header of an item's page, with its state and the reason for that state. */
 export function Headline({
   tone,
   state,

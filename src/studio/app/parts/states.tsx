@@ -19,9 +19,7 @@ interface LoadedProps<T> {
   readonly children: (value: T) => ComponentChildren
 }
 
-/**
- * Renders the result of `useRead`, or a placeholder while it loads. Shows a notice if the read has failed.
- */
+/** Renders the result of `useRead`, a loading placeholder, or an error notice. */
 export function Loaded<T>({
   read: { value, failure, readAtMs = 0 },
   absent = <NotInstalled />,
