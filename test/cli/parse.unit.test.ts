@@ -60,7 +60,7 @@ describe('the command line', () => {
     ['migrate', /^holdfast: no store is specified: pass --store .*\n$/],
     ['migrate --store shop.db', /^holdfast: --store must begin with sqlite: or postgres:\/\/.*\n$/],
     ['migrate --store mysql://me:secret@db/x', /^holdfast: --store must begin with .* got "mysql:"\n$/],
-    ['migrate --store sqlite::memory:', /^holdfast: sqlite::memory: would be .*\n$/],
+    ['migrate --store sqlite::memory:', /^holdfast: "sqlite::memory:" would be .*\n$/],
     ['migrate --store sqlite:x --schema y', /^holdfast: --schema is for PostgreSQL.*\n$/],
     [
       'migrate --store sqlite:x --print --dry-run',

@@ -182,7 +182,7 @@ describe('a running consumer', () => {
     await consumer.ready
     expect(consumer.figures().partitions).toBe(8)
     expect(problems()).toHaveLength(1)
-    expect(lines.at(-1)).toMatchObject({ level: 'info', message: expect.stringContaining('again') })
+    expect(lines.at(-1)).toMatchObject({ level: 'info', message: expect.stringContaining('recovered') })
 
     isDown = true
     for (const reject of lose.splice(0)) reject(gone())
