@@ -21,8 +21,8 @@ const ReleaseOptions = v.object({ timeoutMs: v.optional(durationMs()), signal: v
 export type ReleaseOptions = v.InferInput<typeof ReleaseOptions>
 
 /**
- * Releases the lease, so that another owner can acquire it immediately. Returns whether this owner still held
- * it under this epoch.
+ * Releases the lease, so that another owner can acquire it immediately. Returns false if the lease has a
+ * different owner or epoch by now. Returns true otherwise, even if the lease had expired.
  *
  * The row keeps its epoch. Transactions that are open under the lease may still commit; the next holder waits
  * for them.
