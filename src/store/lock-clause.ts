@@ -16,7 +16,7 @@ const WRITE_KEYWORD = /\b(?:insert|update|delete|merge)\b/i
  * @throws UNSUPPORTED
  */
 export function refuseLockOnlyStatement(text: string, dialect: DialectName): void {
-  if (!/\b(?:for|lock|pg_\w*lock)\b/i.test(text)) return
+  if (!/\b(?:for|lock|pg_\w*lock\w*)\b/i.test(text)) return
   const bare = stripQuoted(text, dialect)
   const rest = bare.replace(LOCK, ' ')
   if (rest === bare || WRITE_KEYWORD.test(rest)) return

@@ -136,6 +136,8 @@ export function describeRowLocks({ describe, it, expect }: TestKit, fixture: Sto
         'SELECT * FROM item\nFOR NO KEY UPDATE skip locked',
         'select * from item /* x */ for /* y */ share',
         'with t as (select 1) select * from item for key share',
+        'select pg_advisory_xact_lock(1)',
+        'select pg_try_advisory_xact_lock_shared(1)',
       ]) {
         expect(await codeOf(fixture.store.query(text))).toBe('UNSUPPORTED')
         expect(await codeOf(fixture.store.execute(text))).toBe('UNSUPPORTED')
