@@ -182,7 +182,7 @@ function reportForbiddenCycles(check: LevelCheck): void {
 }
 
 /** Read uncommitted forbids only cycles of ww edges. Read committed forbids only cycles without rw edges. */
-function relevantKinds({ cycles }: LevelRules): number {
+export function relevantKinds({ cycles }: LevelRules): number {
   if (cycles.includes('G-single')) return ALL_KINDS
   return cycles.includes('G1c') ? HAPPENS_BEFORE | (1 << WW) : 1 << WW
 }

@@ -1,6 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 import {
   type IsolationOptions,
+  relevantKinds,
   type TransactionAnomaly,
   type TransactionVerdict,
   usesSessionOrder,
@@ -8,7 +9,7 @@ import {
 import { type CycleEdge, cyclesIn, smallestComponents } from './cycles.ts'
 import { hasRealTimes, realTimeEdges, sessionEdges } from './dependencies.ts'
 import { hasForbiddenCycle, skipVirtualNodes } from './forbidding-graph.ts'
-import { ALL_KINDS, Edges, RW, WR } from './graph.ts'
+import { Edges, RW, WR } from './graph.ts'
 import { FAIL, INFO, OK, READ_LIST, type TransactionHistory, WRITE } from './history.ts'
 import { LEVEL_RULES, type LevelRules } from './levels.ts'
 
@@ -38,7 +39,7 @@ export function checkSets(h: TransactionHistory, options: IsolationOptions): Tra
   }
 
   const graph = { edges, nodes, keyNodesFrom: nodes, snapshot: rules.method === 'snapshot' }
-  const found = smallestComponents(graph, ALL_KINDS)
+  const found = smallestComponents(graph, relevantKinds(rules))
   if (found.length > 0 && (!graph.snapshot || hasForbiddenCycle(graph))) {
     for (const cycle of found.flatMap((component) => cyclesIn(graph, component, rules.cycles))) {
       const steps = skipVirtualNodes(cycle.steps, h.transactions)
