@@ -2,6 +2,7 @@ import { checkArguments, isText } from '../../core/arguments.ts'
 import { malformedHistory } from '../errors.ts'
 import type { HistoryEvent } from '../event.ts'
 import { parseEdnHistory } from './edn-history.ts'
+import { parseInteger } from './parse-integer.ts'
 
 export interface PorcupineHistory {
   readonly events: HistoryEvent[]
@@ -75,10 +76,4 @@ function porcupineValue(f: string, text: string, line: number): unknown {
   if (text === 'nil') return null
   if (/^-?\d+$/.test(text)) return parseInteger(text)
   throw malformedHistory(line, `a value must be a number or nil, got ${text.slice(0, 40)}`)
-}
-
-/** Parses an integer without losing precision. */
-function parseInteger(text: string): number | bigint {
-  const number = Number(text)
-  return Number.isSafeInteger(number) ? number : BigInt(text)
 }

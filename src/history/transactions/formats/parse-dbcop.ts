@@ -1,5 +1,7 @@
 import { checkArguments, isBytes } from '../../../core/arguments.ts'
 import { malformedHistory } from '../../errors.ts'
+import { parseExact } from '../../formats/exact-json.ts'
+import { parseInteger } from '../../formats/parse-integer.ts'
 import { decodeUtf8 } from '../../formats/utf8.ts'
 import { FAIL, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'
 import type { Datum } from '../intern.ts'
@@ -129,7 +131,7 @@ function parseBincode(bytes: Uint8Array): TransactionHistory {
 function parseJson(text: string): TransactionHistory {
   let root: unknown
   try {
-    root = JSON.parse(text)
+    root = parseExact(text)
   } catch (error) {
     throw malformedHistory(1, `not JSON: ${(error as Error).message}`)
   }
@@ -177,7 +179,8 @@ function parseDbcopEvent(event: unknown, where: string): Event | undefined {
 }
 
 function toEvent(write: boolean, key: unknown, value: unknown, where: string): Event {
-  const isDatum = (x: unknown): boolean => typeof x === 'string' || typeof x === 'number'
+  const isDatum = (x: unknown): boolean =>
+    typeof x === 'string' || typeof x === 'number' || typeof x === 'bigint'
   if (!isDatum(key)) fail(`${where}: the variable is missing`)
   if (!isDatum(value) && (write || (value !== null && value !== undefined)))
     fail(`${where}: the version is missing`)
@@ -227,7 +230,7 @@ function parseNotation(text: string): TransactionHistory {
           return {
             write: parts[2] === ':=',
             key: parts[1] as string,
-            value: parts[3] === '?' ? null : Number(parts[3]),
+            value: parts[3] === '?' ? null : parseInteger(parts[3] as string),
           }
         })
       sessions.at(-1)?.push({ events, committed: match[2] !== '!', at: number })

@@ -1,5 +1,6 @@
 import { checkArguments, isText } from '../../../core/arguments.ts'
 import { malformedHistory } from '../../errors.ts'
+import { parseInteger } from '../../formats/parse-integer.ts'
 import { FAIL, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'
 import { contentLines } from './content-lines.ts'
 
@@ -104,7 +105,7 @@ function parsePlume(lines: readonly string[]): TransactionHistory {
   const builder = new TransactionHistoryBuilder()
   for (const list of sessions.values()) {
     for (const { session, line, ops } of list) {
-      builder.begin({ session: Number(session), status: OK, at: line })
+      builder.begin({ session: parseInteger(session), status: OK, at: line })
       for (const { write, key, value } of ops) {
         if (write) builder.write(datum(key), datum(value))
         else
@@ -128,8 +129,7 @@ function isNil(value: string): boolean {
 
 function datum(text: string): string | number | bigint {
   if (!/^-?\d+$/.test(text)) return text
-  const value = Number(text)
-  return Number.isSafeInteger(value) ? value : BigInt(text)
+  return parseInteger(text)
 }
 
 function previewLine(line: string): string {

@@ -122,3 +122,15 @@ function bincode(sessions: readonly (readonly (readonly [boolean, number, number
   }
   return new Uint8Array(bytes)
 }
+
+describe('dbcop integers above 2^53', () => {
+  const written = 2n ** 53n
+  it.each<[string, (read: bigint) => string]>([
+    ['versions in text', (read) => `[x:=${written}] [x==${read}]`],
+    ['versions in JSON', (read) => `[[[["w", "x", ${written}]], [["r", "x", ${read}]]]]`],
+    ['variables in JSON', (read) => `[[[["w", ${written}, 1]], [["r", ${read}, 1]]]]`],
+  ])('distinguishes %s', (_, history) => {
+    expect(verdict(parseDbcop(utf8(history(written))))).toBe('valid')
+    expect(verdict(parseDbcop(utf8(history(written + 1n))))).toBe('invalid')
+  })
+})

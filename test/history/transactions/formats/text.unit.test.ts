@@ -60,3 +60,10 @@ describe('the Plume text format', () => {
     )
   })
 })
+
+it('distinguishes Plume sessions above 2^53', () => {
+  const writer = 2n ** 53n
+  const staleRead = (reader: bigint) => parseText(`w(x,1,${writer},1)\nr(x,0,${reader},2)`)
+  expect(verdict(staleRead(writer))).toBe('invalid')
+  expect(verdict(staleRead(writer + 1n))).toBe('valid')
+})
