@@ -34,6 +34,9 @@ const BATCH = 500
 /**
  * Returns the cutoff time for tombstones, on the store's clock. Older tombstones can be pruned. Returns
  * undefined if the time of a member's last pull is unknown.
+ *
+ * Also returns undefined if there is no other member. A replica without peers merges messages of any age (see
+ * running.ts), so a late message could restore a pruned record.
  */
 export function pruneBefore(
   peers: readonly { readonly replica: ReplicaId; readonly hasOursAtMs: number | null }[],
