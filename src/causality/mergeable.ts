@@ -48,7 +48,7 @@ export function withStateChecks<S, Kind extends Mergeable<S>>(
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `${kind.kind}.${name}`,
         problems: [
-          `the state must come from .empty or from a method of this data type, got ${show(given[wrong])}`,
+          `the state must be this data type's "empty" value or a result of its methods, got ${show(given[wrong])}`,
         ],
       })
     }

@@ -79,7 +79,7 @@ interface ParkingOptions {
   readonly waitMaxMs: number
   /** Passes a message to the scheduler. */
   readonly resume: (key: string | null, work: Work) => void
-  /** Ends the subscription. */
+  /** Reports that the subscription is lost because of `error`, and ends it. */
   readonly lose: (error: unknown) => void
 }
 

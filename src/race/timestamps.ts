@@ -97,8 +97,8 @@ const STEPS = [DAY, 12 * HOUR, HOUR, 30 * MINUTE, 15 * MINUTE, 10 * MINUTE, 5 * 
 )
 
 /**
- * Formats a timestamp as `now` or `now + 30 s`, using the roundest possible offset. Returns undefined if the
- * text is not a timestamp.
+ * Formats a timestamp as `now` or `now + 30 s`. `now` can be any moment in `period`, so several offsets
+ * may fit. Picks the roundest number. Returns undefined if the text is not a timestamp.
  */
 export function distanceText(text: string, period: Period): string | undefined {
   const written = parseTime(text)

@@ -45,8 +45,8 @@ export interface InsertColumn {
 }
 
 /**
- * The features and SQL syntax of one database. If databases differ, add a member to this interface instead of
- * checking `dialect.name`.
+ * The features and SQL syntax of one database. For a new difference between databases, prefer a member of
+ * this interface to another check of `dialect.name`.
  */
 export interface Dialect {
   readonly name: DialectName

@@ -1,8 +1,13 @@
 /**
- * To add a column, append a migration with a new revision to the `tables.ts` of the part that owns the table,
- * for example `src/outbox/tables.ts`. See docs/contributing/migrations.md for all steps.
+ * Lists the tables that each part of Holdfast needs. Each part defines them in its own `tables.ts`.
  *
- * This file only lists the tables that each part of Holdfast needs.
+ * To add a column:
+ * 1. Open the part's `tables.ts`, for example `src/outbox/tables.ts`.
+ * 2. Append an entry to `migrations`, with the next `revision` and an `alter table` statement for each
+ *    database. Never edit an existing entry.
+ * 3. Keep the previous `readableFrom` if older code still works. Otherwise set it to the new revision.
+ * 4. Run `npm test -- test/tables`, and commit the SQL files that the test records.
+ * 5. Update the documentation, as listed in docs/contributing/migrations.md.
  */
 import { queueTables } from '../broker/store-queue/tables.ts'
 import { checkArguments, isList, show } from '../core/arguments.ts'

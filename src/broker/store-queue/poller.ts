@@ -55,8 +55,9 @@ export class Poller {
   /** The last known committed end offset, by partition id. */
   readonly #ends = new Map<bigint, bigint>()
   /**
-   * The end offset of this process's own writes, by partition id. Messages beyond it come from other
-   * processes, so the poller speeds up. A failed commit leaves the value too high, which only slows polling.
+   * The end offset of this process's own writes, by partition id. If the store has a higher offset, another
+   * process is writing, so the poller polls more often. After a failed commit, the value here is too high.
+   * This only slows polling.
    */
   readonly #attemptedEnds = new Map<bigint, bigint>()
   readonly #wakeup = new Wakeup()

@@ -34,7 +34,7 @@ export type OrderSearchResult =
 const PAIRS_MAX = 3_000_000
 /** The memory limit of the transitive closure. For larger graphs, the search skips pruning. */
 const CLOSURE_BYTES_MAX = 1 << 28
-/** Limits how many inferred orders are kept for explaining a failure. */
+/** Pruning decides the order of some pairs. At most this many decisions are kept to explain a failure. */
 const PRUNED_KEPT_MAX = 50_000
 const TIME_UP = {
   kind: 'unknown',

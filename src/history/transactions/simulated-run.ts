@@ -51,8 +51,8 @@ interface ChoicePoint {
 }
 
 /**
- * Each node of the graph is one event. With snapshots, transaction t has two events: its start is `t`, and
- * its commit is `t + #nodes`.
+ * Each node of the graph is one event. With snapshots, transaction t has two events: its start is node `t`,
+ * and its commit is node `t + this.#nodes`.
  */
 class Simulation {
   readonly #input: SimulatedRunInput

@@ -57,7 +57,7 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
       lastClient = client
       if (searched === undefined || databaseName(client) === searched) return send()
       blocked.add(`the database ${databaseName(client)}`)
-      throw new Error('holdfast hunt searches only one database')
+      throw new Error('holdfast hunt blocked this query, because a search can use only one database')
     },
   })
 

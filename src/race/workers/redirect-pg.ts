@@ -48,7 +48,7 @@ export function redirectPgOf(module: string, redirect: PgRedirect): void {
   try {
     driver = createRequire(fileURLToPath(module))('pg')
   } catch {
-    return // The file gets its pool from another package. `redirectPg` patches that copy after loading.
+    return // The race file does not depend on pg directly. Its pool's driver is patched after loading.
   }
   redirectPg(driver.Client, redirect)
 }

@@ -20,7 +20,7 @@ export interface LibraryLink {
   readonly gate: CommitGate
   /** The connection of the driver, if the library exposes it. */
   readonly client?: Foreign
-  /** If true and `gate.state` is `unknown`, Holdfast asks the server whether a transaction is open. */
+  /** True if the transaction might not be open. If `gate.state` is `unknown` too, Holdfast asks the server. */
   readonly isUncertain?: boolean
   send(statement: DriverStatement): Promise<DriverResult>
 }
