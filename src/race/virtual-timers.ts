@@ -27,8 +27,12 @@ export function virtualTimers(replace: Replace): void {
     }
   const clear =
     (real: Any): unknown =>
-    (timer: Any) =>
-      timer instanceof VirtualTimer ? timer.clear() : real(timer)
+    (given: Any) => {
+      const timer = ['number', 'string'].includes(typeof given)
+        ? timersById.get(Number(given))?.deref()
+        : given
+      return timer instanceof VirtualTimer ? timer.clear() : real(given)
+    }
   for (const holder of [globalThis, timers]) {
     replace(holder, 'setTimeout', virtual(false))
     replace(holder, 'setInterval', virtual(true))
@@ -82,17 +86,28 @@ async function* pauses(task: Task, ms: number, value: unknown, options: Any): As
   for (;;) yield await pause(task, ms, value, options)
 }
 
+/** The timers whose id was read. The references are weak, because a run can end with pending timers. */
+const timersById = new Map<number, WeakRef<VirtualTimer>>()
+const collected = new FinalizationRegistry<number>((id) => timersById.delete(id))
+/** Starts far above the ids of real timers. */
+let lastId = 2 ** 48
+
 class VirtualTimer {
   readonly #task: Task
+  readonly #nextOp: () => Op
+  /** Undefined once the timer is cleared. */
   #op: Op | undefined
+  #id: number | undefined
 
-  constructor(task: Task) {
+  constructor(task: Task, nextOp: () => Op) {
     this.#task = task
+    this.#nextOp = nextOp
+    this.#arm()
   }
 
-  arm(op: Op): void {
-    this.#op = op
-    if (!this.#task.closed) this.#task.pending.push(op)
+  #arm(): void {
+    this.#op = this.#nextOp()
+    if (!this.#task.closed) this.#task.pending.push(this.#op)
   }
 
   clear(): void {
@@ -110,32 +125,45 @@ class VirtualTimer {
     return true
   }
   refresh(): this {
+    if (this.#op === undefined) return this
+    this.clear()
+    this.#arm()
     return this
   }
-  close(): void {
+  close(): this {
+    this.clear()
+    return this
+  }
+  [Symbol.dispose](): void {
     this.clear()
   }
   [Symbol.toPrimitive](): number {
-    return 0
+    if (this.#id === undefined) {
+      lastId += 1
+      this.#id = lastId
+      timersById.set(this.#id, new WeakRef(this))
+      collected.register(this, this.#id)
+    }
+    return this.#id
   }
 }
 
 function virtualTimer(task: Task, callback: Any, given: Any, args: Any[], again: boolean): VirtualTimer {
   const ms = Math.max(0, Number(given) || 0)
-  const timer = new VirtualTimer(task)
-  const arm = (): void =>
-    timer.arm({
+  const timer = new VirtualTimer(task, (): Op => {
+    const dueMs = task.virtualMs + ms
+    return {
       kind: 'timer',
       text: `timer of ${ms} ms`,
       values: [],
-      dueMs: task.virtualMs + ms,
+      dueMs,
       again,
       enabled: () => true,
       send: async () => {},
       resolve: () =>
         currentTask.run(task, () => {
-          task.pause(ms)
-          if (again) arm()
+          task.pause(Math.max(0, dueMs - task.virtualMs))
+          if (again) timer.refresh()
           try {
             callback(...args)
           } catch (error) {
@@ -144,7 +172,7 @@ function virtualTimer(task: Task, callback: Any, given: Any, args: Any[], again:
           }
         }),
       reject: () => {},
-    })
-  arm()
+    }
+  })
   return timer
 }
