@@ -15,8 +15,8 @@ interface OuterTransaction {
   client: Any
   /** Identifies the server and database of the client. */
   address: string
-  /** A proxy of the client for the task. Its `release` does nothing. */
-  shared: Any
+  /** Set when the checkout starts. Resolves after BEGIN to a proxy of the client whose `release` does nothing. */
+  shared: Promise<Any> | undefined
   /** How many transactions the task itself has open. Each of them runs as a savepoint. */
   savepoints: number
 }
@@ -37,6 +37,8 @@ export function inOneTransaction(body: () => unknown, begin: string): () => Prom
     }
     outerTransactions.set(task, outer)
     const end = async (command: string): Promise<void> => {
+      // The task may end during the checkout. The caller of the checkout receives its error.
+      await outer.shared?.catch(() => {})
       outerTransactions.delete(task)
       await outer.client?.query(command)
     }
@@ -65,17 +67,23 @@ export function outerTransactionClient(
   const outer = outerTransactions.get(task)
   if (outer === undefined) return undefined
   const address = addressOf(pool)
-  if (outer.client !== undefined) return outer.address === address ? Promise.resolve(outer.shared) : undefined
+  if (outer.shared !== undefined) return outer.address === address ? outer.shared : undefined
   outer.address = address
-  return take().then(async (client) => {
-    outer.client = client
-    outer.shared = withoutRelease(client, outer)
-    const { savepoints } = outer
-    outer.savepoints = Number.NaN // prevents this BEGIN from becoming a savepoint
-    await client.query(outer.begin)
-    outer.savepoints = savepoints
-    return outer.shared
-  })
+  outer.shared = take().then(
+    async (client) => {
+      outer.client = client
+      const { savepoints } = outer
+      outer.savepoints = Number.NaN // prevents this BEGIN from becoming a savepoint
+      await client.query(outer.begin)
+      outer.savepoints = savepoints
+      return withoutRelease(client, outer)
+    },
+    (error: unknown) => {
+      outer.shared = undefined // the task may retry the checkout
+      throw error
+    },
+  )
+  return outer.shared
 }
 
 function addressOf({ options }: Any): string {
