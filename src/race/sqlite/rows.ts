@@ -3,12 +3,6 @@ import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import type { CreatedIds } from '../id-places.ts'
 import type { SnapshotRow, Tables } from '../outcome.ts'
 
-interface SqliteColumn {
-  readonly name: string
-  readonly type: string
-  readonly pk: number
-}
-
 /** Lists the ordinary tables with their generated id columns and foreign keys. */
 export function findSqliteTables(db: SqliteDatabaseLike): Tables {
   const names = (
@@ -19,10 +13,7 @@ export function findSqliteTables(db: SqliteDatabaseLike): Tables {
       )
       .all() as { name: string }[]
   ).map(({ name }) => name)
-  const columns = new Map(
-    names.map((name) => [name, db.prepare('select * from pragma_table_info(?)').all(name) as SqliteColumn[]]),
-  )
-  const own = new Map([...columns].map(([name, all]) => [name, rowidAliasOf(all)]))
+  const own = new Map(names.map((name) => [name, rowidAliasOf(db, name)]))
   const generating = names.filter((name) => (own.get(name)?.length ?? 0) > 0)
   return {
     statement: names.join('\n'),
@@ -42,9 +33,13 @@ export function findSqliteTables(db: SqliteDatabaseLike): Tables {
 }
 
 /** Returns the table's INTEGER PRIMARY KEY column, if any. SQLite generates the values of this column. */
-function rowidAliasOf(columns: readonly SqliteColumn[]): string[] {
-  const keys = columns.filter(({ pk }) => pk > 0)
-  return keys.filter(({ type }) => keys.length === 1 && /^integer$/i.test(type)).map(({ name }) => name)
+export function rowidAliasOf(db: SqliteDatabaseLike, table: string): string[] {
+  // Every other kind of primary key has an index.
+  const keys = db
+    .prepare(`select name from pragma_table_info(?, 'main')
+       where pk and not exists (select 1 from pragma_index_list(?, 'main') where origin = 'pk')`)
+    .all(table, table) as { name: string }[]
+  return keys.map(({ name }) => name)
 }
 
 export function readSqliteRows(db: SqliteDatabaseLike, tables: Tables): SnapshotRow[] {

@@ -2,6 +2,7 @@
 
 import { quoteName } from '../../core/quote-name.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
+import { rowidAliasOf } from './rows.ts'
 
 interface SavedTable {
   /** The quoted table name, prefixed with `main.`. */
@@ -63,17 +64,14 @@ export class SqliteState {
   }
 
   #columnsOf(name: string): string {
-    const columns = this.#all(
-      `select name, pk, type, hidden from pragma_table_xinfo('${name.replaceAll("'", "''")}')`,
-    )
+    const columns = this.#all(`select name, hidden from pragma_table_xinfo('${name.replaceAll("'", "''")}')`)
     const [table] = this.#all(
       `select wr from pragma_table_list('${name.replaceAll("'", "''")}') where schema = 'main'`,
     )
-    const isRowid = columns.some(({ pk, type }) => pk === 1 && /^integer$/i.test(String(type)))
     const own = columns
       .filter(({ hidden }) => Number(hidden) === 0)
       .map((column) => quoteName(String(column.name)))
-    const hasRowid = Number(table?.wr) === 0 && !isRowid
+    const hasRowid = Number(table?.wr) === 0 && rowidAliasOf(this.#db, name).length === 0
     return [...(hasRowid ? ['rowid'] : []), ...own].join(', ')
   }
 
