@@ -10,7 +10,7 @@ export function refusedPermanently(
   return { ...refused(broker, reason, options), isFinal: true }
 }
 
-/** Refuses a message for now. A retry may succeed, for example after the queue is created. */
+/** Refuses a message temporarily. A retry may succeed, for example after the queue is created. */
 export function refused(
   broker: string,
   reason: string,

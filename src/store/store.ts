@@ -29,7 +29,7 @@ export interface TransactionOptions {
    */
   readonly witness?: boolean | undefined
   /**
-   * Gives the transaction priority. Use it for short work such as releasing a lock or renewing a lease. If
+   * Prioritizes the transaction. Use it for short work such as releasing a lock or renewing a lease. If
    * the PostgreSQL pool is full, urgent transactions share one extra connection. On SQLite, they run before
    * other waiting writers.
    */

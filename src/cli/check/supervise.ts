@@ -11,7 +11,7 @@ interface CheckLimits {
 }
 
 const MEMORY_POLL_MS = 50
-/** Gives the child process time to report before it is killed: it stops searching at 95% of the timeout. */
+/** The child process stops searching at 95% of the timeout, so that it can report before it is killed. */
 const SOFT_TIMEOUT_FRACTION = 0.95
 
 /**

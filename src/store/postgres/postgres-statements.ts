@@ -41,7 +41,7 @@ export class PostgresStatements implements Statements {
     }
   }
 
-  /** Locks the rows. Other statements wait meanwhile, so the temporary timeout does not affect them. */
+  /** Locks the rows. Other statements are queued, so the temporary timeout does not affect them. */
   async lockRows(request: RowLockRequest): Promise<Row[]> {
     const { wait } = request
     const waitMs = typeof wait === 'object' ? wait.waitMs : undefined

@@ -153,7 +153,7 @@ export class SqliteEngine implements Engine {
     try {
       connection = new SqliteConnection(openHandle(open, prefix), prefix)
       // The driver blocks the event loop while it waits for a lock. Disable that wait, because a lock holder
-      // in this process could not finish meanwhile.
+      // in this process could not finish during that wait.
       connection.exec('pragma busy_timeout = 0')
       await this.#useWal(connection)
       // Set this on every connection, because some drivers default to NORMAL for a file in WAL mode.
