@@ -41,7 +41,7 @@ const MAY_IMPORT = {
   operations: [...capabilities, ...base, 'store-queue'],
   server: ['operations', 'thrift', ...capabilities, ...pure, ...base],
   nestjs: ['managed', 'inbox', ...base],
-  race: ['history', 'dialect', 'store', 'core'], // shares the SQLite driver interface with the store
+  race: ['history', 'store', 'core'],
   studio: ['operations', 'store', 'core'],
   hunt: ['race', 'history', 'core'],
   testing: [...capabilities, ...pure, ...base, 'dialect', 'broker-kind', 'store-queue', 'race', 'index'],
@@ -114,7 +114,7 @@ const TIMING_FILES = {
 }
 
 /** Entry points of child processes. Like src/cli, they may use the console and `process`. */
-const PROGRAMS = ['src/race/workers/child.ts', 'src/hunt/agent/main.ts']
+const PROGRAMS = ['src/hunt/agent/main.ts']
 
 /** Replaces comments with spaces, which preserves positions. May also blank a string that contains `//`. */
 function withoutComments(text) {

@@ -15,7 +15,7 @@ interface DescribedError {
 const UNAVAILABLE = ['STORE_UNAVAILABLE', 'LOCK_ENGINE_UNAVAILABLE', 'LOCK_ENGINE_UNUSABLE']
 
 /** Errors that prevent a race test from running. They must not use exit code 1, which means "race found". */
-const NOT_SEARCHED = ['RACE_BUSY', 'RACE_CLONE_FAILED', 'RACE_MODULE_UNLOADABLE']
+const NOT_SEARCHED = ['RACE_BUSY']
 
 /** `pg` detects an invalid URL only when it connects. Do not print the URL: it might contain a password. */
 const INVALID_ADDRESS = usageError(

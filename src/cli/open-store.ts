@@ -1,6 +1,5 @@
 import { existsSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
-import type { SpecClient } from '../race/spec/spec-connection.ts'
 import { type PgPoolLike, postgres } from '../store/postgres/index.ts'
 import { sqlite } from '../store/sqlite/index.ts'
 import type { Store } from '../store/store.ts'
@@ -159,11 +158,10 @@ async function openPostgres(
 
 interface PgDriver {
   readonly Pool: new (options: object) => PgPool
-  readonly Client: new (options: object) => SpecClient
 }
 
 /** @throws CliError if `pg` is not installed */
-export function loadPg(): Promise<PgDriver> {
+function loadPg(): Promise<PgDriver> {
   return loadDriver<PgDriver>('pg', 'PostgreSQL')
 }
 

@@ -452,40 +452,6 @@ const raceErrors = {
     cause: 'Another search occupied this process or database for longer than the `seconds` option allows.',
     remedy: 'Run the searches one after the other, or use a separate database for each test process.',
   },
-  RACE_CLONE_FAILED: {
-    outcome: 'not-applied',
-    message: (d: { readonly reason: string }) => d.reason,
-    cause:
-      'The `workers` option needs a copy of the database for each worker. Copying fails if a privilege is missing, other sessions are connected, or the database is in memory. The error also occurs if the race file does not connect to its copy.',
-    remedy: 'Fix the cause that the message describes, or run without `workers`.',
-  },
-  RACE_MODULE_UNLOADABLE: {
-    outcome: 'not-applied',
-    message: (d: { readonly reason: string }) => d.reason,
-    cause:
-      'A worker thread or process cannot import the race from `module`. For example, a test file cannot be imported without its test runner.',
-    remedy: 'Make the race the default export of a separate file, and import that file in the test.',
-  },
-  RACE_WORKER_LOST: {
-    outcome: 'unknown',
-    message: (d: { readonly reason: string }) => d.reason,
-    cause: 'A worker process exited before it reported its results, so the search is incomplete.',
-    remedy: 'Run the search again. Use fewer `workers` if the machine ran out of memory.',
-  },
-  RACE_SPEC_MALFORMED: {
-    outcome: 'not-applied',
-    message: (d: { readonly reason: string }) => d.reason,
-    cause:
-      'The file passed to `race --spec` is not a valid PostgreSQL isolation test, or refers to a step that does not exist.',
-    remedy: 'Correct the line or the step name that the message shows.',
-  },
-  RACE_SPEC_FAILED: {
-    outcome: 'unknown',
-    message: (d: { readonly reason: string }) => d.reason,
-    cause:
-      '`race --spec` stopped early, because a setup block failed, a connection was lost, or a step did not finish.',
-    remedy: 'Check the output to see which steps ran before the failure.',
-  },
 } as const satisfies Record<string, ErrorKind>
 
 /** The stored form of an error in the journal of a saga. */

@@ -68,7 +68,7 @@ export function accessOf(
   for (const [kind, pattern] of PATTERNS) {
     const table = pattern.exec(step.text)?.[1]
     if (table === undefined) continue
-    const where = withValues(step.text, conditionOf(step.text), step.values)
+    const where = withValues(conditionOf(step.text), step.values)
       .replace(/["\s()]+/g, ' ')
       .trim()
     return {
@@ -84,11 +84,9 @@ export function accessOf(
   return undefined
 }
 
-/** Replaces the placeholders in the condition (`$1` in PostgreSQL, `?` in SQLite) with their values. */
-function withValues(text: string, condition: string, values: readonly unknown[]): string {
-  if (/\$\d/.test(text)) return condition.replace(/\$(\d+)/g, (_, n) => valueText(values[Number(n) - 1]))
-  let at = text.slice(0, text.indexOf(condition)).split('?').length - 1
-  return condition.replace(/\?/g, (mark) => (at < values.length ? valueText(values[at++]) : mark))
+/** Replaces the placeholders in the condition (`$1`) with their values. */
+function withValues(condition: string, values: readonly unknown[]): string {
+  return condition.replace(/\$(\d+)/g, (_, n) => valueText(values[Number(n) - 1]))
 }
 
 /** True if both accesses appear to touch the same rows. An access without a condition matches every row. */

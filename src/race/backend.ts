@@ -1,6 +1,4 @@
 import { HoldfastError } from '../core/errors.ts'
-import type { RaceAnomaly } from './anomaly.ts'
-import type { CreatedIds } from './id-places.ts'
 import type { SnapshotRow, Tables } from './outcome.ts'
 import type { Relations } from './pg-catalog.ts'
 import type { RaceDatabase } from './race.ts'
@@ -9,8 +7,6 @@ import type { Op, Task } from './task.ts'
 /** The rows after a run, with generated ids marked. `value()` marks the ids in a task's result. */
 export interface MarkedRows {
   readonly rows: readonly SnapshotRow[]
-  /** The ids of the rows that the tasks created. Set only on SQLite, where ids look like other numbers. */
-  readonly created?: CreatedIds | undefined
   value(value: unknown): unknown
 }
 
@@ -18,15 +14,13 @@ export interface MarkedRows {
 export interface RaceBackend {
   /** The connection for `setup` and `invariant`. Tasks do not use it. */
   readonly db: RaceDatabase
-  /** Returns a remedy that is specific to this database. It replaces the anomaly's standard remedy. */
-  remedyFor?(anomaly: RaceAnomaly): string
   /** The clock of the database, in milliseconds since 1970. */
   nowMs(): number
-  beforeSetup?(): Promise<void>
+  beforeSetup(): Promise<void>
   /** Called after each `setup`, before the tasks start. */
-  beforeTasks?(tables: Tables): Promise<void>
+  beforeTasks(tables: Tables): Promise<void>
   /** Called after the serial orders have run. By then the backend knows which sequences the tasks use. */
-  serialOrdersRan?(): void
+  serialOrdersRan(): void
   /** Used if the race has no `setup`. The first call saves all rows. Later calls and `end` restore them. */
   restoreRows(): Promise<void>
   /** Finds the tables to compare. Called after the first `setup`. */
@@ -36,14 +30,9 @@ export interface RaceBackend {
    * Reads the foreign keys, triggers and defaults of the tables. The search needs them to decide which steps
    * are independent. Returns undefined if statements cannot be analyzed on this database.
    */
-  readRelations?(): Promise<Relations | undefined>
+  readRelations(): Promise<Relations | undefined>
   /** Creates the lock wait detector for one schedule. */
   waits(blockedAfterMs: number[]): LockWaitDetector
-  /**
-   * Wraps a task for the scheduler. On SQLite, the wrapper runs the task in a worker thread and uses `seed`
-   * for the thread's random numbers.
-   */
-  body(index: number, task: () => unknown, seed: number, shiftsIds: boolean): () => unknown
   /** Called after the last step of a schedule, before the rows are read. */
   settle(): Promise<void>
   end(): Promise<void>

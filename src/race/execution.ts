@@ -2,15 +2,14 @@ import { HoldfastError } from '../core/errors.ts'
 import { messageOf, toInspectable } from '../core/thrown.ts'
 import type { RaceBackend } from './backend.ts'
 import { type Footprint, footprintsOf } from './footprint.ts'
-import { type IdPlaces, markIdPlaces } from './id-places.ts'
 import type { Snapshot } from './noise.ts'
 import type { Tables } from './outcome.ts'
 import type { Relations } from './pg-catalog.ts'
-import { toPlainValue } from './plain-value.ts'
+import { toPlainValue, withBody } from './plain-value.ts'
 import { isAddedSetup, type Race, type RaceDatabase, type ResolvedOptions } from './race.ts'
 import { seeded } from './random.ts'
 import { type Choose, RaceScheduler, type Run } from './scheduler.ts'
-import { thrownValueText } from './serialize-error.ts'
+import { thrownValueText } from './thrown-value-text.ts'
 import { eventLoopTurn, stayAwake } from './virtual-globals.ts'
 import { watchdogHeartbeat, watchSpinning } from './watchdog.ts'
 
@@ -30,8 +29,6 @@ interface ScheduleRunOptions {
   readonly draw?: number
   /** A pause before each step. It advances both the real and the virtual clocks. */
   readonly pauseMs?: number | undefined
-  /** Makes the database generate high ids that are easy to recognize. See `id-places.ts`. */
-  readonly shiftsIds?: boolean | undefined
 }
 
 /** The distance between the seeds of two draws. It is large to avoid typical user seeds such as 2 or 3. */
@@ -46,7 +43,6 @@ export class Execution {
   /** How far the tasks' clock is ahead of the database's clock. It grows by `stepMs` with each run. */
   aheadMs = 0
   stepMs = 0
-  idPlaces: IdPlaces = new Map()
   readonly #race: Race
   readonly #options: ExecutionOptions
   readonly #names: readonly string[]
@@ -81,30 +77,25 @@ export class Execution {
     }
   }
 
-  async #run(
-    choose: Choose,
-    { only, draw = 0, pauseMs = 0, shiftsIds = false }: ScheduleRunOptions,
-  ): Promise<ExecutedSchedule> {
+  async #run(choose: Choose, { only, draw = 0, pauseMs = 0 }: ScheduleRunOptions): Promise<ExecutedSchedule> {
     const { tasks, invariant } = this.#race.definition
     const { stallMs } = this.#options
     const seed = this.#options.seed + draw * SEED_STEP_PER_DRAW
     const backend = this.#backend
     this.aheadMs = this.#race.aheadMs?.() ?? this.aheadMs + this.stepMs
     const fromMs = backend.nowMs()
-    await backend.beforeSetup?.()
+    await backend.beforeSetup()
     await this.#setUp()
     if (this.#tables === undefined) {
       this.#tables = await backend.findTables()
-      this.#relations = await backend.readRelations?.()
+      this.#relations = await backend.readRelations()
     }
-    await backend.beforeTasks?.(this.#tables)
+    await backend.beforeTasks(this.#tables)
     if (this.readsClock || this.#tasksReadDate) await this.#nextMillisecond()
     const scheduler = new RaceScheduler({
       names: this.#names,
       bodies: Object.values(tasks).map((task, index) =>
-        only === undefined || only.includes(index)
-          ? backend.body(index, task, seed, shiftsIds)
-          : () => undefined,
+        only === undefined || only.includes(index) ? () => withBody(task) : () => undefined,
       ),
       random: (index) => seeded(seed * 31 + index),
       nowMs: () => backend.nowMs() + this.aheadMs,
@@ -126,11 +117,10 @@ export class Execution {
         'error' in result ? (marked.value(errorText(result.error)) as string) : undefined,
       ),
       period: { fromMs, toMs, aheadMs: this.aheadMs },
-      created: marked.created,
     }
     return {
       run,
-      snapshot: shiftsIds ? snapshot : markIdPlaces(snapshot, this.idPlaces),
+      snapshot,
       violated: invariant === undefined ? undefined : await violation(invariant, backend.db),
     }
   }

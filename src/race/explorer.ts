@@ -1,5 +1,5 @@
 /**
- * Directs the search for one race. The explorer plans schedules, and a `UnitRunner` runs and judges them.
+ * Directs the search for one race. The explorer plans schedules, and a `ScheduleRunner` runs and judges them.
  *
  * The search has five phases:
  * 1. Run every serial order (one task after another). These runs define the correct outcomes and show which
@@ -9,15 +9,11 @@
  *    (`preemption-search.ts`). A preemption is a switch away from a task that could have continued.
  * 4. Shrink the worst finding: look for the same difference with fewer preemptions.
  * 5. Narrow the finding: look for the earliest step after which a preemption causes the race.
- *
- * Results are processed in the order in which the schedules were planned, not in the order in which they
- * finish. Otherwise the report would depend on the number and speed of the workers.
  */
 
 import { learnDurations } from './detect-durations.ts'
 import { differenceOf } from './difference.ts'
 import { Findings, findingKindOf } from './findings.ts'
-import { type IdPlaces, learnIdPlaces, markIdPlaces } from './id-places.ts'
 import { Noise, outcomeOf, type Snapshot } from './noise.ts'
 import type { RunOutcome } from './outcome.ts'
 import { interleavings, PreemptionSearch, type Prefix } from './preemption-search.ts'
@@ -26,20 +22,13 @@ import type { Race, ResolvedOptions } from './race.ts'
 import { seedOf } from './random.ts'
 import type { Exploration } from './remedy/try-remedies.ts'
 import type { JudgedFinding, RaceFinding, RaceReport } from './report.ts'
-import { inOrder } from './run-in-order.ts'
 import { decodeSchedule, isSerialOrder } from './schedule-encoding.ts'
+import type { ScheduleRunner } from './schedule-runner.ts'
 import { permutations } from './serial-oracle.ts'
-import { learnSerialRuns, type SerialRuns } from './serial-runs.ts'
+import { learnSerialRuns } from './serial-runs.ts'
 import { type StepStatement, suggestPreemptions } from './suggest-preemptions.ts'
 import { realNow } from './virtual-globals.ts'
-import type {
-  RefusedTask,
-  SerialOutcome,
-  TaskActivity,
-  UnitResult,
-  UnitRunner,
-  WorkUnit,
-} from './work-unit.ts'
+import type { RefusedTask, SerialOutcome, TaskActivity, UnitResult, WorkUnit } from './work-unit.ts'
 
 /** Limits the number of schedules that `#shrink` runs to simplify a finding. */
 const SHRINK_TRIES = 300
@@ -56,7 +45,7 @@ export class Explorer {
   readonly #name: string
   readonly #names: readonly string[]
   readonly #options: ResolvedOptions
-  readonly #runner: UnitRunner
+  readonly #runner: ScheduleRunner
   readonly #windows: Race['windows']
   readonly #began = realNow()
   readonly #outcomes = new Set<string>()
@@ -83,7 +72,7 @@ export class Explorer {
     name: string,
     names: readonly string[],
     options: ResolvedOptions,
-    runner: UnitRunner,
+    runner: ScheduleRunner,
     windows?: Race['windows'],
   ) {
     this.#windows = windows
@@ -113,39 +102,28 @@ export class Explorer {
   async #runSerially(): Promise<boolean> {
     const orders = permutations(this.#names.map((_, index) => index))
     const all = orders.map((order) => ({ order, runs: [] as Snapshot[] }))
-    const units = all
-      .flatMap((one, at) => (at === 0 ? [0, 0, 1] : [0, 1]).map((draw) => ({ one, draw })))
-      .values()
-    let isWrong = false
-    await inOrder<{ one: (typeof all)[0]; draw: number }, UnitResult>({
-      width: this.#runner.width,
-      next: () => units.next().value,
-      run: ({ one, draw }) => this.#run({ kind: 'serial', order: one.order, draw }),
-      learn: ({ one }, ran) => {
-        this.#note(ran)
-        // The very first run warms up connections and caches, so it is not counted.
-        if (one.runs.length > 0 || one !== all[0]) this.#schedules += 1
-        this.#space = Math.max(this.#space, interleavings(ran.choices))
-        this.#steps = Math.max(this.#steps, ran.choices.length)
-        this.#activity.set(one.order.join(), ran.activity)
-        this.#statements.set(one.order, ran.statements ?? [])
-        one.runs.push(ran.snapshot as Snapshot)
-        if (ran.finding === undefined) return false
-        this.#schedules = Math.max(1, this.#schedules)
-        this.#keep(ran.finding)
-        isWrong = true
-        return true
-      },
-    })
-    if (isWrong) return true
-    const idPlaces = await this.#learnIdPlaces(all)
-    for (const one of all) one.runs = one.runs.map((run) => markIdPlaces(run, idPlaces))
+    const units = all.flatMap((one, at) => (at === 0 ? [0, 0, 1] : [0, 1]).map((draw) => ({ one, draw })))
+    for (const { one, draw } of units) {
+      const ran = await this.#run({ kind: 'serial', order: one.order, draw })
+      this.#note(ran)
+      // The very first run warms up connections and caches, so it is not counted.
+      if (one.runs.length > 0 || one !== all[0]) this.#schedules += 1
+      this.#space = Math.max(this.#space, interleavings(ran.choices))
+      this.#steps = Math.max(this.#steps, ran.choices.length)
+      this.#activity.set(one.order.join(), ran.activity)
+      this.#statements.set(one.order, ran.statements ?? [])
+      one.runs.push(ran.snapshot as Snapshot)
+      if (ran.finding === undefined) continue
+      this.#schedules = Math.max(1, this.#schedules)
+      this.#keep(ran.finding)
+      return true
+    }
     const durations = new Noise()
     let slowed = 0
     for (const { order, runs } of all) {
       const wasSlowed = await learnDurations(durations, runs, this.#steps, async (pauseMs) => {
         const { snapshot } = await this.#run({ kind: 'serial', order, draw: 0, pauseMs })
-        return markIdPlaces(snapshot as Snapshot, idPlaces)
+        return snapshot as Snapshot
       })
       if (wasSlowed) slowed += 1
       if (slowed === SLOWED_ORDERS) break
@@ -154,29 +132,12 @@ export class Explorer {
     this.#serialRuns = serial
     for (const { order, snapshot } of serial)
       this.#serial.set(order.join(), outcomeOf(snapshot, new Noise(noise)))
-    this.#runner.know({ noise, serial, idPlaces })
+    this.#runner.know({ noise, serial })
     if (firstRun === undefined) return false
-    if (await this.#runner.expireCaches?.()) return this.#runSerially()
-    const first = this.#runner.describeFirstRun?.(firstRun)
+    if (await this.#runner.expireCaches()) return this.#runSerially()
+    const first = this.#runner.describeFirstRun(firstRun)
     if (first !== undefined) this.#keep(first)
     return first !== undefined
-  }
-
-  /**
-   * Learns where the tasks copy generated ids. Each serial order that created rows runs once more, with very
-   * high ids that are easy to recognize. These runs are not checked for races.
-   */
-  async #learnIdPlaces(all: readonly SerialRuns[]): Promise<IdPlaces> {
-    const shifted: Snapshot[] = []
-    for (const { order, runs } of all) {
-      if (!runs.some(({ created }) => created?.size)) continue
-      const { snapshot } = await this.#run({ kind: 'serial', order, draw: 0, shiftsIds: true })
-      shifted.push(snapshot as Snapshot)
-    }
-    return learnIdPlaces(
-      shifted,
-      all.flatMap(({ runs }) => runs),
-    )
   }
 
   /** Records traffic over connections that the scheduler does not control. */
@@ -212,16 +173,16 @@ export class Explorer {
     this.#priorities = priorities
     const suggested = this.#suggested()
     await this.#runUntil(
-      (ahead) => (this.#hasBudget(ahead) ? (suggested.shift() ?? this.#next(priorities)) : undefined),
+      () => (this.#hasBudget() ? (suggested.shift() ?? this.#next(priorities)) : undefined),
       () => this.#findings.isEnough(this.#now()),
     )
     const [worst] = this.#findings.sorted()
     if (worst !== undefined) await this.#shrink(worst)
   }
 
-  #hasBudget(ahead: number): boolean {
+  #hasBudget(): boolean {
     const { schedules, seconds } = this.#options
-    return this.#schedules + ahead < schedules && this.#seconds() < seconds
+    return this.#schedules < schedules && this.#seconds() < seconds
   }
 
   /** Returns promising schedules with one preemption each, based on the statements of the serial orders. */
@@ -254,7 +215,7 @@ export class Explorer {
     let tries = 0
     await this.#runUntil(
       () => {
-        const hasBudget = tries < SHRINK_TRIES && this.#hasBudget(0)
+        const hasBudget = tries < SHRINK_TRIES && this.#hasBudget()
         const prefix = hasBudget ? this.#search.takeBelow(found.preemptions) : undefined
         if (prefix === undefined) return undefined
         tries += 1
@@ -278,7 +239,7 @@ export class Explorer {
     let [nearest, serial, racing] = [found, 0, end]
     // Start the binary search just one step before the known preemption. Suggested schedules interrupt the
     // task right after the critical read, so this first probe often ends the search.
-    for (let at = end - 1; racing - serial > 1 && this.#hasBudget(0); at = (serial + racing) >> 1) {
+    for (let at = end - 1; racing - serial > 1 && this.#hasBudget(); at = (serial + racing) >> 1) {
       const unit: WorkUnit = { kind: 'guess', choices: [...Array.from({ length: at }, () => first), next] }
       const finding = this.#learn({ unit }, await this.#run(unit))
       if (finding === undefined || findingKindOf(finding) !== kind) serial = at
@@ -291,20 +252,12 @@ export class Explorer {
 
   /** Runs the schedules that `next` returns and processes their results, until `isOver` returns true. */
   async #runUntil(
-    next: (ahead: number) => Planned | undefined,
+    next: () => Planned | undefined,
     isOver: (finding: RaceFinding | undefined) => boolean,
   ): Promise<void> {
-    await inOrder<Planned, UnitResult>({
-      width: this.#runner.width,
-      next,
-      run: (planned) => this.#runOnce(planned),
-      learn: (planned, ran, rest) => {
-        const finding = this.#learn(planned, ran)
-        if (!isOver(finding)) return false
-        this.#search.requeue(rest.flatMap(({ prefix }) => prefix ?? []))
-        return true
-      },
-    })
+    for (let planned = next(); planned !== undefined; planned = next()) {
+      if (isOver(this.#learn(planned, await this.#runOnce(planned)))) return
+    }
   }
 
   /** Runs a schedule. If it has already run as a suggested schedule, returns the earlier result instead. */

@@ -1,6 +1,5 @@
 /**
- * Detects that a statement is waiting for a lock on PostgreSQL. `sqlite/sqlite-waits.ts` does the same for
- * SQLite.
+ * Detects that a statement is waiting for a lock on PostgreSQL.
  *
  * After it sends a statement, the scheduler must know whether a reply is coming or another task has to run
  * first. A timeout cannot distinguish a blocked statement from a slow one, and would make replays unreliable.

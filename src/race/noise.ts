@@ -13,7 +13,6 @@
  */
 
 import { isMarked, mark, nameMarks } from './generated-value-names.ts'
-import type { CreatedIds } from './id-places.ts'
 import type { RunOutcome, SnapshotRow } from './outcome.ts'
 import { distanceText, type Period } from './timestamps.ts'
 import { type Leaf, mapLeaves } from './value-tree.ts'
@@ -28,14 +27,12 @@ export interface Snapshot {
   readonly returned: readonly ({ readonly value: unknown } | undefined)[]
   readonly errors: readonly (string | undefined)[]
   readonly period: Period
-  /** The ids of the rows that the tasks created. Set only on SQLite, where ids look like other numbers. */
-  readonly created?: CreatedIds | undefined
 }
 
 /** `time` is a timestamp, `chance` is a random value, and `measured` is a measurement that is ignored. */
 export type NoiseKind = 'time' | 'chance' | 'measured'
 
-/** The fields of `Noise` that are sent to worker processes. */
+/** The fields from which a `Noise` can be copied. */
 export interface NoiseData {
   readonly kinds: ReadonlyMap<string, NoiseKind>
   readonly constants: ReadonlySet<string>

@@ -1,5 +1,4 @@
 /** The outcome of a schedule (rows, returned values and errors) in a comparable form. */
-import type { TableIds } from './sqlite/generated-ids.ts'
 
 export interface SnapshotRow {
   /** The name of the table. `r` holds the row's values. */
@@ -10,8 +9,6 @@ export interface SnapshotRow {
 /** The tables whose rows are compared. */
 export interface Tables {
   readonly statement: string
-  /** The columns that hold generated ids. Used only on SQLite, where ids look like other numbers. */
-  readonly ids: readonly TableIds[]
   /**
    * True if a table is too large to read in full. In that case, pass a transaction id to `statement`, so that
    * it can select the rows written after `setup`.

@@ -10,7 +10,6 @@ import { openControl, poolOf } from './pg-control-connection.ts'
 import { findTables, readSnapshotRows } from './pg-read-rows.ts'
 import { currentTransaction, PgRowRestorer } from './pg-restore-rows.ts'
 import { PgSequences } from './pg-sequences.ts'
-import { withBody } from './plain-value.ts'
 import type { Race, ResolvedOptions } from './race.ts'
 import type { StatementRewriter } from './remedy/statement-rewriters.ts'
 import { dropIndex } from './remedy/unique-index.ts'
@@ -98,7 +97,6 @@ export async function openPgBackend(
       waits = new PgLockWaitDetector({ control, stallMs, blockedAfterMs, timing })
       return waits
     },
-    body: (_, task) => () => withBody(task),
     settle: async () => waits?.rollBackOpenTransactions(),
     end,
   }

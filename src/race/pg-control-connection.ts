@@ -14,7 +14,7 @@ export function poolOf({ name, definition: { store } }: Race): PoolLike & { read
     throw new HoldfastError('CONFIG_INVALID', {
       subject: `race "${name}"`,
       problems: [
-        'store must be a pg.Pool, postgres(pool), a SQLite handle, sqlite({ open }) or sqlite:PATH: the search does not support other stores',
+        'store must be a pg.Pool or postgres(pool): the search needs PostgreSQL, and does not support SQLite or other stores',
       ],
     })
   }
@@ -22,17 +22,16 @@ export function poolOf({ name, definition: { store } }: Race): PoolLike & { read
 }
 
 /**
- * Opens a control connection with the pool's settings, optionally to another `database` on the same server.
+ * Opens a control connection with the pool's settings.
  * It has a lock timeout, so that `setup` fails instead of hanging if an earlier task still holds a lock.
  */
 export async function openControl(
   pool: PoolLike & { readonly options: object },
-  { stallMs = RACE_STALL_MS, database }: { readonly stallMs?: number; readonly database?: string } = {},
+  { stallMs = RACE_STALL_MS }: { readonly stallMs?: number } = {},
 ): Promise<RawClient> {
   // The pool makes `password` non-enumerable, so spreading the options does not copy it.
   const { password } = pool.options as { password?: unknown }
   const client = new pool.Client({ ...pool.options, ...(password === undefined ? {} : { password }) })
-  if (database !== undefined) redirectToDatabase(client, database)
   try {
     await client.connect()
   } catch (cause) {
@@ -44,11 +43,4 @@ export async function openControl(
   }
   await client.query(`set synchronous_commit = off; set lock_timeout = ${Math.ceil(stallMs)}`)
   return client
-}
-
-/** Points a `pg` client at another database on the same server. Call this before the client connects. */
-export function redirectToDatabase(client: object, database: string): void {
-  const { connectionParameters } = client as { connectionParameters: object }
-  Object.assign(connectionParameters, { database })
-  Object.assign(client, { database })
 }

@@ -32,7 +32,7 @@ export async function findTables(control: RawClient): Promise<Tables> {
     if (sizes.has(table.name)) await rememberRows(control, table, at)
   return {
     statement: tables.map((table, at) => readQueryOf(table, at, sizes.get(table.name))).join(' union all '),
-    ids: [],
+
     large: sizes.size > 0,
   }
 }

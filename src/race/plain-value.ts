@@ -56,7 +56,7 @@ export async function withBody(task: () => unknown): Promise<unknown> {
  * Recognizes a `Response` by its string tag. `instanceof` would fail for libraries that have their own
  * `Response` class.
  */
-export function isResponse(value: unknown): value is Response {
+function isResponse(value: unknown): value is Response {
   try {
     return Object.prototype.toString.call(value) === '[object Response]'
   } catch {

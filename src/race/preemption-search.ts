@@ -10,11 +10,6 @@
  * search detects this with sleep sets (see Godefroid). Equivalent prefixes with more than two preemptions run
  * last. With `skipEquivalent`, no equivalent prefix runs.
  *
- * A prefix waits in a queue until `next` returns it. It is then in flight until `learn` receives its result.
- * All prefixes in flight come from the same queue and have the same number of preemptions. New prefixes are
- * added at the end. The order of the search is therefore the same for any number of workers, provided that
- * `learn` receives the prefixes in the order in which `next` returned them.
- *
  * @see Musuvathi, Qadeer 2007, Iterative Context Bounding for Systematic Testing of Multithreaded Programs
  * @see Godefroid 1996, Partial-Order Methods for the Verification of Concurrent Systems, chapter 5
  */
@@ -32,13 +27,6 @@ export interface Prefix {
   readonly from?: BranchPoint
   /** True if the prefix only reorders independent steps of other schedules. */
   readonly equivalent: boolean
-}
-
-/** Counts the running prefixes. They all come from one queue and have the same number of preemptions. */
-interface InFlight {
-  readonly levels: Levels
-  readonly preemptions: number
-  count: number
 }
 
 /** A point in a schedule at which several tasks are ready. */
@@ -70,7 +58,6 @@ export class PreemptionSearch {
   readonly #equivalent = new Levels()
   readonly #skips: boolean
   #turns = 0
-  #inFlight: InFlight | undefined
   /** False once a run could not be analyzed. From then on, no schedule counts as equivalent to another. */
   #usesSleepSets = true
 
@@ -79,38 +66,15 @@ export class PreemptionSearch {
     this.#levels.add({ choices: [], preemptions: 0, equivalent: false })
   }
 
-  /**
-   * Returns the next schedule. Returns undefined if the search is complete, or if it first needs the results
-   * of the running schedules.
-   */
+  /** Returns the next schedule, or undefined if the search is complete. */
   next(): NextSchedule | undefined {
     const from = this.#nextQueue()
     if (from.fewest() === undefined) return undefined
     const number = this.#turns
-    if (number % RANDOM_EVERY === RANDOM_EVERY - 1) {
-      this.#turns += 1
-      return { kind: number % (2 * RANDOM_EVERY) < RANDOM_EVERY ? 'walk' : 'priorities', number }
-    }
-    const prefix = this.#take(from)
-    if (prefix === undefined) return undefined
     this.#turns += 1
-    return { kind: 'prefix', prefix }
-  }
-
-  #take(levels: Levels): Prefix | undefined {
-    const prefix = levels.fewest()
-    if (prefix === undefined) return undefined
-    const inFlight = this.#inFlight ?? { levels, preemptions: prefix.preemptions, count: 0 }
-    this.#inFlight = inFlight
-    if (inFlight.levels !== levels || inFlight.preemptions !== prefix.preemptions) return undefined
-    inFlight.count += 1
-    return levels.take()
-  }
-
-  #finishOne(): void {
-    if (this.#inFlight === undefined) return
-    this.#inFlight.count -= 1
-    if (this.#inFlight.count === 0) this.#inFlight = undefined
+    if (number % RANDOM_EVERY === RANDOM_EVERY - 1)
+      return { kind: number % (2 * RANDOM_EVERY) < RANDOM_EVERY ? 'walk' : 'priorities', number }
+    return { kind: 'prefix', prefix: from.take() as Prefix }
   }
 
   #nextQueue(): Levels {
@@ -135,19 +99,10 @@ export class PreemptionSearch {
     return this.#fewest().fewest()
   }
 
-  /** Takes a prefix with fewer than `limit` preemptions. Returns undefined if none is available now. */
+  /** Takes a prefix with fewer than `limit` preemptions. Returns undefined if there is none. */
   takeBelow(limit: number): Prefix | undefined {
     const from = this.#fewest()
-    return (from.fewest()?.preemptions ?? limit) < limit ? this.#take(from) : undefined
-  }
-
-  /** Requeues prefixes whose results were discarded. Pass them in the order in which they were taken. */
-  requeue(prefixes: readonly Prefix[]): void {
-    for (const prefix of [...prefixes].reverse()) {
-      const levels = this.#usesSleepSets && prefix.equivalent ? this.#equivalent : this.#levels
-      levels.return(prefix)
-      this.#finishOne()
-    }
+    return (from.fewest()?.preemptions ?? limit) < limit ? from.take() : undefined
   }
 
   /** Every schedule with at most this many preemptions was run. */
@@ -172,7 +127,6 @@ export class PreemptionSearch {
     { choices, ready }: Pick<Run, 'choices' | 'ready'>,
     footprints?: readonly Footprint[],
   ): void {
-    this.#finishOne()
     if (footprints === undefined) this.#disableSleepSets()
     const made = (at: number): Footprint =>
       (this.#usesSleepSets ? footprints?.[at] : undefined) ?? 'everything'
@@ -213,11 +167,6 @@ class Levels {
   add(prefix: Prefix): void {
     while (this.#levels.length <= prefix.preemptions) this.#levels.push([])
     this.#levels[prefix.preemptions]?.push(prefix)
-  }
-
-  /** Puts a prefix back at the front of its level. */
-  return(prefix: Prefix): void {
-    this.#levels[prefix.preemptions]?.unshift(prefix)
   }
 
   fewest(): Prefix | undefined {

@@ -25,19 +25,10 @@ export interface RaceDatabase {
 
 export interface RaceDefinition {
   /**
-   * The database that the tasks use. Other pools and handles of the same driver are intercepted too.
-   * - PostgreSQL: a `pg.Pool` or `postgres(pool)`.
-   * - SQLite: a database file opened with better-sqlite3, libsql or node:sqlite, `sqlite({ open })`, or
-   *   `sqlite:PATH`. A path is opened with the driver that the race file imports.
-   *
-   * Optional with `holdfast race FILE --store sqlite:PATH`.
+   * The PostgreSQL database that the tasks use: a `pg.Pool` or `postgres(pool)`. Other pools of the same
+   * driver are intercepted too.
    */
-  readonly store?: Store | object | string
-  /**
-   * The `import.meta.url` of the file that exports this race. Required on SQLite and with `workers`, because
-   * other threads or processes import the file. `holdfast race FILE` sets it automatically.
-   */
-  readonly module?: string | URL
+  readonly store: Store | object
   /**
    * Resets the tables before every schedule. It runs often, so prefer DELETE and INSERT to recreating tables.
    * Without `setup`, the search restores the rows and sequences that existed when it started.
@@ -81,66 +72,41 @@ export interface RaceOptions {
    */
   readonly stallMs?: number
   /**
-   * How long a task may block the event loop. After that, `holdfast race` and worker processes exit with
+   * How long a task may block the event loop. After that, `holdfast race` exits with
    * RACE_SPINNING. Other processes only print a warning to standard error. Default 30,000.
    */
   readonly spinMs?: number
-  /**
-   * The number of worker processes. Each imports `module` and uses its own clone of the database. The report
-   * does not depend on the number. By default, the search runs in this process on the original database.
-   */
-  readonly workers?: number
-  /** Aborts the search. It removes its workers and database clones, then rejects with the signal's reason. */
+  /** Aborts the search. It then rejects with the signal's reason. */
   readonly signal?: AbortSignal
 }
 
-const WORKERS_MAX = 64
-
 export const RACE_STALL_MS = 5_000
 
-const RaceOptionsSchema = v.pipe(
-  v.object({
-    seed: v.optional(count(0, 4_294_967_295), 1),
-    schedules: v.optional(count(1, 10_000_000), 1_000),
-    seconds: v.optional(
-      valueThat<number>(
-        `a number above 0 and at most ${TIMER_MAX_MS}`,
-        (value) => typeof value === 'number' && value > 0 && value <= TIMER_MAX_MS,
-      ),
-      60,
+const RaceOptionsSchema = v.object({
+  seed: v.optional(count(0, 4_294_967_295), 1),
+  schedules: v.optional(count(1, 10_000_000), 1_000),
+  seconds: v.optional(
+    valueThat<number>(
+      `a number above 0 and at most ${TIMER_MAX_MS}`,
+      (value) => typeof value === 'number' && value > 0 && value <= TIMER_MAX_MS,
     ),
-    replay: v.optional(text),
-    stallMs: v.optional(durationMs(), RACE_STALL_MS),
-    spinMs: v.optional(durationMs(), SPIN_MS),
-    remedies: v.optional(flag, true),
-    skipEquivalent: v.optional(flag, false),
-    workers: v.optional(count(1, WORKERS_MAX)),
-    signal: v.optional(abortSignal),
-  } satisfies EntriesOf<RaceOptions>),
-  v.partialCheck(
-    [['workers'], ['replay']],
-    ({ workers, replay }) => workers === undefined || replay === undefined,
-    'replay runs a single schedule and cannot be combined with workers',
+    60,
   ),
-)
+  replay: v.optional(text),
+  stallMs: v.optional(durationMs(), RACE_STALL_MS),
+  spinMs: v.optional(durationMs(), SPIN_MS),
+  remedies: v.optional(flag, true),
+  skipEquivalent: v.optional(flag, false),
+  signal: v.optional(abortSignal),
+} satisfies EntriesOf<RaceOptions>)
 
 const RaceDefinitionSchema = v.object({
-  store: v.optional(
-    v.pipe(
-      valueThat('a store, a pool or an SQLite handle', (store) =>
-        ['string', 'object', 'function'].includes(typeof store),
-      ),
-      // This message omits the value, because a database URL may contain a password.
-      v.check(
-        (store) => typeof store !== 'string' || (/^sqlite:./.test(store) && store !== 'sqlite::memory:'),
-        'must be sqlite:PATH if it is a string, and must not be an in-memory database',
-      ),
-    ),
-  ),
-  module: v.optional(
-    valueThat(
-      'the URL of the file that exports the race (import.meta.url)',
-      (url) => typeof url === 'string' || url instanceof URL,
+  store: v.pipe(
+    v.unknown(),
+    // This message omits the value, because a database URL may contain a password.
+    v.check(
+      (store) => ['object', 'function'].includes(typeof store),
+      'must be a pg.Pool or postgres(pool): the search needs PostgreSQL',
     ),
   ),
   setup: v.optional(functionOf()),
@@ -217,7 +183,7 @@ export function checkRace(subject: string, race: Race, options: RaceOptions): vo
 }
 
 /** The options with their defaults applied. */
-export type ResolvedOptions = Required<Omit<RaceOptions, 'replay' | 'workers' | 'signal'>> & RaceOptions
+export type ResolvedOptions = Required<Omit<RaceOptions, 'replay' | 'signal'>> & RaceOptions
 
 /** @throws CONFIG_INVALID with a list of all problems */
 export function resolveRaceOptions(given: RaceOptions): ResolvedOptions {

@@ -13,9 +13,6 @@ const REFUSING_CLASSES = new Set([
 
 const DEADLOCK = '40P01'
 
-/** SQLite's result codes for refusals. The lowest byte of an extended code is the primary code. */
-const [SQLITE_BUSY, SQLITE_CONSTRAINT] = [5, 19]
-
 /** The maximum number of library errors to unwrap to reach the driver's error. */
 const DEPTH_MAX = 5
 
@@ -25,11 +22,9 @@ const DEPTH_MAX = 5
  */
 export function isDatabaseRefusal(error: unknown): boolean {
   if (typeof error !== 'object' || error === null) return false
-  const { code, errcode, deadlock } = error as Record<string, unknown>
+  const { code, deadlock } = error as Record<string, unknown>
   if (deadlock === true || code === DEADLOCK) return false
-  if (typeof errcode === 'number') return [SQLITE_BUSY, SQLITE_CONSTRAINT].includes(errcode & 0xff)
   if (typeof code !== 'string') return false
-  if (code.startsWith('SQLITE_')) return /^SQLITE_(BUSY|CONSTRAINT)/.test(code)
   return /^[0-9A-Z]{5}$/.test(code) && REFUSING_CLASSES.has(code.slice(0, 2))
 }
 

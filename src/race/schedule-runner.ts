@@ -4,7 +4,6 @@ import { diagnose } from './anomaly.ts'
 import type { RaceBackend } from './backend.ts'
 import { learnDurations } from './detect-durations.ts'
 import { type ExecutedSchedule, Execution, type ExecutionOptions } from './execution.ts'
-import { markIdPlaces } from './id-places.ts'
 import { learnNoise } from './learn-noise.ts'
 import { Noise, outcomeOf, placeText, type Snapshot } from './noise.ts'
 import { type RunOutcome, sameOutcome } from './outcome.ts'
@@ -25,7 +24,6 @@ import {
   type SerialOutcome,
   type TaskActivity,
   type UnitResult,
-  type UnitRunner,
   type WorkUnit,
 } from './work-unit.ts'
 
@@ -44,14 +42,13 @@ const SLOWER_MS = 20
 const MEANINGFUL = /^(-?\d{1,6}(\.\d+)?|\p{L}{1,16})$|\s/u
 
 /**
- * Runs work units in this process, one at a time, and judges their outcomes.
+ * Runs work units, one at a time, and judges their outcomes.
  *
  * An outcome can differ from the serial orders merely because time has passed since they ran. A finding is
  * therefore confirmed before it is reported: the serial orders are checked again, and the same schedule must
  * produce a finding a second time.
  */
-export class ScheduleRunner implements UnitRunner {
-  readonly width = 1
+export class ScheduleRunner {
   readonly #race: Race
   readonly #backend: RaceBackend
   readonly #execution: Execution
@@ -81,13 +78,11 @@ export class ScheduleRunner implements UnitRunner {
     })
   }
 
-  know({ noise, serial, idPlaces }: ComparisonBaseline): void {
-    this.#execution.idPlaces = idPlaces
-    this.#first &&= { ...this.#first, snapshot: markIdPlaces(this.#first.snapshot, idPlaces) }
+  know({ noise, serial }: ComparisonBaseline): void {
     this.#noise = new Noise(noise)
     this.serial = serial
     this.#execution.readsClock = this.#noise.hasTime
-    this.#backend.serialOrdersRan?.()
+    this.#backend.serialOrdersRan()
     this.#refreshOracle()
   }
 
@@ -104,12 +99,12 @@ export class ScheduleRunner implements UnitRunner {
     return outcomeOf(snapshot, this.#noise)
   }
 
+  /** @throws RACE_SCHEDULE_DIVERGED, RACE_UNCONTROLLED_AWAIT or RACE_SETUP_FAILED */
   async run(unit: WorkUnit): Promise<UnitResult> {
     const isSerial = unit.kind === 'serial'
     const executed = await this.#execution.run(chooseOf(unit, this.#names), {
       draw: isSerial ? unit.draw : 0,
       pauseMs: isSerial ? unit.pauseMs : 0,
-      shiftsIds: isSerial && unit.shiftsIds,
     })
     this.#first ??= executed
     const { run, snapshot } = executed
@@ -236,10 +231,13 @@ export class ScheduleRunner implements UnitRunner {
       if (violated !== undefined) anomaly = 'invariant violated'
       else if (/ failed with /.test(explanation)) anomaly = 'error'
     }
-    const remedy = this.#backend.remedyFor?.(anomaly) ?? diagnosis.remedy
-    return { finding: this.#findingOf(executed, { ...diagnosis, anomaly, remedy, explanation }) }
+    return { finding: this.#findingOf(executed, { ...diagnosis, anomaly, explanation }) }
   }
 
+  /**
+   * Advances the tasks' clock to make in-memory caches expire. Returns true if the tasks then behave as in
+   * the very first run. In that case, the clock also advances before every later run.
+   */
   async expireCaches(): Promise<boolean> {
     const [known] = this.serial
     if (this.#first === undefined || known === undefined || this.#execution.stepMs > 0) return false
@@ -250,6 +248,7 @@ export class ScheduleRunner implements UnitRunner {
     return unexplained === undefined
   }
 
+  /** Builds the finding "state outlives setup". Returns undefined if no schedule has run. */
   describeFirstRun(difference: string): JudgedFinding | undefined {
     if (this.#first === undefined) return undefined
     return this.#findingOf(this.#first, {

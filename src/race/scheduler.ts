@@ -88,7 +88,7 @@ export interface Run {
   readonly deadlock: readonly WaitEdge[] | undefined
   /** The latest time on any task's clock at the end of the run. */
   readonly endMs: number
-  /** True if a task in this thread asked `Date` for the time. */
+  /** True if a task asked `Date` for the time. */
   readonly hasReadDate: boolean
   /** For each task, the last refusal by the database, such as a unique violation. See `Task.refusal`. */
   readonly refusals: readonly unknown[]

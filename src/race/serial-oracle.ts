@@ -41,7 +41,7 @@ export class SerialOracle {
     return permutations(this.#parts.names.map((_, index) => index))
   }
 
-  /** Caches the outcome of an order that has already run, possibly in another process. */
+  /** Caches the outcome of an order that has already run. */
   know(order: readonly number[], outcome: RunOutcome): void {
     this.#known.set(order.join(), outcome)
   }

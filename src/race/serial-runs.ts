@@ -14,7 +14,7 @@ export interface SerialRuns {
   readonly runs: readonly Snapshot[]
 }
 
-interface SerialBaseline extends Omit<ComparisonBaseline, 'idPlaces'> {
+interface SerialBaseline extends ComparisonBaseline {
   /** How the very first run differed from all later ones; undefined if it did not. */
   readonly firstRun: string | undefined
 }

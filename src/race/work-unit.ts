@@ -1,6 +1,5 @@
-/** A work unit describes one schedule to run. Units and results are plain data, so workers can use them. */
+/** A work unit describes one schedule to run. */
 import type { Footprint } from './footprint.ts'
-import type { IdPlaces } from './id-places.ts'
 import type { NoiseData, Snapshot } from './noise.ts'
 import type { RunOutcome } from './outcome.ts'
 import { follow, randomWalk, serially, withoutPreemption } from './preemption-search.ts'
@@ -17,8 +16,6 @@ export type WorkUnit =
       readonly order: readonly number[]
       readonly draw: number
       readonly pauseMs?: number
-      /** Makes the database generate high ids that are easy to recognize. See `id-places.ts`. */
-      readonly shiftsIds?: boolean | undefined
     }
   | { readonly kind: 'prefix' | 'replay'; readonly choices: readonly number[] }
   /** The first steps of a suggested schedule. If a chosen task is not ready, another task takes the step. */
@@ -76,24 +73,7 @@ export interface SerialOutcome {
 /** Everything that was learned from the serial orders. All other runs are compared with it. */
 export interface ComparisonBaseline {
   readonly noise: NoiseData
-  readonly idPlaces: IdPlaces
   readonly serial: readonly SerialOutcome[]
-}
-
-/** Runs work units, either in this process or in worker processes. */
-export interface UnitRunner {
-  /** The maximum number of units in flight. */
-  readonly width: number
-  /** @throws RACE_SCHEDULE_DIVERGED, RACE_UNCONTROLLED_AWAIT or RACE_SETUP_FAILED */
-  run(unit: WorkUnit): Promise<UnitResult>
-  know(known: ComparisonBaseline): void
-  /**
-   * Advances the tasks' clock to make in-memory caches expire. Returns true if the tasks then behave as in
-   * the very first run. In that case, the clock also advances before every later run.
-   */
-  expireCaches?(): Promise<boolean>
-  /** Builds the finding "state outlives setup". Returns undefined if this process has not run a schedule. */
-  describeFirstRun?(difference: string): JudgedFinding | undefined
 }
 
 /** Returns the function that chooses the task for each step of the unit. */

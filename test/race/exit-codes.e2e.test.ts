@@ -140,10 +140,10 @@ const endings: Record<string, Ending> = {
     error: 'RACE_SPINNING',
     says: /task alice has blocked the event loop/,
   },
-  'a task with an endless loop in a worker of the search': {
+  'a task with an endless loop of awaits': {
     file: withdraw('\nfor (;;) await null'),
-    args: ['--spin-seconds', '1', '--workers', '1'],
-    code: 2,
+    args: ['--spin-seconds', '1'],
+    code: null,
     error: 'RACE_SPINNING',
     says: /task alice has blocked the event loop/,
   },

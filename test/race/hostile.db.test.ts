@@ -1,7 +1,7 @@
 /** Hostile names, errors and return values must not break the search or its report. */
+import LibSql from 'libsql'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { decodeSchedule, explore, race, raceHtml, renderReport } from '../../src/race/index.ts'
-import { deserializeRaceError, serializeRaceError } from '../../src/race/serialize-error.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'
 
 let db: FreshPool
@@ -60,14 +60,15 @@ it('shows unreadable rejections and return values as [unreadable]', async () => 
   expect(finding?.outcome.values[1]).toBe('{"hostile":"[unreadable]","seen":true}')
 })
 
-it('serializes any thrown value for other threads and processes', () => {
-  const circular = Object.assign(new Error('a'), { code: () => 1, problems: [1n, Symbol('s')] })
-  circular.cause = circular
-  for (const thrown of [hostile(), circular, undefined, { a: 1 }, Symbol('s')]) {
-    const report = structuredClone(serializeRaceError(thrown))
-    expect(deserializeRaceError(report)).toBeInstanceOf(Error)
-  }
-  expect(serializeRaceError({ a: 1 }).message).toBe('{"a":1}')
+it('rejects a SQLite database', async () => {
+  const tasks = { a: () => {}, b: () => {} }
+  expect(() => race('path', { store: 'sqlite:x.db' as never, tasks })).toThrow('the search needs PostgreSQL')
+  const handle = new LibSql(':memory:')
+  await expect(explore(race('handle', { store: handle, tasks }))).rejects.toMatchObject({
+    code: 'CONFIG_INVALID',
+    message: expect.stringContaining('does not support SQLite'),
+  })
+  handle.close()
 })
 
 it('escapes control characters and HTML in names, statements and values', async () => {

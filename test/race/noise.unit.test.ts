@@ -8,7 +8,6 @@ import { learnNoise } from '../../src/race/learn-noise.ts'
 import { Noise, outcomeOf, type Snapshot } from '../../src/race/noise.ts'
 import type { SnapshotRow } from '../../src/race/outcome.ts'
 import { learnSerialRuns } from '../../src/race/serial-runs.ts'
-import { markIds } from '../../src/race/sqlite/generated-ids.ts'
 import { distanceText } from '../../src/race/timestamps.ts'
 
 const NOON = Date.parse('2026-05-04T12:00:00Z')
@@ -155,25 +154,5 @@ describe('serial orders', () => {
       'account.balance is new, then old',
     )
     expect(learn(balance('old'), balance('old'), balance('old')).firstRun).toBeUndefined()
-  })
-})
-
-describe('SQLite ids', () => {
-  const tables = [
-    { name: 'orders', hasRowid: true, own: ['id'], refs: [] },
-    { name: 'item', hasRowid: true, own: ['id'], refs: [{ column: 'order_id', table: 'orders' }] },
-    { name: 'room', hasRowid: true, own: [], refs: [] },
-  ]
-  const order = (id: number, who: string): SnapshotRow => ({ t: 'orders', r: { id, who } })
-  const at = (before: SnapshotRow[], after: SnapshotRow[]) => {
-    const marked = markIds(tables, before, after)
-    return outcomeOf(run([...marked.rows]), new Noise())
-  }
-
-  it('are marked only in id columns, and only if the tasks created them', () => {
-    expect(at([], [order(1, 'ann')])).toEqual(at([], [order(7, 'ann')]))
-    expect(at([order(1, 'ann')], [order(1, 'ann')]).rows).toContain('"id":1')
-    const room: SnapshotRow = { t: 'room', r: { id: 7 } }
-    expect(at([room], [room, order(7, 'ann')]).rows).toContain('room {"id":7}')
   })
 })

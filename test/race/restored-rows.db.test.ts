@@ -1,10 +1,8 @@
 /** If a race has no `setup`, the search restores the original rows. */
-import LibSql from 'libsql'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { explore, race } from '../../src/race/index.ts'
 import { openControl } from '../../src/race/pg-control-connection.ts'
 import { PgRowRestorer } from '../../src/race/pg-restore-rows.ts'
-import { SqliteState } from '../../src/race/sqlite/sqlite-state.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'
 
 describe('on PostgreSQL', () => {
@@ -83,40 +81,4 @@ describe('on PostgreSQL', () => {
     const add = () => db.pool.query(`update country set name = name || 'x' where id = 7`).then(() => {})
     expect(await runSearch({ a: add, b: add })).toBeUndefined()
   })
-})
-
-it.each([
-  'update item set n = 7',
-  'delete from item where id = 1',
-  `delete from line where text = 'a'`,
-  'insert into item (n) values (5)',
-  'update pair set value = 2',
-])('on SQLite: undoes "%s"', (change) => {
-  const db = new LibSql(':memory:')
-  db.exec(`pragma foreign_keys = on;
-    create table item (id integer primary key autoincrement, n int, twice int generated always as (n * 2));
-    insert into item (n) values (1), (2);
-    create table child (item int references item (id) on delete cascade); insert into child values (1);
-    create table line (text text); insert into line values ('a'), ('a'), (null);
-    create table pair (key text primary key, value int) without rowid; insert into pair values ('k', 1);
-    create trigger noted after delete on item begin insert into line values ('deleted'); end`)
-  const everything = () =>
-    ['item', 'child', 'line', 'pair', 'sqlite_sequence', 'sqlite_master'].map((table) =>
-      db
-        .prepare(
-          `select * from ${table} order by 1, 2`.replace(
-            'order by 1, 2',
-            table === 'line' ? 'order by 1' : '',
-          ),
-        )
-        .all(),
-    )
-  const before = everything()
-  const state = new SqliteState(db)
-  state.restore()
-  db.exec(change)
-  expect(everything()).not.toEqual(before)
-  state.end()
-  expect(everything()).toEqual(before)
-  db.close()
 })

@@ -92,8 +92,6 @@ describe('refusals', () => {
     ['a deadlock of Holdfast', error({ code: 'DEADLOCK', outcome: 'not-applied' }), false],
     ['a check constraint', error({ code: '23514' }), true],
     ['an error that a trigger raises', error({ code: 'P0001' }), true],
-    ['a constraint of SQLite', error({ code: 'SQLITE_CONSTRAINT_CHECK' }), true],
-    ['a busy file in node:sqlite', error({ code: 'ERR_SQLITE_ERROR', errcode: 517 }), true],
     ['a table that does not exist', error({ code: '42P01' }), false],
     ['a Node system error', error({ code: 'EPIPE' }), false],
     ['an application error', error({}), false],

@@ -3,7 +3,6 @@ import { HoldfastError } from '../../core/errors.ts'
 import { withHost } from '../../hunt/host.ts'
 import type { RecordedRace } from '../../hunt/race-file.ts'
 import type { RaceOptions, RaceReport } from '../../race/index.ts'
-import { usageError } from '../cli-error.ts'
 import { type Invocation, textValue } from '../command.ts'
 import { importModule } from '../import-module.ts'
 import { withProject } from './with-project.ts'
@@ -21,8 +20,6 @@ export async function searchRecorded(
   const { command, root, allow, entry, ...scenario } = recordedByHunt
   const name = scenario.actions.map((action) => action.name).join(' × ')
   if ((textValue(invocation, 'only') ?? name) !== name) return undefined
-  if (options.workers !== undefined)
-    throw usageError('--workers is not supported for race files that holdfast hunt wrote')
   return withProject(
     invocation,
     { command, allow, root: resolve(dirname(file), root) },

@@ -6,9 +6,9 @@ import type { Project } from '../../hunt/launch.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Invocation, textValue } from '../command.ts'
 import { asSearchFailure } from '../race/exit-guard.ts'
+import { EXIT_SIGNALS } from '../race/exit-signals.ts'
 import { databaseNotEmptyError } from '../race/guard-database.ts'
 import { prepareDatabase } from '../race/race-database.ts'
-import { EXIT_SIGNALS } from '../race/until-signal.ts'
 
 export interface HuntSession {
   readonly project: Project
@@ -32,7 +32,8 @@ export async function withProject<T>(
   use: (session: HuntSession) => Promise<T>,
 ): Promise<T> {
   const store = textValue(invocation, 'store')
-  if (store?.startsWith('sqlite:')) throw usageError('hunt needs PostgreSQL: for SQLite, write a race file')
+  if (store?.startsWith('sqlite:'))
+    throw usageError('hunt needs PostgreSQL: pass --store postgres://… or omit --store')
   if (process.platform === 'win32') throw usageError('hunt needs process groups: on Windows, run it in WSL')
   const session = new AbortController()
   let recording: AbortController | undefined

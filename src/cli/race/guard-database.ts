@@ -1,10 +1,7 @@
 /** Keeps race tests from running on the wrong database, because their setup code deletes rows. */
-import { resolve } from 'node:path'
 import type { Race } from '../../race/index.ts'
 import type { RawClient } from '../../race/intercept-pg.ts'
 import { openControl } from '../../race/pg-control-connection.ts'
-import { fileOf, type SqliteHandle, sqliteOf } from '../../race/sqlite/handle.ts'
-import { SqliteState } from '../../race/sqlite/sqlite-state.ts'
 import { CliError } from '../cli-error.ts'
 import { EXIT, type Invocation, textValue } from '../command.ts'
 import { storeAddress } from '../open-store.ts'
@@ -20,7 +17,7 @@ interface Address {
 interface GuardedDatabase {
   /** The database's name in messages, for example `"shop" on 127.0.0.1:5432`. */
   readonly name: string
-  /** Removes the test data. Restores a SQLite file, or empties a PostgreSQL database that started empty. */
+  /** Removes the test data. Empties the database if it started empty. */
   clear(): Promise<void>
 }
 
@@ -37,9 +34,7 @@ const TABLES = `
  * Checks that the race tests are allowed to change their databases, and returns the databases.
  *
  * A forgotten environment variable or .env file could point the tests at real data. The user must therefore
- * confirm these databases with --store:
- * - a PostgreSQL database that has rows
- * - the SQLite file in DATABASE_URL, if it has rows (all SQLite files are restored after the tests)
+ * confirm a database that has rows with --store.
  *
  * @throws CliError if a database is not confirmed; no row has been changed
  */
@@ -50,42 +45,13 @@ export async function guardDatabases(
 ): Promise<GuardedDatabase[]> {
   const pools = new Map<string, RacePool>()
   for (const race of races) {
-    const pool = sqliteOf(race) === undefined ? findRacePool(race) : undefined
+    const pool = findRacePool(race)
     if (pool !== undefined) pools.set(addressOf(new pool.Client(pool.options)), pool)
   }
   const confirmed = confirmedAddress([...pools.values()][0], invocation, temporaryUrl)
   const guarded: GuardedDatabase[] = []
   for (const [address, pool] of pools) guarded.push(await guard(address, pool, address === confirmed))
-  const files = new Set<string>()
-  for (const race of races) {
-    const opened = sqliteOf(race)?.open()
-    const file = opened === undefined ? undefined : fileOf(opened.handle)
-    if (opened === undefined || file === undefined || files.has(file)) opened?.close()
-    else {
-      files.add(file)
-      guarded.push(guardFile(file, opened, invocation))
-    }
-  }
   return guarded
-}
-
-function guardFile(file: string, { handle, close }: SqliteHandle, invocation: Invocation): GuardedDatabase {
-  const state = new SqliteState(handle, 'holdfast_found')
-  state.restore()
-  const { DATABASE_URL: named } = invocation.io.env
-  const isImplied = named !== undefined && resolve(named.replace(/^(sqlite|file):/, '')) === resolve(file)
-  if (isImplied && textValue(invocation, 'store') === undefined && state.hadRows) {
-    state.end()
-    close()
-    throw databaseNotEmptyError(file, [], 'sqlite:PATH')
-  }
-  return {
-    name: file,
-    async clear() {
-      state.end()
-      close()
-    },
-  }
 }
 
 async function guard(name: string, pool: RacePool, isConfirmed: boolean): Promise<GuardedDatabase> {
@@ -112,18 +78,14 @@ async function readFilledTables(client: RawClient): Promise<readonly string[]> {
   return names.filter((_, at) => row[`t${at}`] === true)
 }
 
-export function databaseNotEmptyError(
-  name: string,
-  tables: readonly string[],
-  store = 'postgres://…',
-): CliError {
+export function databaseNotEmptyError(name: string, tables: readonly string[]): CliError {
   const shown = tables.slice(0, 3).map((table) => table.replace(/^public\./, ''))
   const rest = tables.length > shown.length ? ` and ${tables.length - shown.length} more tables` : ''
   const where = tables.length === 0 ? '' : ` (${shown.join(', ')}${rest})`
   return new CliError(
     'DATABASE_NOT_EMPTY',
     EXIT.unreachable,
-    `the database ${name} holds rows${where}, and a search changes and deletes rows: use an empty database, or confirm this database with --store ${store}`,
+    `the database ${name} holds rows${where}, and a search changes and deletes rows: use an empty database, or confirm this database with --store postgres://…`,
   )
 }
 

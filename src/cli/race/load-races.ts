@@ -1,4 +1,3 @@
-import { pathToFileURL } from 'node:url'
 import { exportedRaces } from '../../race/exported-races.ts'
 import type { Race } from '../../race/index.ts'
 import { installVirtualGlobals } from '../../race/virtual-globals.ts'
@@ -20,8 +19,5 @@ export async function loadRaces(path: string, spinMs?: number): Promise<Race[]> 
       `${path} does not export a race: its default export must be race(…) from holdfast/race, or an array of races`,
     )
   }
-  return races.map((race) => ({
-    ...race,
-    definition: { module: pathToFileURL(path), ...race.definition },
-  }))
+  return [...races]
 }

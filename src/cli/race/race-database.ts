@@ -37,7 +37,7 @@ const NAMES = ['DATABASE_URL', ...PG_NAMES]
 
 /**
  * Points DATABASE_URL, PGHOST and related variables to the database for the search. The order of preference
- * is `--store`, the existing environment, and a temporary server. For SQLite, only DATABASE_URL is set.
+ * is `--store`, the existing environment, and a temporary server.
  *
  * Call this before loading the race file, whose pools read the environment. `stop` restores the variables.
  *
@@ -51,9 +51,9 @@ export async function prepareDatabase(
   const store = textValue(invocation, 'store')
   if (store !== undefined && store !== EMBEDDED) {
     const address = storeAddress(invocation)
-    return address.kind === 'sqlite'
-      ? sqliteFile(address.path)
-      : existingDatabase(setEnvironment(environmentOf(address.url)))
+    if (address.kind === 'sqlite')
+      throw usageError('race needs PostgreSQL, not SQLite: pass --store postgres://… or omit --store')
+    return existingDatabase(setEnvironment(environmentOf(address.url)))
   }
   if (store === undefined && isNamed(invocation.io.env))
     return existingDatabase(setEnvironment(pgVariablesFromUrl(invocation.io.env)))
@@ -69,23 +69,6 @@ export async function prepareDatabase(
 
 function existingDatabase(restore: () => void): RaceFileDatabase {
   return { ready: async () => {}, explain: (error) => error, stop: async () => restore() }
-}
-
-/**
- * Uses a SQLite file as the database. Rejects tests that use a pg Pool, because the pool would silently
- * ignore `--store sqlite:PATH`.
- */
-function sqliteFile(path: string): RaceFileDatabase {
-  return {
-    ...existingDatabase(setEnvironment({ DATABASE_URL: path })),
-    async ready(races) {
-      const onPg = races.find((race) => findRacePool(race) !== undefined)
-      if (onPg === undefined) return
-      throw usageError(
-        `race "${onPg.name}" uses a pg Pool, but --store names a SQLite file: pass --store postgres://… or omit --store`,
-      )
-    },
-  }
 }
 
 /**

@@ -20,7 +20,7 @@ import { endsWithThisProcess } from '../../race/watchdog.ts'
 import { CliError } from '../cli-error.ts'
 import { EXIT } from '../command.ts'
 import { exitAsCommand } from './exit-guard.ts'
-import { EXIT_SIGNALS } from './until-signal.ts'
+import { EXIT_SIGNALS } from './exit-signals.ts'
 
 export interface InstalledPostgres {
   readonly version: string

@@ -10,14 +10,13 @@ import type { Server } from 'node:net'
 import { isHoldfastError } from '../../core/errors.ts'
 import { messageOf } from '../../core/thrown.ts'
 import { Execution } from '../../race/execution.ts'
-import { exploreOnce, remediesOf } from '../../race/explore.ts'
+import { exploreOnce } from '../../race/explore.ts'
 import type { PoolLike } from '../../race/intercept-pg.ts'
 import type { SnapshotRow } from '../../race/outcome.ts'
 import { openPgBackend } from '../../race/pg-backend.ts'
 import { openControl } from '../../race/pg-control-connection.ts'
 import { serially } from '../../race/preemption-search.ts'
 import { type Race, resolveRaceOptions } from '../../race/race.ts'
-import { applyPgTrial, dropPgIndex } from '../../race/remedy/apply-trial.ts'
 import { propose } from '../../race/remedy/propose.ts'
 import { type RemedyResult, recommended } from '../../race/remedy/remedy.ts'
 import { type Exploration, tryRemedies } from '../../race/remedy/try-remedies.ts'
@@ -142,9 +141,13 @@ export class Searcher {
         seconds: coverage.seconds + (endMs - realNow()) / 1_000,
         stallMs: STALL_MS,
       }
-      const trials = { race, propose: () => [proposal], applyTrial: applyPgTrial, clean: dropPgIndex }
-      const tried = await tryRemedies(trials, report, serial, limits, (treated, options, trial) =>
-        exploreOnce(treated, { ...options, schedules }, trial),
+      const tried = await tryRemedies(
+        race,
+        report,
+        serial,
+        limits,
+        (treated, options, trial) => exploreOnce(treated, { ...options, schedules }, trial),
+        [proposal],
       )
       results.push(...tried)
       if (tried.some(({ result }) => result === 'removes')) return recommended(finding, results)
@@ -171,7 +174,9 @@ export class Searcher {
     if (typeof afterwards !== 'number') return unknown(`after the search, ${afterwards.reason}`)
     if (finding !== undefined)
       this.#found.set(race.name, { scenario, setting, report, serial, schedules: options.schedules })
-    const remedies = wantsRemedies(report, options) ? await remediesOf(race, report, serial, options) : []
+    const remedies = wantsRemedies(report, options)
+      ? await tryRemedies(race, report, serial, options, exploreOnce)
+      : []
     // Error responses are not failures here. `rehearse` has checked that they match the recording.
     const ok = finding === undefined && report.untested.length === 0
     return {

@@ -6,7 +6,7 @@ import { inOneTransaction, withTaskRetry } from './one-transaction.ts'
 import type { Trial } from './propose.ts'
 import { createIndex, dropIndex } from './unique-index.ts'
 
-/** Returns a copy of a PostgreSQL race with the trial's transactions, retries and index added. */
+/** Returns a copy of a race with the trial's transactions, retries and index added. */
 export function applyPgTrial(race: Race, trial: Trial): Race {
   const { wrapped, begin, again, againOn } = trial
   const isRetryable = (error: unknown): boolean => hasSqlState(error, againOn)
@@ -29,7 +29,7 @@ function clearRefusal(isRetryable: (error: unknown) => boolean): boolean {
 }
 
 /** If the trial needs a unique index, returns a copy of the race whose `setup` creates that index. */
-export function withIndex(race: Race, { index }: Trial): Race {
+function withIndex(race: Race, { index }: Trial): Race {
   if (index === undefined) return race
   const { definition } = race
   const setup = async (db: RaceDatabase): Promise<void> => {

@@ -44,8 +44,8 @@ export type Proposal = { readonly remedy: RemedyName } & (
 
 export type FindingToRemedy = Pick<RaceFinding, 'anomaly' | 'steps' | 'responsible' | 'deadlock'>
 
-export const EMPTY_TRIAL: Trial = { how: '', wrapped: [], begin: 'begin', again: [], againOn: [] }
-export const NO_DEADLOCK = 'the finding is not a deadlock'
+const EMPTY_TRIAL: Trial = { how: '', wrapped: [], begin: 'begin', again: [], againOn: [] }
+const NO_DEADLOCK = 'the finding is not a deadlock'
 
 /** Works out how to apply each standard remedy without changing the user's code. */
 export function propose(finding: FindingToRemedy, tasks: readonly string[]): Proposal[] {
@@ -161,7 +161,7 @@ function serializableTasks(facts: readonly TransactionUsage[]): Proposal {
   }
 }
 
-export function uniqueConstraint(finding: FindingToRemedy): Proposal {
+function uniqueConstraint(finding: FindingToRemedy): Proposal {
   const remedy = 'unique constraint'
   const accesses = responsible(finding)
   const inserted = accesses.find(({ kind }) => kind === 'insert')
@@ -216,7 +216,7 @@ function orderedLocking(finding: FindingToRemedy): Proposal {
 }
 
 /** Proposes to retry deadlock victims. `on` is the error code that a victim receives. */
-export function retryRemedy(facts: readonly TransactionUsage[], on: string): Proposal {
+function retryRemedy(facts: readonly TransactionUsage[], on: string): Proposal {
   const again = restartable(facts)
   if (again.length === 0)
     return {
@@ -240,10 +240,6 @@ function inSeveralTransactions(facts: readonly TransactionUsage[]): string[] {
   return facts.flatMap(({ task, transactions, alone }) => (transactions + alone > 1 ? task : []))
 }
 
-export function withoutTransactions(facts: readonly TransactionUsage[]): string[] {
-  return facts.flatMap(({ task, transactions, alone }) => (transactions === 0 && alone > 1 ? task : []))
-}
-
 export function restartable(facts: readonly TransactionUsage[]): string[] {
   return facts.flatMap((one) => (one.restartable ? one.task : []))
 }
@@ -255,12 +251,12 @@ function stepsText(steps: readonly Step[]): string {
     : `steps ${numbers.slice(0, -1).join(', ')} and ${numbers.at(-1)}`
 }
 
-export function wrappedText(tasks: readonly string[]): string {
+function wrappedText(tasks: readonly string[]): string {
   return tasks.length === 0
     ? ''
     : `; ${tasks.join(', ')} in one transaction${tasks.length > 1 ? ' each' : ''}`
 }
 
-export function againText(tasks: readonly string[], on = '40001'): string {
+function againText(tasks: readonly string[], on = '40001'): string {
   return tasks.length === 0 ? '' : `; ${tasks.join(', ')} run again on ${on}`
 }

@@ -2,7 +2,6 @@ import type { RaceAnomaly } from '../anomaly.ts'
 
 export type RemedyName =
   | 'row lock'
-  | 'immediate transaction'
   | 'version check'
   | 'serializable'
   | 'unique constraint'
@@ -52,7 +51,6 @@ export function remedyText(tried: RemedyResult): string {
 
 const PHRASES: Readonly<Record<RemedyName, string>> = {
   'row lock': 'a row lock (SELECT … FOR UPDATE in the transaction that writes)',
-  'immediate transaction': 'BEGIN IMMEDIATE before the first read',
   'version check': 'a version check',
   serializable: 'SERIALIZABLE with retry',
   'unique constraint': 'a unique constraint',

@@ -4,7 +4,8 @@ import { Noise } from '../noise.ts'
 import type { Race, RaceOptions } from '../race.ts'
 import type { RaceReport } from '../report.ts'
 import type { SerialOutcome } from '../work-unit.ts'
-import type { Proposal, Trial } from './propose.ts'
+import { applyPgTrial, dropPgIndex } from './apply-trial.ts'
+import { type Proposal, propose, type Trial } from './propose.ts'
 import type { RemedyResult } from './remedy.ts'
 
 /** The result of one search: its report and the outcomes of the serial orders. */
@@ -15,16 +16,6 @@ export interface Exploration {
 
 type ExploreOnce = (race: Race, options: RaceOptions, trial: Trial | undefined) => Promise<Exploration>
 
-/** The database-specific operations for trying remedies. */
-interface Trials {
-  readonly race: Race
-  propose(finding: NonNullable<RaceReport['finding']>, tasks: readonly string[]): Proposal[]
-  /** Returns a copy of the race with the trial applied to its tasks and `setup`. */
-  applyTrial(race: Race, trial: Trial): Race
-  /** Drops the index that a trial created. */
-  clean?(race: Race): Promise<void>
-}
-
 /** The maximum number of schedules for one trial. */
 const SCHEDULES_MAX = 200
 
@@ -33,21 +24,22 @@ const SCHEDULES_MAX = 200
  *
  * A remedy passes if no race is found and the tasks still have the same outcomes when they run serially. The
  * serial check rejects a remedy that simply makes every task fail. The result is deterministic for a given
- * seed and number of schedules.
+ * seed and number of schedules. Pass `proposals` to test only some of the remedies.
  */
 export async function tryRemedies(
-  trials: Trials,
+  race: Race,
   found: RaceReport,
   serial: readonly SerialOutcome[],
   options: Required<Pick<RaceOptions, 'schedules' | 'seconds'>> & RaceOptions,
   explore: ExploreOnce,
+  proposals?: readonly Proposal[],
 ): Promise<RemedyResult[]> {
   const { finding, coverage, tasks } = found
   if (finding === undefined) return []
   let schedules = options.schedules - coverage.schedules
   let seconds = options.seconds - coverage.seconds
   const results: RemedyResult[] = []
-  for (const proposal of trials.propose(finding, tasks)) {
+  for (const proposal of proposals ?? propose(finding, tasks)) {
     const { remedy } = proposal
     if ('reason' in proposal) {
       results.push({ remedy, result: 'not tried', reason: proposal.reason })
@@ -58,7 +50,7 @@ export async function tryRemedies(
       if (schedules < 2 * finding.serial.length + 1 || seconds <= 0) break
       const bounds = { schedules: Math.min(schedules, SCHEDULES_MAX), seconds }
       const [tried, used] = await tryOne(
-        trials,
+        race,
         trial,
         { ...options, ...bounds },
         { finding, tasks, serial },
@@ -88,7 +80,7 @@ interface Before {
 }
 
 async function tryOne(
-  { race, applyTrial, clean }: Trials,
+  race: Race,
   trial: Trial,
   options: RaceOptions,
   before: Before,
@@ -96,7 +88,7 @@ async function tryOne(
 ): Promise<[Tried, { schedules: number; seconds: number }]> {
   const { how, rewriter } = trial
   try {
-    const { report, serial: treated } = await explore(applyTrial(race, trial), options, trial)
+    const { report, serial: treated } = await explore(applyPgTrial(race, trial), options, trial)
     const { schedules, seconds, exhaustive } = report.coverage
     const used = { schedules, seconds }
     const other = before.serial.find(({ order, snapshot }) => {
@@ -147,6 +139,6 @@ async function tryOne(
       { schedules: 0, seconds: 0 },
     ]
   } finally {
-    if (trial.index !== undefined) await clean?.(race)
+    if (trial.index !== undefined) await dropPgIndex(race)
   }
 }

@@ -4,7 +4,7 @@ import type { RaceDatabase } from '../race.ts'
  * The name of the temporary index for the remedy "unique constraint". The name is fixed, so that the next
  * search can find and drop the index after a crash.
  */
-export const INDEX = 'holdfast_race_unique'
+const INDEX = 'holdfast_race_unique'
 
 export interface UniqueKey {
   readonly table: string

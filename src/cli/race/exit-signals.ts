@@ -1,0 +1,1 @@
+export const EXIT_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
