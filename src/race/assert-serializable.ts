@@ -50,8 +50,8 @@ export async function assertSerializable(race: Race, options: RaceOptions = {}):
  * `.not` to assert that a deliberately broken example still has a race.
  */
 export const raceMatchers = {
-  async toBeSerializable(received: unknown, options?: RaceOptions) {
-    const report = await exploreInTest(received as Race, options ?? {})
+  async toBeSerializable(received: unknown, options: RaceOptions = {}) {
+    const report = await exploreInTest(received as Race, options)
     return { pass: report.ok, message: () => renderReport(report) }
   },
 }
