@@ -72,51 +72,77 @@ export async function runTwoPhase<Result>(
   work: (txs: readonly OwnTransaction[]) => Promise<Result>,
   context: RunContext,
 ): Promise<Result> {
-  const { logStore, identity, options, isolation, timeoutMs, attemptOf, signal } = context
-  const id = newTransactionId(attemptOf)
-  const notAfterMs = logStore.clock.now() + identity.clockDifferenceMs + timeoutMs + DECISION_GRACE_MS
-  const limits = { timeoutMs, ...(isolation && { isolation }), ...(signal && { signal }) }
-
-  const worked = deferred<void>()
-  const allPrepared = deferred<void>()
-  const failed = deferred<never>()
-  const preparing: { member: NamedStore; running: Promise<PreparedWork<void>> }[] = []
-  let deciding: Promise<void> | undefined
-  /** The participants that have a prepared transaction. Excludes participants that ran no statement. */
-  const preparedNames: string[] = []
-
+  const attempt = new TwoPhaseAttempt(context)
   const txs: OwnTransaction[] = []
   try {
     // Acquire connections one at a time, sorted by name. Otherwise two transactions could each hold the last
     // connection of one pool and wait for the other pool until they time out.
     for (const member of [...members].sort((a, b) => (a.name < b.name ? -1 : 1))) {
-      const arrived = deferred<OwnTransaction>()
-      const running =
-        member.store === logStore ? runOnLog(arrived.resolve) : runPreparing(member, arrived.resolve)
-      running.catch((error: unknown) => failed.reject(error))
-      if (member.store === logStore) deciding = running as Promise<void>
-      else preparing.push({ member, running: running as Promise<PreparedWork<void>> })
-      txs[members.indexOf(member)] = await Promise.race([arrived.promise, failed.promise])
+      txs[members.indexOf(member)] = await attempt.begin(member)
     }
     await failpoint('two-phase.begun')
-    const result = await Promise.race([work(txs), failed.promise])
+    const result = await attempt.orBranchFailure(work(txs))
     await failpoint('two-phase.worked')
-    worked.resolve()
-    const branches = await prepareAll()
-    await decide(branches)
+    const branches = await attempt.prepareAll()
+    await attempt.decide(branches)
     return result
   } catch (error) {
-    worked.reject(error)
-    allPrepared.reject(error)
-    await Promise.allSettled([...preparing.map((p) => p.running), deciding])
+    await attempt.abort(error)
     throw error
   }
+}
 
-  function runPreparing(
-    member: NamedStore,
-    arrive: (tx: OwnTransaction) => void,
-  ): Promise<PreparedWork<void>> {
-    const gid = formatGid({ log: identity.id, id, participant: member.name })
+/** The branches and the decision of one attempt. */
+class TwoPhaseAttempt {
+  readonly #context: RunContext
+  readonly #id: string
+  readonly #notAfterMs: number
+  readonly #limits: {
+    timeoutMs: number
+    isolation?: NonNullable<RunContext['isolation']>
+    signal?: AbortSignal
+  }
+  readonly #worked = deferred<void>()
+  readonly #allPrepared = deferred<void>()
+  readonly #failed = deferred<never>()
+  readonly #preparing: { member: NamedStore; running: Promise<PreparedWork<void>> }[] = []
+  #deciding: Promise<void> | undefined
+  /** The participants that have a prepared transaction. Excludes participants that ran no statement. */
+  readonly #preparedNames: string[] = []
+
+  constructor(context: RunContext) {
+    const { logStore, identity, isolation, timeoutMs, attemptOf, signal } = context
+    this.#context = context
+    this.#id = newTransactionId(attemptOf)
+    this.#notAfterMs = logStore.clock.now() + identity.clockDifferenceMs + timeoutMs + DECISION_GRACE_MS
+    this.#limits = { timeoutMs, ...(isolation && { isolation }), ...(signal && { signal }) }
+  }
+
+  /** Opens the transaction of one participant. */
+  begin(member: NamedStore): Promise<OwnTransaction> {
+    const isLog = member.store === this.#context.logStore
+    const arrived = deferred<OwnTransaction>()
+    const running = isLog ? this.#runOnLog(arrived.resolve) : this.#runPreparing(member, arrived.resolve)
+    running.catch((error: unknown) => this.#failed.reject(error))
+    if (isLog) this.#deciding = running as Promise<void>
+    else this.#preparing.push({ member, running: running as Promise<PreparedWork<void>> })
+    return this.orBranchFailure(arrived.promise)
+  }
+
+  /** Waits for `promise`, but rejects as soon as a branch fails. */
+  orBranchFailure<T>(promise: Promise<T>): Promise<T> {
+    return Promise.race([promise, this.#failed.promise])
+  }
+
+  /** Rolls back the transactions that are still open, and waits until they have ended. */
+  abort(error: unknown): Promise<unknown> {
+    this.#worked.reject(error)
+    this.#allPrepared.reject(error)
+    return Promise.allSettled([...this.#preparing.map((p) => p.running), this.#deciding])
+  }
+
+  #runPreparing(member: NamedStore, arrive: (tx: OwnTransaction) => void): Promise<PreparedWork<void>> {
+    const gid = formatGid({ log: this.#context.identity.id, id: this.#id, participant: member.name })
     const { prepared } = member.store
     if (prepared === undefined)
       throw new TypeError(`participant "${member.name}" does not support prepared transactions`)
@@ -124,28 +150,29 @@ export async function runTwoPhase<Result>(
       gid,
       async (tx) => {
         arrive(tx)
-        await worked.promise
+        await this.#worked.promise
         await failpoint('two-phase.preparing')
       },
-      limits,
+      this.#limits,
     )
   }
 
-  function runOnLog(arrive: (tx: OwnTransaction) => void): Promise<void> {
-    return logStore.transaction(
+  #runOnLog(arrive: (tx: OwnTransaction) => void): Promise<void> {
+    return this.#context.logStore.transaction(
       async (tx) => {
         arrive(tx)
-        await worked.promise
-        await allPrepared.promise
-        await decideCommit(tx)
+        await this.#worked.promise
+        await this.#allPrepared.promise
+        await this.#decideCommit(tx)
       },
-      { ...limits, retries: 0 },
+      { ...this.#limits, retries: 0 },
     )
   }
 
   /** Waits until all branches have prepared. If one fails, rolls the others back. */
-  async function prepareAll(): Promise<PreparedWork<void>[]> {
-    const ends = await Promise.allSettled(preparing.map((p) => p.running))
+  async prepareAll(): Promise<PreparedWork<void>[]> {
+    this.#worked.resolve()
+    const ends = await Promise.allSettled(this.#preparing.map((p) => p.running))
     const branches = ends.flatMap((end) => (end.status === 'fulfilled' ? [end.value] : []))
     const refused = ends.find((end) => end.status === 'rejected')
     try {
@@ -153,55 +180,71 @@ export async function runTwoPhase<Result>(
       await failpoint('two-phase.prepared')
       return branches
     } catch (error) {
-      allPrepared.reject(error)
-      await Promise.allSettled([deciding])
-      await rollBackBranches(branches)
+      this.#allPrepared.reject(error)
+      await Promise.allSettled([this.#deciding])
+      await this.#rollBackBranches(branches)
       throw error
     }
   }
 
-  async function decide(branches: readonly PreparedWork<void>[]): Promise<void> {
+  /** Writes the commit decision, then commits the branches. */
+  async decide(branches: readonly PreparedWork<void>[]): Promise<void> {
     let hookError: unknown
     try {
-      preparedNames.push(
-        ...branches.flatMap((branch, i) => (branch.kept ? [preparing[i]?.member.name ?? ''] : [])),
+      this.#preparedNames.push(
+        ...branches.flatMap((branch, i) => (branch.kept ? [this.#preparing[i]?.member.name ?? ''] : [])),
       )
-      allPrepared.resolve()
-      await (deciding ?? decideSeparately())
+      this.#allPrepared.resolve()
+      await (this.#deciding ?? this.#decideSeparately())
     } catch (error) {
       if (codeOf(error) === 'AFTER_COMMIT_FAILED') hookError = error
-      else await handleFailedDecision(error, branches)
+      else await this.#handleFailedDecision(error, branches)
     }
     await branchFailpoint(branches, 'two-phase.decided')
-    await commitBranches(branches)
+    await this.#commitBranches(branches)
     if (hookError !== undefined) throw hookError
   }
 
   /** Writes the commit decision in a single statement. Used if the log's store is not a participant. */
-  async function decideSeparately(): Promise<void> {
-    if (preparedNames.length === 0) return
+  async #decideSeparately(): Promise<void> {
+    if (this.#preparedNames.length === 0) return
     await failpoint('two-phase.deciding')
+    const { logStore, timeoutMs, signal } = this.#context
     const bound = { timeoutMs, ...(signal && { signal }) }
-    await logStore.autocommit(commitDecision(logStore, { ...row(), notAfterMs }), { urgent: true, ...bound })
+    await logStore.autocommit(commitDecision(logStore, { ...this.#row(), notAfterMs: this.#notAfterMs }), {
+      urgent: true,
+      ...bound,
+    })
   }
 
-  async function decideCommit(tx: OwnTransaction): Promise<void> {
-    if (preparedNames.length === 0) return
+  async #decideCommit(tx: OwnTransaction): Promise<void> {
+    if (this.#preparedNames.length === 0) return
     await failpoint('two-phase.deciding')
-    tx.beforeCommit(decideLast, { ...row(), notAfterMs })
+    tx.beforeCommit(decideLast, { ...this.#row(), notAfterMs: this.#notAfterMs })
   }
 
-  function row() {
-    return { id, log: identity.id, participants: preparedNames, decidedBy: options.owner }
+  #row() {
+    return {
+      id: this.#id,
+      log: this.#context.identity.id,
+      participants: this.#preparedNames,
+      decidedBy: this.#context.options.owner,
+    }
   }
 
   /** Translates the database error to TWO_PHASE_ABORTED if the log has rejected the commit decision. */
-  async function translateDecisionError(error: unknown): Promise<unknown> {
-    if (missedDecisionDeadline(error)) return new HoldfastError('TWO_PHASE_ABORTED', { id, reason: 'late' })
+  async #translateDecisionError(error: unknown): Promise<unknown> {
+    if (missedDecisionDeadline(error))
+      return new HoldfastError('TWO_PHASE_ABORTED', { id: this.#id, reason: 'late' })
     if (codeOf(error) !== 'CONSTRAINT_VIOLATED') return error
+    const { logStore } = this.#context
     const limits = { readOnly: true, timeoutMs: LOOKUP_TIMEOUT_MS, urgent: true } as const
-    const stored = await logStore.transaction((tx) => readDecision(tx, id), limits).catch(() => undefined)
-    return stored === 'abort' ? new HoldfastError('TWO_PHASE_ABORTED', { id, reason: 'recovery' }) : error
+    const stored = await logStore
+      .transaction((tx) => readDecision(tx, this.#id), limits)
+      .catch(() => undefined)
+    return stored === 'abort'
+      ? new HoldfastError('TWO_PHASE_ABORTED', { id: this.#id, reason: 'recovery' })
+      : error
   }
 
   /**
@@ -210,37 +253,35 @@ export async function runTwoPhase<Result>(
    * - If it was not stored, rolls back and throws.
    * - If the outcome stays unknown, leaves the branches to recovery and throws.
    */
-  async function handleFailedDecision(
-    error: unknown,
-    branches: readonly PreparedWork<void>[],
-  ): Promise<void> {
+  async #handleFailedDecision(error: unknown, branches: readonly PreparedWork<void>[]): Promise<void> {
     if (!isUnknown(error)) {
-      await rollBackBranches(branches)
-      throw await translateDecisionError(error)
+      await this.#rollBackBranches(branches)
+      throw await this.#translateDecisionError(error)
     }
     // The log cannot show the outcome, because a decision is written only if a branch has prepared.
-    if (preparedNames.length === 0) throw error
+    if (this.#preparedNames.length === 0) throw error
     let decision: Decision
     try {
-      decision = await resolveDecision()
+      decision = await this.#resolveDecision()
     } catch (cause) {
       for (const branch of branches) branch.leave()
-      throw new HoldfastError('TWO_PHASE_IN_DOUBT', { id }, { cause })
+      throw new HoldfastError('TWO_PHASE_IN_DOUBT', { id: this.#id }, { cause })
     }
     if (decision === 'commit') return
-    await rollBackBranches(branches)
-    throw new HoldfastError('TWO_PHASE_ABORTED', { id, reason: 'lost' })
+    await this.#rollBackBranches(branches)
+    throw new HoldfastError('TWO_PHASE_ABORTED', { id: this.#id, reason: 'lost' })
   }
 
   /**
    * Finds out whether the transaction committed, by trying to insert an abort decision. The insert waits for
    * a commit decision in flight, which a plain read would miss.
    */
-  async function resolveDecision(): Promise<Decision> {
+  async #resolveDecision(): Promise<Decision> {
+    const { logStore } = this.#context
     const { clock } = logStore
     for (let attempt = 1; ; attempt++) {
       try {
-        return (await decideAbort(logStore, row(), { timeoutMs: LOOKUP_TIMEOUT_MS })).decision
+        return (await decideAbort(logStore, this.#row(), { timeoutMs: LOOKUP_TIMEOUT_MS })).decision
       } catch (error) {
         if (attempt >= LOOKUP_ATTEMPTS) throw error
         await clock.sleep(backoffMs(attempt, { baseMs: 100, capMs: 2_000 }, clock))
@@ -249,7 +290,7 @@ export async function runTwoPhase<Result>(
   }
 
   /** Commits all prepared branches. If a branch fails, keeps the decision so that recovery can retry. */
-  async function commitBranches(branches: readonly PreparedWork<void>[]): Promise<void> {
+  async #commitBranches(branches: readonly PreparedWork<void>[]): Promise<void> {
     const ends = await Promise.allSettled(
       branches.map(async (branch) => {
         await branchFailpoint([branch], 'two-phase.committing')
@@ -259,31 +300,37 @@ export async function runTwoPhase<Result>(
     )
     const incomplete = ends.flatMap((end, i) =>
       end.status === 'rejected' && codeOf(end.reason) !== 'AFTER_COMMIT_FAILED'
-        ? [{ participant: preparing[i]?.member.name, error: end.reason as unknown }]
+        ? [{ participant: this.#preparing[i]?.member.name, error: end.reason as unknown }]
         : [],
     )
     for (const { participant, error } of incomplete) {
-      options.log.warn('a participant has not committed yet; recovery will commit its transaction', {
-        id,
-        participant,
-        error,
-      })
+      this.#context.options.log.warn(
+        'a participant has not committed yet; recovery will commit its transaction',
+        {
+          id: this.#id,
+          participant,
+          error,
+        },
+      )
     }
-    if (incomplete.length === 0 && preparedNames.length > 0) context.finished(id)
+    if (incomplete.length === 0 && this.#preparedNames.length > 0) this.#context.finished(this.#id)
     const hook = ends.find((end) => end.status === 'rejected' && codeOf(end.reason) === 'AFTER_COMMIT_FAILED')
     if (hook?.status === 'rejected') throw hook.reason
   }
 
   /** Rolls back all prepared branches. If a rollback fails, recovery repeats it after `inDoubtMs`. */
-  async function rollBackBranches(branches: readonly PreparedWork<void>[]): Promise<void> {
+  async #rollBackBranches(branches: readonly PreparedWork<void>[]): Promise<void> {
     await branchFailpoint(branches, 'two-phase.giving-up')
     const ends = await Promise.allSettled(branches.map((branch) => branch.rollback()))
     for (const end of ends) {
       if (end.status === 'rejected')
-        options.log.warn('a participant has not rolled back yet; recovery will roll back its transaction', {
-          id,
-          error: end.reason,
-        })
+        this.#context.options.log.warn(
+          'a participant has not rolled back yet; recovery will roll back its transaction',
+          {
+            id: this.#id,
+            error: end.reason,
+          },
+        )
     }
   }
 }
