@@ -40,7 +40,7 @@ export async function attemptWithRetries<T>(
   work: (context: AttemptContext) => T | Promise<T>,
 ): Promise<RetryLoopResult<T>> {
   const { env } = run
-  const { position, step } = given
+  const { step } = given
   const caller = given.caller ?? run.identity
   const about = {
     saga: run.id,
@@ -51,47 +51,101 @@ export async function attemptWithRetries<T>(
     key: `${caller}/${phaseKeyName(step, phase)}`,
   }
   let row = given
-  const isForward = row.stage === STAGE.begun
-  let unknown = isForward && row.outcome === 'failed'
+  const rules = row.stage === STAGE.begun ? stepRules(run, row) : compensationRules(run, row, phase)
+  let unknown = rules.startsUnknown
   for (;;) {
     while (!signal.aborted && row.dueAtMs !== null && isPending(row.dueAtMs - env.nowMs(), policy))
       await run.wait(row.dueAtMs, `retry of ${phase} "${step}"`, signal).catch(() => {})
     await run.durable()
-    if (!isForward && run.parkIfYielding()) return never()
+    if (rules.parkIfYielding()) return never()
     if (signal.aborted) return { kind: 'failed', error: signal.reason, unknown }
     let error: unknown
     try {
       const context = { ...about, epoch: env.guard.epoch, attempt: row.attempts + 1 }
       const value = await attemptOnce(context, { timeoutMs, abandonMs: env.abandonMs, signal }, (attempt) => {
         const running = (async () => work(attempt))()
-        if (isForward) run.trackAttempt(position, running)
+        rules.track(running)
         return running
       })
       if (run.over) return never()
       return { kind: 'done', value }
     } catch (thrown) {
-      const isAborted = thrown instanceof AbortedError
-      if (isForward && isAborted && thrown.running !== undefined) run.abandon(position, thrown.running)
-      error = isAborted ? thrown.cause : thrown
-      unknown ||= isAborted || !isNotApplied(error)
+      const failure = failureOf(thrown)
+      rules.abandon(failure.running)
+      error = failure.error
+      unknown ||= failure.unknown
     }
     if (run.over || (await isSuperseded(run, error))) return never()
     const attempt = row.attempts + 1
     const failures = row.failures + (isUnavailable(error) ? 0 : 1)
     if (signal.aborted || failures >= policy.attemptsMax || isFinal(error, policy))
       return { kind: 'failed', error, unknown }
-    if (!isForward)
-      env.log.warn('could not compensate or confirm a step; retrying', { saga: run.id, step, phase, error })
+    rules.reportRetry(error)
     row = run.put({
       ...row,
       attempts: attempt,
       failures,
       dueAtMs: Math.ceil(env.nowMs() + waitMs(attempt, error, policy, env.store.clock)),
-      // Keep the call's original error if its compensation fails. Every replay must throw the same error.
-      error: !isForward && row.outcome === 'failed' ? row.error : JSON.stringify(describeThrown(error)),
-      outcome: isForward ? (unknown ? 'failed' : null) : row.outcome,
+      ...rules.failureColumns(row, error, unknown),
     })
   }
+}
+
+/** The differences between retrying a step and retrying its compensation or confirmation. */
+interface RetryRules {
+  /** True if an attempt of an earlier run may have taken effect. */
+  readonly startsUnknown: boolean
+  /** Returns true if the saga has parked, so that no attempt may start. */
+  parkIfYielding(): boolean
+  track(running: Promise<unknown>): void
+  /** Called after a failure. `running` is set if the attempt was aborted but has not ended. */
+  abandon(running: AbortedError['running']): void
+  reportRetry(error: unknown): void
+  failureColumns(row: CallRow, error: unknown, unknown: boolean): Pick<CallRow, 'error' | 'outcome'>
+}
+
+function stepRules(run: SagaRun, { position, outcome }: CallRow): RetryRules {
+  return {
+    startsUnknown: outcome === 'failed',
+    parkIfYielding: () => false,
+    track: (running) => run.trackAttempt(position, running),
+    abandon(running) {
+      if (running !== undefined) run.abandon(position, running)
+    },
+    reportRetry() {},
+    failureColumns: (_row, error, unknown) => ({
+      error: JSON.stringify(describeThrown(error)),
+      outcome: unknown ? 'failed' : null,
+    }),
+  }
+}
+
+/** These rules also apply to confirmations. */
+function compensationRules(run: SagaRun, { step }: CallRow, phase: AttemptPhase): RetryRules {
+  return {
+    startsUnknown: false,
+    parkIfYielding: () => run.parkIfYielding(),
+    track() {},
+    abandon() {},
+    reportRetry(error) {
+      run.env.log.warn('could not compensate or confirm a step; retrying', {
+        saga: run.id,
+        step,
+        phase,
+        error,
+      })
+    },
+    failureColumns: (row, error) => ({
+      // Keep the call's original error if its compensation fails. Every replay must throw the same error.
+      error: row.outcome === 'failed' ? row.error : JSON.stringify(describeThrown(error)),
+      outcome: row.outcome,
+    }),
+  }
+}
+
+function failureOf(thrown: unknown): { error: unknown; unknown: boolean; running?: AbortedError['running'] } {
+  if (thrown instanceof AbortedError) return { error: thrown.cause, unknown: true, running: thrown.running }
+  return { error: thrown, unknown: !isNotApplied(thrown) }
 }
 
 /**
