@@ -28,12 +28,7 @@ export async function admit(
   rows: readonly SagaRow[],
   known: ReadonlyMap<string, AnySaga>,
 ): Promise<SagaRow[]> {
-  const candidates = new Map<string, SagaRow[]>()
-  for (const row of rows) {
-    // Cancelled sagas bypass the limits, so that they can end without delay.
-    if (known.get(row.name)?.isLimited === true && !row.cancel)
-      candidates.set(row.name, [...(candidates.get(row.name) ?? []), row])
-  }
+  const candidates = limitedByName(rows, known)
   const refused = new Set<SagaRow>()
   const queued: string[] = []
   // Lock in sorted order, so that two processes cannot deadlock.
@@ -68,6 +63,20 @@ export async function admit(
     )
   }
   return rows.filter((row) => !refused.has(row))
+}
+
+/** Groups the sagas to which a limit applies by the name of their definition. */
+function limitedByName(
+  rows: readonly SagaRow[],
+  known: ReadonlyMap<string, AnySaga>,
+): Map<string, SagaRow[]> {
+  const candidates = new Map<string, SagaRow[]>()
+  for (const row of rows) {
+    // Cancelled sagas bypass the limits, so that they can end without delay.
+    if (known.get(row.name)?.isLimited === true && !row.cancel)
+      candidates.set(row.name, [...(candidates.get(row.name) ?? []), row])
+  }
+  return candidates
 }
 
 async function postpone(tx: OwnTransaction, id: string, untilMs: number): Promise<void> {

@@ -4,9 +4,9 @@ import { never } from '../active-calls.ts'
 import { compensate } from '../compensate.ts'
 import type { MessageCall } from '../context.ts'
 import { stepMessage } from '../message-step.ts'
-import { STAGE } from '../rows.ts'
+import { type CallRow, STAGE } from '../rows.ts'
 import { encodeSagaValue, hashValue } from '../value.ts'
-import type { BranchPosition } from './branch-position.ts'
+import type { BranchPosition, PositionedCall } from './branch-position.ts'
 import { mayBegin, STEP_TIMEOUT_MS, settledAs, UNDO_POLICY } from './perform.ts'
 import { nextSignal, received } from './wait.ts'
 
@@ -19,76 +19,94 @@ export function callMessage(
   name: string,
   message: MessageCall<unknown>,
 ): Promise<unknown> {
-  return branch.begin('message', name, async (call) => {
-    const { run } = branch
-    const { outbox, undo, reply } = message
-    const inputHash = hashValue(encodeSagaValue(`payload of step "${name}"`, message.payload))
-    if (!branch.isSameInput(call, inputHash)) return never()
-    const request = stepMessage(run, call, 'do', message)
-    const undoRequest = undo && stepMessage(run, call, 'undo', { ...message, ...undo })
-    run.reversals.set(call.position, {
-      policy: UNDO_POLICY,
-      timeoutMs: STEP_TIMEOUT_MS,
-      undoLater: false,
-      lacksBarrier: false,
-      phase: 'undo',
-      undo:
-        undoRequest &&
-        (async () => {
-          run.addStatement((tx) => outbox.publish(tx, undoRequest))
-          return undefined
-        }),
-    })
-    let { row } = call
-    if (row === undefined) {
-      const rejected = await rejectionOf(branch, message, request, undoRequest)
-      await mayBegin(branch)
-      const created = branch.newRow(call, { inputHash })
-      if (rejected !== undefined) {
-        if (branch.forward) return stuck(branch, rejected.error)
-        row = run.put(settledAs(branch, created, 'refused', rejected.error))
-      } else {
-        row = run.put(reply === undefined ? settledAs(branch, created, 'done') : created)
-        run.addStatement((tx) => outbox.publish(tx, request))
-      }
+  return branch.begin('message', name, (call) => publishAndWait(branch, call, name, message))
+}
+
+async function publishAndWait(
+  branch: BranchPosition,
+  call: PositionedCall,
+  name: string,
+  message: MessageCall<unknown>,
+): Promise<unknown> {
+  const { run } = branch
+  const { outbox, undo, reply } = message
+  const inputHash = hashValue(encodeSagaValue(`payload of step "${name}"`, message.payload))
+  if (!branch.isSameInput(call, inputHash)) return never()
+  const request = stepMessage(run, call, 'do', message)
+  const undoRequest = undo && stepMessage(run, call, 'undo', { ...message, ...undo })
+  registerUndo(branch, call.position, message, undoRequest)
+  let { row } = call
+  if (row === undefined) {
+    const rejected = await rejectionOf(branch, message, request, undoRequest)
+    await mayBegin(branch)
+    const created = branch.newRow(call, { inputHash })
+    if (rejected !== undefined) {
+      if (branch.forward) return stuck(branch, rejected.error)
+      row = run.put(settledAs(branch, created, 'refused', rejected.error))
+    } else {
+      row = run.put(reply === undefined ? settledAs(branch, created, 'done') : created)
+      run.addStatement((tx) => outbox.publish(tx, request))
     }
-    if (row.stage === STAGE.begun) {
-      const { timeoutMs } = reply ?? {}
-      const signalName = `reply:${call.step}`
-      const untilMs = timeoutMs === undefined ? null : row.beganAtMs + timeoutMs
-      try {
-        const signal = await nextSignal(
-          branch,
-          call.position,
-          signalName,
-          untilMs,
-          `the reply to "${call.step}"`,
-        )
-        const timeout = new HoldfastError('WAIT_TIMEOUT', {
-          subject: `"${signalName}"`,
-          timeoutMs: timeoutMs ?? 0,
-        })
-        row = run.put(
-          signal === undefined
-            ? settledAs(branch, row, 'failed', timeout)
-            : { ...settledAs(branch, row, 'done'), result: signal.payload },
-        )
-      } catch (error) {
-        run.put(settledAs(branch, row, 'failed', error)) // the branch was closed after the message was sent
-        throw error
-      }
+  }
+  if (row.stage === STAGE.begun) {
+    const { timeoutMs } = reply ?? {}
+    const signalName = `reply:${call.step}`
+    const untilMs = timeoutMs === undefined ? null : row.beganAtMs + timeoutMs
+    try {
+      const signal = await nextSignal(
+        branch,
+        call.position,
+        signalName,
+        untilMs,
+        `the reply to "${call.step}"`,
+      )
+      row = run.put(settledByReply(branch, row, signal, replyTimeoutError(call.step, message)))
+    } catch (error) {
+      run.put(settledAs(branch, row, 'failed', error)) // the branch was closed after the message was sent
+      throw error
     }
-    branch.advanceTime(row)
-    if (row.outcome === 'done')
-      return reply === undefined ? undefined : received(branch, row, `"reply:${call.step}"`, reply)
-    if (!branch.signal.aborted && !(await compensate(run, [row], { includeSucceeded: false }))) return never()
-    throw row.outcome === 'refused'
-      ? branch.failure(row)
-      : new HoldfastError('WAIT_TIMEOUT', {
-          subject: `"reply:${call.step}"`,
-          timeoutMs: reply?.timeoutMs ?? 0,
-        })
+  }
+  branch.advanceTime(row)
+  if (row.outcome === 'done')
+    return reply === undefined ? undefined : received(branch, row, `"reply:${call.step}"`, reply)
+  if (!branch.signal.aborted && !(await compensate(run, [row], { includeSucceeded: false }))) return never()
+  throw row.outcome === 'refused' ? branch.failure(row) : replyTimeoutError(call.step, message)
+}
+
+function registerUndo(
+  { run }: BranchPosition,
+  position: CallRow['position'],
+  { outbox }: MessageCall<unknown>,
+  undoRequest: OutboundMessage | undefined,
+): void {
+  run.reversals.set(position, {
+    policy: UNDO_POLICY,
+    timeoutMs: STEP_TIMEOUT_MS,
+    undoLater: false,
+    lacksBarrier: false,
+    phase: 'undo',
+    undo:
+      undoRequest &&
+      (async () => {
+        run.addStatement((tx) => outbox.publish(tx, undoRequest))
+        return undefined
+      }),
   })
+}
+
+/** Returns the call's row after the wait. `signal` is undefined if the wait has timed out. */
+function settledByReply(
+  branch: BranchPosition,
+  row: CallRow,
+  signal: Awaited<ReturnType<typeof nextSignal>>,
+  timeout: HoldfastError,
+): CallRow {
+  if (signal === undefined) return settledAs(branch, row, 'failed', timeout)
+  return { ...settledAs(branch, row, 'done'), result: signal.payload }
+}
+
+function replyTimeoutError(step: string, { reply }: MessageCall<unknown>): HoldfastError {
+  return new HoldfastError('WAIT_TIMEOUT', { subject: `"reply:${step}"`, timeoutMs: reply?.timeoutMs ?? 0 })
 }
 
 async function stuck({ run }: BranchPosition, error: unknown): Promise<never> {
