@@ -7,6 +7,7 @@
  * A job is finished when it has a verdict, or when all of its own entries have been tried.
  */
 import { headline } from '../race/difference-text.ts'
+import type { RaceReport } from '../race/index.ts'
 import type { CachedPairResult } from './cache.ts'
 import { usesIssued } from './credentials.ts'
 import type { DatabaseState } from './database-state.ts'
@@ -116,52 +117,57 @@ export class Confirmation {
   }
 
   async #useHost(host: Host, entry: StopCondition): Promise<void> {
-    const { seconds: budget, schedules, remedies, out, progress } = this.#options
+    const { seconds: budget, remedies } = this.#options
     const found = new Map<Job, string>()
     const hasStarted = host.isAlive
     for (const job of this.#jobs) {
       const seconds = this.#secondsLeft() - (remedies && found.size > 0 ? budget * REMEDY_SHARE : 0)
       if (seconds <= 0 || (hasStarted && !host.isAlive)) break
-      const rest = job.entries.filter((one) => digest(one) !== digest(entry))
-      const isOwn = rest.length < job.entries.length
-      if (!isOwn && (rest.length === 0 || job.result !== UNTRIED || !canRunAt(job.variant, entry))) continue
-      const scenario = scenarioOf(job.variant, this.#recording.calls)
-      const verdict = await host.search({
-        scenario,
-        stopsEarly: true,
-        options: { seconds, remedies: false, ...(schedules !== undefined && { schedules }) },
-        expected: isOwn ? undefined : job.variant[0].statements.map(statementShape),
-      })
-      job.entries = verdict.kind === 'unknown' ? rest : []
-      if (verdict.kind !== 'searched') {
-        if (isOwn || verdict.kind === 'apart') job.result = verdict
-        continue
-      }
-      const { finding, tasks, name, coverage, untested } = verdict.report
-      if (finding === undefined) {
-        const [reason] =
-          coverage.unrepeated > 0
-            ? ['one run did not match any serial order, but a replay did not reproduce it']
-            : untested
-        if (!verdict.isComplete) job.result = UNTRIED
-        else
-          job.result =
-            reason === undefined ? { kind: 'clean', runs: coverage.schedules } : { kind: 'unknown', reason }
-        continue
-      }
-      const file = writeRaceFile(this.#project, out, job.pair.id, { entry, ...scenario })
-      job.result = {
-        kind: 'race',
-        difference: headline(finding, tasks),
-        remedy: `${finding.remedy} (not tried)`,
-        file,
-      }
-      for (const other of this.#jobs) if (other.pair === job.pair) other.entries = []
-      found.set(job, name)
-      progress(`confirmed a race of ${job.pair.names.join(' and ')}`)
+      const race = await this.#tryJob(host, entry, job, seconds)
+      if (race !== undefined) found.set(job, race)
     }
-    for (const [job, name] of remedies ? found : []) {
-      const seconds = Math.min(this.#secondsLeft(), budget * REMEDY_SHARE)
+    if (remedies) await this.#tryRemedies(host, found)
+  }
+
+  /** Searches one job if it can run at `entry`. Returns the scenario's name if a race is confirmed. */
+  async #tryJob(host: Host, entry: StopCondition, job: Job, seconds: number): Promise<string | undefined> {
+    const { schedules, out, progress } = this.#options
+    const rest = job.entries.filter((one) => digest(one) !== digest(entry))
+    const isOwn = rest.length < job.entries.length
+    if (!isOwn && (rest.length === 0 || job.result !== UNTRIED || !canRunAt(job.variant, entry)))
+      return undefined
+    const scenario = scenarioOf(job.variant, this.#recording.calls)
+    const verdict = await host.search({
+      scenario,
+      stopsEarly: true,
+      options: { seconds, remedies: false, ...(schedules !== undefined && { schedules }) },
+      expected: isOwn ? undefined : job.variant[0].statements.map(statementShape),
+    })
+    job.entries = verdict.kind === 'unknown' ? rest : []
+    if (verdict.kind !== 'searched') {
+      if (isOwn || verdict.kind === 'apart') job.result = verdict
+      return undefined
+    }
+    const { finding, tasks, name } = verdict.report
+    if (finding === undefined) {
+      job.result = verdict.isComplete ? resultWithoutRace(verdict.report) : UNTRIED
+      return undefined
+    }
+    const file = writeRaceFile(this.#project, out, job.pair.id, { entry, ...scenario })
+    job.result = {
+      kind: 'race',
+      difference: headline(finding, tasks),
+      remedy: `${finding.remedy} (not tried)`,
+      file,
+    }
+    for (const other of this.#jobs) if (other.pair === job.pair) other.entries = []
+    progress(`confirmed a race of ${job.pair.names.join(' and ')}`)
+    return name
+  }
+
+  async #tryRemedies(host: Host, found: ReadonlyMap<Job, string>): Promise<void> {
+    for (const [job, name] of found) {
+      const seconds = Math.min(this.#secondsLeft(), this.#options.seconds * REMEDY_SHARE)
       const remedy = seconds > 0 ? await host.remedy(name, seconds) : undefined
       if (remedy !== undefined && job.result.kind === 'race') job.result = { ...job.result, remedy }
     }
@@ -171,6 +177,15 @@ export class Confirmation {
     const { signal, seconds } = this.#options
     return signal.aborted ? 0 : seconds - (performance.now() - this.#beganMs) / 1_000
   }
+}
+
+/** Returns the result of a complete search that has not confirmed a race. */
+function resultWithoutRace({ coverage, untested }: RaceReport): CachedPairResult {
+  const [reason] =
+    coverage.unrepeated > 0
+      ? ['one run did not match any serial order, but a replay did not reproduce it']
+      : untested
+  return reason === undefined ? { kind: 'clean', runs: coverage.schedules } : { kind: 'unknown', reason }
 }
 
 /** The callback of `hunt.operation` exists only in the script that created it, so it cannot run elsewhere. */

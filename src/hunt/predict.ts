@@ -164,13 +164,21 @@ function exposure(own: Profile, other: Profile): Suspicion {
       const isKeptOut =
         first.unit === later.unit &&
         (isLocked || (writesBack && !later.inserts && hasLevel(own, 'repeatable read')))
-      const points =
-        1 + (decides ? 4 : 0) + (writesBack ? 3 : 0) + (isSameRow ? 3 : 0) + (first.isMain ? 1 : 0)
+      const points = pointsOf({ decides, writesBack, isSameRow, isMain: first.isMain })
       const score = isKeptOut ? points / 5 : points
       if (score > best.score) best = { score, table: first.table }
     }
   }
   return best
+}
+
+function pointsOf({
+  decides,
+  writesBack,
+  isSameRow,
+  isMain,
+}: Record<'decides' | 'writesBack' | 'isSameRow' | 'isMain', boolean>): number {
+  return 1 + (decides ? 4 : 0) + (writesBack ? 3 : 0) + (isSameRow ? 3 : 0) + (isMain ? 1 : 0)
 }
 
 function conflicts(a: Use, b: Use): boolean {
