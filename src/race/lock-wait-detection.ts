@@ -75,7 +75,7 @@ export class PgLockWaitDetector implements LockWaitDetector {
     const again = sentAt === 0
     if (again && op.answer === undefined && this.#locks.stillWaits(op)) return op.step?.waitedFor ?? []
     const began = realNow()
-    const hidden = processID == null || !(again || timing.hidden || this.#locks.mayWait(op))
+    const hidden = processID == null || !this.#expectsWait(op, again)
     if (hidden) {
       if (await settledWithin(op, processID == null ? stallMs : Math.min(HIDDEN_MS, stallMs)))
         return undefined
@@ -84,22 +84,36 @@ export class PgLockWaitDetector implements LockWaitDetector {
     const checkAfterMs = hidden || again ? 0 : timing.checkAfterMs(op.text)
     for (;;) {
       if (op.answer !== undefined) {
-        if (!again) timing.answered(op.text, realNow() - sentAt)
+        this.#recordAnswered(op, sentAt)
         return undefined
       }
       if (realNow() - began > stallMs) throw noReplyError(op, stallMs)
       // A lock check costs server time, so first wait briefly for the reply.
-      if (realNow() - began < checkAfterMs) await eventLoopTurn()
-      else {
-        const blockers = await this.#locks.blockers(op, processID)
-        if (blockers === undefined || op.answer !== undefined) continue
-        if (!again) {
-          timing.blocked(op.text, hidden)
-          this.#parts.blockedAfterMs.push(realNow() - sentAt)
-        }
-        return blockers
+      if (realNow() - began < checkAfterMs) {
+        await eventLoopTurn()
+        continue
       }
+      const blockers = await this.#locks.blockers(op, processID)
+      if (blockers === undefined || op.answer !== undefined) continue
+      this.#recordBlocked(op, sentAt, hidden)
+      return blockers
     }
+  }
+
+  #expectsWait(op: Op, again: boolean): boolean {
+    return again || this.#parts.timing.hidden || this.#locks.mayWait(op)
+  }
+
+  /** Records the time until the reply. A repeated check has `sentAt` 0 and is not recorded. */
+  #recordAnswered(op: Op, sentAt: number): void {
+    if (sentAt !== 0) this.#parts.timing.answered(op.text, realNow() - sentAt)
+  }
+
+  /** Records the time until the lock wait was seen. A repeated check is not recorded. */
+  #recordBlocked(op: Op, sentAt: number, hidden: boolean): void {
+    if (sentAt === 0) return
+    this.#parts.timing.blocked(op.text, hidden)
+    this.#parts.blockedAfterMs.push(realNow() - sentAt)
   }
 
   async breakDeadlock(op: Op): Promise<void> {

@@ -154,11 +154,7 @@ export class RaceScheduler {
     const restoreListeners = this.#catchUncaughtErrors()
     try {
       for (;;) {
-        if (this.#steps.length > STEPS_MAX) {
-          throw new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
-            reason: `the schedule did not end after ${STEPS_MAX} steps: check whether a task retries forever`,
-          })
-        }
+        this.#checkStepLimit()
         const readyTasks = this.#tasks.filter(
           (task) => !started.has(task) || this.#nextOp(task) !== undefined,
         )
@@ -196,27 +192,39 @@ export class RaceScheduler {
         }
         transitions.push({ op, affectedOthers: await this.#resumeUnblocked() })
       }
-      return {
-        choices,
-        ready,
-        transitions,
-        steps: this.#steps,
-        results: this.#tasks.map(
-          (task) => task.escaped ?? (task.ended as { value: unknown } | { error: unknown }),
-        ),
-        deadlock: this.#deadlock,
-        endMs: Math.max(...this.#tasks.map(({ clockMs }) => clockMs)),
-        hasReadDate: this.#tasks.some(({ hasReadDate }) => hasReadDate),
-        refusals: this.#tasks.map(({ refusal }) => refusal),
-        leftOpen: this.#tasks.map(({ leftOpen }) => leftOpen),
-        outside: this.#tasks.map(({ outside }) => [...outside]),
-      }
+      return this.#describeRun(ready, transitions)
     } catch (error) {
       await this.#abort()
       throw error
     } finally {
       restoreListeners()
       for (const task of this.#tasks) task.closed = true
+    }
+  }
+
+  #checkStepLimit(): void {
+    if (this.#steps.length > STEPS_MAX) {
+      throw new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
+        reason: `the schedule did not end after ${STEPS_MAX} steps: check whether a task retries forever`,
+      })
+    }
+  }
+
+  #describeRun(ready: Run['ready'], transitions: Run['transitions']): Run {
+    return {
+      choices: this.#choices,
+      ready,
+      transitions,
+      steps: this.#steps,
+      results: this.#tasks.map(
+        (task) => task.escaped ?? (task.ended as { value: unknown } | { error: unknown }),
+      ),
+      deadlock: this.#deadlock,
+      endMs: Math.max(...this.#tasks.map(({ clockMs }) => clockMs)),
+      hasReadDate: this.#tasks.some(({ hasReadDate }) => hasReadDate),
+      refusals: this.#tasks.map(({ refusal }) => refusal),
+      leftOpen: this.#tasks.map(({ leftOpen }) => leftOpen),
+      outside: this.#tasks.map(({ outside }) => [...outside]),
     }
   }
 

@@ -146,21 +146,38 @@ function scoreWindows(
     if (read.writes) continue
     for (const write of others) {
       if (!write.writes || !conflict(read, write)) continue
-      for (const later of own) {
-        if (later.at <= read.at || !others.some((other) => conflict(later, other))) continue
-        if (isProtectedByLock(own, others, read, write, later)) continue
-        // A race is more likely if `read` and `write` name specific rows, if `later` is a write, or if
-        // `later` uses the same table as `read`.
-        const score =
-          (read.keys.size > 0 && write.keys.size > 0 ? 2 : 0) +
-          (later.writes ? 2 : 0) +
-          (later.table === read.table ? 1 : 0)
-        found.set(read.at + 1, Math.max(found.get(read.at + 1) ?? 0, score))
+      for (const later of exposedAccesses(own, others, read, write)) {
+        found.set(read.at + 1, Math.max(found.get(read.at + 1) ?? 0, windowScore(read, write, later)))
       }
     }
   }
   for (const at of deadlocks(own, others)) if (!found.has(at + 1)) found.set(at + 1, DEADLOCK_SCORE)
   return [...found].map(([after, score]) => ({ after, score }))
+}
+
+/** Returns the accesses after `read` that conflict with the other task, unless a lock keeps `write` out. */
+function exposedAccesses(
+  own: readonly TableAccess[],
+  others: readonly TableAccess[],
+  read: TableAccess,
+  write: TableAccess,
+): TableAccess[] {
+  return own.filter(
+    (later) =>
+      later.at > read.at &&
+      others.some((other) => conflict(later, other)) &&
+      !isProtectedByLock(own, others, read, write, later),
+  )
+}
+
+function windowScore(read: TableAccess, write: TableAccess, later: TableAccess): number {
+  // A race is more likely if `read` and `write` name specific rows, if `later` is a write, or if
+  // `later` uses the same table as `read`.
+  return (
+    (read.keys.size > 0 && write.keys.size > 0 ? 2 : 0) +
+    (later.writes ? 2 : 0) +
+    (later.table === read.table ? 1 : 0)
+  )
 }
 
 /** Ranks a possible deadlock below a read-then-write of a specific row, which scores 4 or 5. */
