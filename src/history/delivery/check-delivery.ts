@@ -127,75 +127,88 @@ interface Deliveries {
   readonly uncertain: Set<string>
 }
 
-function indexEvents(events: readonly HistoryEvent[]): {
-  messages: Map<string, TrackedMessage>
-  groups: Map<string, Deliveries>
+interface EventIndex {
+  readonly messages: Map<string, TrackedMessage>
+  readonly groups: Map<string, Deliveries>
+  /** The publish that each process has in flight. */
+  readonly sending: Map<string, TrackedMessage>
   operations: number
-} {
-  const messages = new Map<string, TrackedMessage>()
-  const groups = new Map<string, Deliveries>()
-  const sending = new Map<string, TrackedMessage>()
-  let operations = 0
+}
+
+function indexEvents(events: readonly HistoryEvent[]): EventIndex {
+  const index: EventIndex = { messages: new Map(), groups: new Map(), sending: new Map(), operations: 0 }
   events.forEach((event, at) => {
     if (!isClient(event.process)) return
-    if (event.f !== 'publish' && event.f !== 'deliver') {
-      throw unknownOperation(event.f, DELIVERY, event.line ?? at)
-    }
-    if (event.type === 'invoke' && event.f === 'deliver') return
-    const sender = `${event.process} ${event.f}`
-    if (event.f === 'publish') {
-      const inFlight = sending.get(sender)
-      if (event.type === 'invoke') {
-        if (inFlight !== undefined) {
-          const problem = `process ${event.process} publishes before the publish of ${inFlight.name} has ended`
-          throw malformedEvent(event, at, problem)
-        }
-      } else if (inFlight !== undefined) {
-        const completedId = event.value ?? inFlight.sent.value
-        if (canonical(completedId) !== canonical(inFlight.sent.value)) {
-          const problem = `process ${event.process} ends the publish of ${formatHistoryValue(completedId)}, but it had started to publish ${inFlight.name}`
-          throw malformedEvent(event, at, problem)
-        }
-        sending.delete(sender)
-        inFlight.status = event.type
-        if (event.type === 'ok') inFlight.completedAt = at
-        return
-      }
-    }
-    if (event.value === undefined || event.value === null) {
-      throw malformedEvent(event, at, `${event.f} has no value; the value must be the message id`)
-    }
-    operations++
-    const id = canonical(event.value)
-    if (event.f === 'publish') {
-      if (messages.has(id))
-        throw malformedEvent(event, at, `message ${formatHistoryValue(event.value)} is published twice`)
-      const message: TrackedMessage = {
-        name: formatHistoryValue(event.value),
-        key: event.key === undefined || event.key === null ? undefined : formatHistoryValue(event.key),
-        status: event.type === 'invoke' ? 'info' : event.type,
-        sentAt: at,
-        completedAt: event.type === 'ok' ? at : Number.POSITIVE_INFINITY,
-        sent: event,
-      }
-      messages.set(id, message)
-      if (event.type === 'invoke') sending.set(sender, message)
-      return
-    }
-    const group = event.group ?? ''
-    let deliveries = groups.get(group)
-    if (deliveries === undefined) {
-      deliveries = { confirmed: new Map(), uncertain: new Set() }
-      groups.set(group, deliveries)
-    }
-    if (event.type === 'info') deliveries.uncertain.add(id)
-    if (event.type !== 'ok') return
-    const list = deliveries.confirmed.get(id)
-    if (list === undefined) deliveries.confirmed.set(id, [{ event, at }])
-    else list.push({ event, at })
+    if (event.f === 'publish') indexPublish(index, event, at)
+    else if (event.f === 'deliver') indexDelivery(index, event, at)
+    else throw unknownOperation(event.f, DELIVERY, event.line ?? at)
   })
-  if (groups.size === 0) groups.set('', { confirmed: new Map(), uncertain: new Set() })
-  return { messages, groups, operations }
+  if (index.groups.size === 0) index.groups.set('', { confirmed: new Map(), uncertain: new Set() })
+  return index
+}
+
+function indexPublish(index: EventIndex, event: HistoryEvent, at: number): void {
+  const { messages, sending } = index
+  const sender = String(event.process)
+  const inFlight = sending.get(sender)
+  if (inFlight !== undefined) {
+    completePublish(inFlight, event, at)
+    sending.delete(sender)
+    return
+  }
+  const id = messageIdOf(event, at)
+  index.operations++
+  if (messages.has(id))
+    throw malformedEvent(event, at, `message ${formatHistoryValue(event.value)} is published twice`)
+  const message: TrackedMessage = {
+    name: formatHistoryValue(event.value),
+    key: event.key === undefined || event.key === null ? undefined : formatHistoryValue(event.key),
+    status: event.type === 'invoke' ? 'info' : event.type,
+    sentAt: at,
+    completedAt: event.type === 'ok' ? at : Number.POSITIVE_INFINITY,
+    sent: event,
+  }
+  messages.set(id, message)
+  if (event.type === 'invoke') sending.set(sender, message)
+}
+
+function completePublish(inFlight: TrackedMessage, event: HistoryEvent, at: number): void {
+  if (event.type === 'invoke') {
+    const problem = `process ${event.process} publishes before the publish of ${inFlight.name} has ended`
+    throw malformedEvent(event, at, problem)
+  }
+  const completedId = event.value ?? inFlight.sent.value
+  if (canonical(completedId) !== canonical(inFlight.sent.value)) {
+    const problem = `process ${event.process} ends the publish of ${formatHistoryValue(completedId)}, but it had started to publish ${inFlight.name}`
+    throw malformedEvent(event, at, problem)
+  }
+  inFlight.status = event.type
+  if (event.type === 'ok') inFlight.completedAt = at
+}
+
+function indexDelivery(index: EventIndex, event: HistoryEvent, at: number): void {
+  if (event.type === 'invoke') return
+  const { groups } = index
+  const id = messageIdOf(event, at)
+  index.operations++
+  const group = event.group ?? ''
+  let deliveries = groups.get(group)
+  if (deliveries === undefined) {
+    deliveries = { confirmed: new Map(), uncertain: new Set() }
+    groups.set(group, deliveries)
+  }
+  if (event.type === 'info') deliveries.uncertain.add(id)
+  if (event.type !== 'ok') return
+  const list = deliveries.confirmed.get(id)
+  if (list === undefined) deliveries.confirmed.set(id, [{ event, at }])
+  else list.push({ event, at })
+}
+
+function messageIdOf(event: HistoryEvent, at: number): string {
+  if (event.value === undefined || event.value === null) {
+    throw malformedEvent(event, at, `${event.f} has no value; the value must be the message id`)
+  }
+  return canonical(event.value)
 }
 
 /** Finds pairs of messages that were delivered out of order within a key. Ignores redeliveries. */

@@ -28,16 +28,24 @@ export function* itemsOf(text: string): Generator<JsonItem> {
     else if (depth === 0) depth = 1
     else if (depth === 1 && (token === ',' || token === ']')) {
       if (from !== undefined) yield { json: text.slice(from, index), line: began }
-      else if (token === ',' || items > 0)
-        throw malformedHistory(line, `an event is missing before "${token}"`)
+      else checkEmptyArray(token, items, line)
       from = undefined
       items++
       closed = token === ']'
     } else {
       if (from === undefined) [from, began] = [index, line]
-      if (token === '[' || token === '{') depth++
-      else if (token === ']' || token === '}') depth--
+      depth += depthChange(token)
     }
   }
   if (!closed) throw malformedHistory(line, '"]" is missing: the array of events is cut off')
+}
+
+/** An item may be missing only before the "]" of an empty array. */
+function checkEmptyArray(token: string, items: number, line: number): void {
+  if (token === ',' || items > 0) throw malformedHistory(line, `an event is missing before "${token}"`)
+}
+
+function depthChange(token: string): number {
+  if (token === '[' || token === '{') return 1
+  return token === ']' || token === '}' ? -1 : 0
 }

@@ -26,19 +26,29 @@ export function checkGrowOnlySet(operations: readonly Operation[]): FastCheckRes
       const key = canonical(input)
       if (addOf.has(key) || (known && typeof output === 'boolean')) return undefined
       addOf.set(key, i)
-    } else if (f !== 'read') return undefined
-    else if (known) {
-      const elements = elementsOf(output)
-      if (elements === undefined) return undefined
-      if (Array.isArray(output) && output.length !== elements.size) {
-        return { explanation: 'It returned an element twice.', operations: [i] }
-      }
-      reads.push({ at: i, elements })
+      continue
     }
+    if (f !== 'read') return undefined
+    if (!known) continue
+    const elements = elementsOf(output)
+    if (elements === undefined) return undefined
+    if (Array.isArray(output) && output.length !== elements.size) {
+      return { explanation: 'It returned an element twice.', operations: [i] }
+    }
+    reads.push({ at: i, elements })
   }
   reads.sort(
     (a, b) => a.elements.size - b.elements.size || operations[a.at]!.invokedAt - operations[b.at]!.invokedAt,
   )
+  return checkChainOfReads(operations, reads, addOf)
+}
+
+/** Checks that each read contains the previous read, and that this order agrees with real time. */
+function checkChainOfReads(
+  operations: readonly Operation[],
+  reads: readonly SetRead[],
+  addOf: ReadonlyMap<string, number>,
+): FastCheckResult {
   // Rank the operations in their required order. Adds get even ranks and reads get odd ranks. For example,
   // `add 1`, `read [1]`, `add 2` and `read [1, 2]` get the ranks 0, 1, 2 and 3.
   const place = new Int32Array(operations.length).fill(-1)
@@ -46,11 +56,11 @@ export function checkGrowOnlySet(operations: readonly Operation[]): FastCheckRes
   let before: ReadonlySet<string> | undefined
   let beforeAt = -1
   for (const { at, elements } of reads) {
-    for (const element of before ?? []) {
-      if (elements.has(element)) continue
+    const missed = before && firstMissing(before, elements)
+    if (missed !== undefined) {
       return {
-        explanation: `This read saw ${element} and another read did not, but the other read saw an element that this read missed. The set only grows, so neither read can come first.`,
-        operations: [beforeAt, at, addOf.get(element)].filter((i) => i !== undefined),
+        explanation: `This read saw ${missed} and another read did not, but the other read saw an element that this read missed. The set only grows, so neither read can come first.`,
+        operations: [beforeAt, at, addOf.get(missed)].filter((i) => i !== undefined),
       }
     }
     if (before === undefined || before.size !== elements.size) {
@@ -70,6 +80,11 @@ export function checkGrowOnlySet(operations: readonly Operation[]): FastCheckRes
   }
   for (const add of addOf.values()) if (place[add]! < 0 && operations[add]!.known) place[add] = 2 * r + 2
   return checkRealTime(operations, place)
+}
+
+function firstMissing(wanted: ReadonlySet<string>, elements: ReadonlySet<string>): string | undefined {
+  for (const element of wanted) if (!elements.has(element)) return element
+  return undefined
 }
 
 /** Checks that the ranks in `place` agree with the real-time order of the operations. */

@@ -41,6 +41,7 @@ type Choice =
 const LEARNED_LITERALS_MAX = 20_000_000
 const CONFLICTS_PER_RESTART = 200
 
+// biome-ignore lint/complexity/noExcessiveCognitiveComplexity: the main loop of conflict-driven clause learning (CDCL)
 export function chooseAcyclic(problem: Alternatives): Choice {
   const solver = new Solver(problem)
   const lastConflictOf = new Map<number, number>()

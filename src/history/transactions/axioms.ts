@@ -73,10 +73,21 @@ export function forceReadAtomic(input: AxiomInput): void {
       if (slot >= 0) force(input, lastWriter[slot]!, read)
     }
     if (index.load(reader) > 1) for (const writer of visible) index.forceVisible(writer, begin)
-    if (!sessionOrder || h.status[reader] !== OK) continue
-    for (let op = begin; op < end; op++) {
-      if (reads.installed[op] === 1) lastWriter[slots.add(h.key[op]!, session)] = reader
-    }
+    if (sessionOrder && h.status[reader] === OK) recordWrites(input, reader, slots, lastWriter)
+  }
+}
+
+/** Records `writer` as its session's latest writer of each key that it has written. */
+function recordWrites(
+  { history: h, reads }: AxiomInput,
+  writer: number,
+  slots: PairTable,
+  lastWriter: number[],
+): void {
+  const session = h.session[writer]!
+  const end = h.first[writer + 1]!
+  for (let op = h.first[writer]!; op < end; op++) {
+    if (reads.installed[op] === 1) lastWriter[slots.add(h.key[op]!, session)] = writer
   }
 }
 
@@ -169,14 +180,20 @@ export function forceCausal(input: AxiomInput, happensBefore: Outgoing): string 
     }
     const own = row + laneOf[t]!
     clock[own] = Math.max(clock[own]!, position[t]!)
-    for (let i = happensBefore.start[t]!; i < happensBefore.start[t + 1]!; i++) {
-      const successor = happensBefore.to[i]! * width
-      for (let lane = 0; lane < width; lane++) {
-        if (clock[row + lane]! > clock[successor + lane]!) clock[successor + lane] = clock[row + lane]!
-      }
-    }
+    propagateClock(clock, width, happensBefore, t)
   }
   return undefined
+}
+
+/** Merges the vector clock of transaction `t` into the clocks of its successors. */
+function propagateClock(clock: Int32Array, width: number, happensBefore: Outgoing, t: number): void {
+  const row = t * width
+  for (let i = happensBefore.start[t]!; i < happensBefore.start[t + 1]!; i++) {
+    const successor = happensBefore.to[i]! * width
+    for (let lane = 0; lane < width; lane++) {
+      if (clock[row + lane]! > clock[successor + lane]!) clock[successor + lane] = clock[row + lane]!
+    }
+  }
 }
 
 /** A lane is one component of the vector clocks. Usually, each session has one lane. */

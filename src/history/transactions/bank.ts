@@ -47,16 +47,7 @@ export function checkBank(
         operations: [{ name, session: word(op.process), status: 'ok', operations: [read], completedAt: at }],
       })
     }
-    const amounts: (number | bigint)[] = []
-    for (const [account, balance] of balances) {
-      if (balance === null) {
-        report('nil-balance', `${name} read nil as the balance of account ${account}.`)
-        continue
-      }
-      amounts.push(balance)
-      if (balance < 0 && options.negativeBalances !== true)
-        report('negative-balance', `${name} read ${balance} in account ${account}.`)
-    }
+    const amounts = checkBalances(balances, name, options, report)
     const seen = balances
       .map(([account]) => account)
       .sort()
@@ -80,6 +71,26 @@ export function checkBank(
   if (accounts === undefined)
     return { verdict: 'unknown', ...result, reason: 'no read succeeded, so the balances are unknown' }
   return { verdict: anomalies.length > 0 ? 'invalid' : 'valid', ...result }
+}
+
+/** Reports nil and negative balances. Returns the balances that are not nil. */
+function checkBalances(
+  balances: ReturnType<typeof balancesOf>,
+  name: string,
+  options: BankOptions,
+  report: (type: string, explanation: string) => void,
+): (number | bigint)[] {
+  const amounts: (number | bigint)[] = []
+  for (const [account, balance] of balances) {
+    if (balance === null) {
+      report('nil-balance', `${name} read nil as the balance of account ${account}.`)
+      continue
+    }
+    amounts.push(balance)
+    if (balance < 0 && options.negativeBalances !== true)
+      report('negative-balance', `${name} read ${balance} in account ${account}.`)
+  }
+  return amounts
 }
 
 type AccountBalance = readonly [account: string, balance: number | bigint | null]

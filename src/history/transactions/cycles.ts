@@ -225,22 +225,34 @@ function shortest(graph: LocalGraph, shape: CycleClass, extra: number): CycleEdg
   const search = new CycleSearch(graph, shape, allowed)
   // Try all starting edges with a small length limit first. In a large component this is much less work.
   for (const limit of [2, 4, 8, 16, 64, size * 4]) {
-    let best: CycleEdge[] | undefined
-    let starts = 0
-    for (let u = 0; u < size && search.visitsLeft > 0; u++) {
-      for (let k = graph.start[u]!; k < graph.start[u + 1]!; k++) {
-        if (graph.kind[k] !== shape.startKind) continue
-        if (++starts > STARTS_MAX && best !== undefined) return best
-        const steps = search.find(u, k, best?.length ?? limit + 1)
-        if (steps === undefined) continue
-        if (best === undefined || steps.length < best.length) best = steps
-        if (best.length === 2) return best
-      }
-    }
+    const best = shortestWithin(graph, search, shape, limit)
     if (best !== undefined || search.visitsLeft <= 0) return best
     if (limit >= size) return undefined
   }
   return undefined
+}
+
+/** Tries each starting edge, and returns the shortest cycle found that has at most `limit` edges. */
+function shortestWithin(
+  graph: LocalGraph,
+  search: CycleSearch,
+  shape: CycleClass,
+  limit: number,
+): CycleEdge[] | undefined {
+  const size = graph.nodes.length
+  let best: CycleEdge[] | undefined
+  let starts = 0
+  for (let u = 0; u < size && search.visitsLeft > 0; u++) {
+    for (let k = graph.start[u]!; k < graph.start[u + 1]!; k++) {
+      if (graph.kind[k] !== shape.startKind) continue
+      if (++starts > STARTS_MAX && best !== undefined) return best
+      const steps = search.find(u, k, best?.length ?? limit + 1)
+      if (steps === undefined) continue
+      if (best === undefined || steps.length < best.length) best = steps
+      if (best.length === 2) return best
+    }
+  }
+  return best
 }
 
 /**
@@ -266,6 +278,7 @@ class CycleSearch {
   }
 
   /** Returns a cycle of fewer than `limit` edges that starts at node `u` with edge `first`. */
+  // biome-ignore lint/complexity/noExcessiveCognitiveComplexity: breadth-first search for a shortest cycle
   find(u: number, first: number, limit: number): CycleEdge[] | undefined {
     const graph = this.#graph
     const shape = this.#shape

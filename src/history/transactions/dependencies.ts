@@ -134,11 +134,19 @@ export function openKeyEdges(
       const node = base + nodes++
       for (const reader of readers) edges.add(reader, node, RW, -1)
       for (const head of later) edges.add(node, reads.transactionOf[head]!, RW, head)
-    } else {
-      for (const reader of readers) {
-        for (const head of later) edges.add(reader, reads.transactionOf[head]!, RW, head)
-      }
-    }
+    } else addPairwiseEdges(reads, edges, readers, later)
   }
   return nodes
+}
+
+/** Adds an rw edge from each reader to the writer of each version in `heads`. */
+function addPairwiseEdges(
+  reads: Reads,
+  edges: Edges,
+  readers: ReturnType<ReadersOf>,
+  heads: readonly number[],
+): void {
+  for (const reader of readers) {
+    for (const head of heads) edges.add(reader, reads.transactionOf[head]!, RW, head)
+  }
 }

@@ -96,6 +96,7 @@ export function outgoing(edges: Edges, nodes: number, kinds = ALL_KINDS): Outgoi
 }
 
 /** Returns the strongly connected components with more than one node (Tarjan's algorithm, iterative). */
+// biome-ignore lint/complexity/noExcessiveCognitiveComplexity: Tarjan's algorithm for strongly connected components
 export function components(graph: { nodes: number; start: Int32Array; to: Int32Array }): Int32Array[] {
   const { nodes, start, to } = graph
   const index = new Int32Array(nodes) // 0: not visited

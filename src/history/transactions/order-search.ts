@@ -88,20 +88,33 @@ class OrderSearch {
       for (let a = open.firstChainKnown ? 1 : 0; a < open.heads.length; a++) {
         for (let b = a + 1; b < open.heads.length; b++) {
           if ((++visited & 4095) === 0 && expired()) return TIME_UP
-          const outcome = reaches === undefined ? 'open' : this.#prune(pairOf(open, a, b), reaches)
-          if (outcome === 'decided') continue
-          if (outcome === 'impossible') return this.#impossible([pairOf(open, a, b)], 1)
-          if (this.#pairKey.length === PAIRS_MAX)
-            return {
-              kind: 'unknown',
-              reason: `more than ${PAIRS_MAX} pairs of versions have an unknown order`,
-            }
-          this.#pairKey.push(k)
-          this.#pairA.push(a)
-          this.#pairB.push(b)
+          const result = this.#collectPair(k, a, b, reaches)
+          if (result !== undefined) return result
         }
       }
     }
+    return undefined
+  }
+
+  /** Keeps the pair of chains `a` and `b` of open key `k` for the search, unless its order is decided. */
+  #collectPair(
+    k: number,
+    a: number,
+    b: number,
+    reaches: ReturnType<typeof transitiveClosure> | undefined,
+  ): OrderSearchResult | undefined {
+    const open = this.#input.versions.open[k]!
+    const outcome = reaches === undefined ? 'open' : this.#prune(pairOf(open, a, b), reaches)
+    if (outcome === 'decided') return undefined
+    if (outcome === 'impossible') return this.#impossible([pairOf(open, a, b)], 1)
+    if (this.#pairKey.length === PAIRS_MAX)
+      return {
+        kind: 'unknown',
+        reason: `more than ${PAIRS_MAX} pairs of versions have an unknown order`,
+      }
+    this.#pairKey.push(k)
+    this.#pairA.push(a)
+    this.#pairB.push(b)
     return undefined
   }
 

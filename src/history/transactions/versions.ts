@@ -66,8 +66,17 @@ export function orderVersions(h: TransactionHistory, reads: Reads, infer: boolea
     if (chain.length === to - from) recorded[key] = 1
   }
 
-  if (infer) inferFromReads(h, reads, { next, previous, initial, recorded, findings })
+  const chains = { next, previous, initial, recorded, findings }
+  if (infer) inferFromReads(h, reads, chains)
+  return { next, initial, open: findOpenKeys(h, writes, chains), findings }
+}
 
+/** Returns the keys that have several chains. If a key has only one chain, records its head in `initial`. */
+function findOpenKeys(
+  h: TransactionHistory,
+  writes: ReturnType<typeof groupByKey>,
+  { next, previous, initial, recorded }: Chains,
+): OpenKey[] {
   const open: OpenKey[] = []
   for (let key = 0; key < h.keys; key++) {
     if (recorded[key] === 1) continue
@@ -81,7 +90,7 @@ export function orderVersions(h: TransactionHistory, reads: Reads, infer: boolea
     if (heads.length > 1)
       open.push({ key, heads, tails: heads.map((head) => tailOf(next, head)), firstChainKnown: first !== -1 })
   }
-  return { next, initial, open, findings }
+  return open
 }
 
 /**
@@ -90,15 +99,8 @@ export function orderVersions(h: TransactionHistory, reads: Reads, infer: boolea
  * update if two transactions read and replace the same version.
  */
 function inferFromReads(h: TransactionHistory, reads: Reads, chains: Chains): void {
-  const { installed, transactionOf, source } = reads
-  const { next, previous, initial, recorded, findings } = chains
+  const { installed, source } = reads
   const lastWriteOf = new Int32Array(h.keys).fill(-1)
-  const hasRead = (t: number, key: number, version: number): boolean => {
-    for (let op = h.first[t]!; op < h.first[t + 1]!; op++) {
-      if (h.key[op] === key && source[op] === version) return true
-    }
-    return false
-  }
   for (let t = 0; t < h.transactions; t++) {
     const begin = h.first[t]!
     const end = h.first[t + 1]!
@@ -109,31 +111,52 @@ function inferFromReads(h: TransactionHistory, reads: Reads, chains: Chains): vo
       const write = lastWriteOf[key]!
       if (seen < NIL || write < begin) continue
       if (seen !== NIL && installed[seen] === 0) continue
-      const successor = seen === NIL ? initial[key]! : next[seen]!
-      if (successor === write) continue
-      if (successor !== -1) {
-        const rival = transactionOf[successor]!
-        if (!hasRead(rival, key, seen)) continue
-        findings.push({
-          type: 'lost-update',
-          transactions: [rival, t],
-          text: `${h.showTransaction(rival)} and ${h.showTransaction(t)} both read ${h.showKey(key)} = ${h.showValue(seen === NIL ? NIL : h.value[seen]!)} and both wrote ${h.showKey(key)}: one of the two updates is lost.`,
-        })
-        continue
-      }
-      if (recorded[key] === 1 || previous[write] !== -1) continue
-      if (seen === NIL) {
-        initial[key] = write
-        previous[write] = AFTER_INITIAL
-        continue
-      }
-      // Skip this link if it would make the version order circular. The dependency graph reports this case as
-      // a cycle of wr edges.
-      if (tailOf(next, write) === seen) continue
-      next[seen] = write
-      previous[write] = seen
+      inferSuccessor(h, reads, chains, seen, write)
     }
   }
+}
+
+/** Places `write` directly after `seen`, the version that its transaction has read, or reports a lost update. */
+function inferSuccessor(
+  h: TransactionHistory,
+  reads: Reads,
+  chains: Chains,
+  seen: number,
+  write: number,
+): void {
+  const { next, previous, initial, recorded, findings } = chains
+  const key = h.key[write]!
+  const successor = seen === NIL ? initial[key]! : next[seen]!
+  if (successor === write) return
+  if (successor !== -1) {
+    const t = reads.transactionOf[write]!
+    const rival = reads.transactionOf[successor]!
+    if (!hasRead(h, reads, rival, key, seen)) return
+    findings.push({
+      type: 'lost-update',
+      transactions: [rival, t],
+      text: `${h.showTransaction(rival)} and ${h.showTransaction(t)} both read ${h.showKey(key)} = ${h.showValue(seen === NIL ? NIL : h.value[seen]!)} and both wrote ${h.showKey(key)}: one of the two updates is lost.`,
+    })
+    return
+  }
+  if (recorded[key] === 1 || previous[write] !== -1) return
+  if (seen === NIL) {
+    initial[key] = write
+    previous[write] = AFTER_INITIAL
+    return
+  }
+  // Skip this link if it would make the version order circular. The dependency graph reports this case as
+  // a cycle of wr edges.
+  if (tailOf(next, write) === seen) return
+  next[seen] = write
+  previous[write] = seen
+}
+
+function hasRead(h: TransactionHistory, { source }: Reads, t: number, key: number, version: number): boolean {
+  for (let op = h.first[t]!; op < h.first[t + 1]!; op++) {
+    if (h.key[op] === key && source[op] === version) return true
+  }
+  return false
 }
 
 function tailOf(next: Int32Array, head: number): number {

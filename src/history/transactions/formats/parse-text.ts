@@ -63,14 +63,15 @@ function parseBlocks(lines: readonly string[]): TransactionHistory {
   return builder.finish({ definition: 'axiomatic', unit: 'the transaction at line' })
 }
 
+interface PlumeTransaction {
+  readonly session: string
+  readonly line: number
+  readonly ops: { write: boolean; key: string; value: string }[]
+}
+
 function parsePlume(lines: readonly string[]): TransactionHistory {
-  interface Transaction {
-    readonly session: string
-    readonly line: number
-    readonly ops: { write: boolean; key: string; value: string }[]
-  }
-  const sessions = new Map<string, Transaction[]>()
-  const transactions = new Map<string, Transaction>()
+  const sessions = new Map<string, PlumeTransaction[]>()
+  const transactions = new Map<string, PlumeTransaction>()
   const rolledBack: { key: string; value: string; line: number }[] = []
   const written = new Set<string>()
   for (const { line, number } of contentLines(lines)) {
@@ -104,23 +105,29 @@ function parsePlume(lines: readonly string[]): TransactionHistory {
     throw malformedHistory(lines.length, 'the history contains no committed operations')
   const builder = new TransactionHistoryBuilder()
   for (const list of sessions.values()) {
-    for (const { session, line, ops } of list) {
-      builder.begin({ session: parseInteger(session), status: OK, at: line })
-      for (const { write, key, value } of ops) {
-        if (write) builder.write(datum(key), datum(value))
-        else
-          builder.read(
-            datum(key),
-            isNil(value) || (value === '0' && !written.has(`${key} 0`)) ? null : datum(value),
-          )
-      }
-    }
+    for (const transaction of list) addPlumeTransaction(builder, transaction, written)
   }
   for (const { key, value, line } of rolledBack) {
     builder.begin({ session: -1, status: FAIL, at: line })
     builder.write(datum(key), datum(value))
   }
   return builder.finish({ definition: 'axiomatic', unit: 'the transaction at line' })
+}
+
+function addPlumeTransaction(
+  builder: TransactionHistoryBuilder,
+  { session, line, ops }: PlumeTransaction,
+  written: ReadonlySet<string>,
+): void {
+  builder.begin({ session: parseInteger(session), status: OK, at: line })
+  for (const { write, key, value } of ops) {
+    if (write) builder.write(datum(key), datum(value))
+    else
+      builder.read(
+        datum(key),
+        isNil(value) || (value === '0' && !written.has(`${key} 0`)) ? null : datum(value),
+      )
+  }
 }
 
 function isNil(value: string): boolean {
