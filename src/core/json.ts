@@ -51,30 +51,20 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
     if (ancestors.has(v)) reject(path, 'the value contains itself')
     ancestors.add(v)
     try {
-      if (v instanceof Date && Number.isNaN(v.getTime()))
-        reject(path, 'an invalid date cannot be encoded as JSON')
+      checkDate(v, path)
       if (typeof (v as { toJSON?: unknown }).toJSON === 'function') {
         return check((v as { toJSON: () => unknown }).toJSON(), path)
       }
-      if (Object.getOwnPropertySymbols(v).length > 0)
-        reject(path, 'a property with a symbol key cannot be encoded as JSON')
+      checkShape(v, path)
       if (Array.isArray(v)) {
-        if (Object.keys(v).length > v.length)
-          reject(path, 'a named property of an array cannot be encoded as JSON')
         for (let i = 0; i < v.length; i++) {
           if (v[i] === undefined) reject(`${path}[${i}]`, 'undefined cannot be encoded as JSON')
           check(v[i], `${path}[${i}]`)
         }
         return v
       }
-      const prototype = Object.getPrototypeOf(v)
-      if (prototype !== null && Object.getPrototypeOf(prototype) !== null) {
-        reject(path, `an instance of ${prototype.constructor?.name ?? 'a class'} cannot be encoded as JSON`)
-      }
       for (const [name, member] of Object.entries(v)) {
-        const memberPath = /^[A-Za-z_$][\w$]*$/.test(name)
-          ? `${path}.${name}`
-          : `${path}[${JSON.stringify(name)}]`
+        const memberPath = pathOfMember(path, name)
         check(name, memberPath)
         if (member !== undefined) check(member, memberPath)
       }
@@ -86,6 +76,30 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
       ancestors.delete(v)
     }
   }
+
+  function checkDate(v: object, path: string): void {
+    if (v instanceof Date && Number.isNaN(v.getTime()))
+      reject(path, 'an invalid date cannot be encoded as JSON')
+  }
+
+  /** Rejects objects that have more than JSON keeps: symbol keys, named properties of an array, or a class. */
+  function checkShape(v: object, path: string): void {
+    if (Object.getOwnPropertySymbols(v).length > 0)
+      reject(path, 'a property with a symbol key cannot be encoded as JSON')
+    if (Array.isArray(v)) {
+      if (Object.keys(v).length > v.length)
+        reject(path, 'a named property of an array cannot be encoded as JSON')
+      return
+    }
+    const prototype = Object.getPrototypeOf(v)
+    if (prototype !== null && Object.getPrototypeOf(prototype) !== null) {
+      reject(path, `an instance of ${prototype.constructor?.name ?? 'a class'} cannot be encoded as JSON`)
+    }
+  }
+}
+
+function pathOfMember(path: string, name: string): string {
+  return /^[A-Za-z_$][\w$]*$/.test(name) ? `${path}.${name}` : `${path}[${JSON.stringify(name)}]`
 }
 
 /**

@@ -87,9 +87,10 @@ export function startConsumer(
     },
   )
 
+  const sources = (): MessageSource[] => run?.sources() ?? []
   const figures = (): ConsumerFigures => ({
     group,
-    partitions: run?.sources().length ?? 0,
+    partitions: sources().length,
     partitionsTotal: topics.length * broker.partitions,
     inFlight: run?.scheduler.size ?? 0,
     parkedKeys: run?.parkedKeys ?? 0,
@@ -107,21 +108,13 @@ export function startConsumer(
       const { state, lastError } = worker.health()
       if (state === 'failed' || state === 'stopped') return worker.done
       // The idle time starts when all partitions are subscribed. It starts again if a subscription is lost.
-      if (reading !== undefined && !isSame(reading.sources, run?.sources() ?? [])) reading = undefined
+      if (reading !== undefined && !isSame(reading.sources, sources())) reading = undefined
       if (reading === undefined && (await run?.isReading(signal)))
-        reading = { sinceMs: clock.monotonic(), sources: run?.sources() ?? [] }
+        reading = { sinceMs: clock.monotonic(), sources: sources() }
       const nowMs = clock.monotonic()
-      if (
-        run !== undefined &&
-        reading !== undefined &&
-        run.scheduler.size + run.scheduler.running + run.parkedKeys === 0
-      ) {
-        if (nowMs - Math.max(reading.sinceMs, run.scheduler.lastActivityMs) >= idleMs) return
-      }
-      if (nowMs >= endMs) {
-        const reason = state === 'working' || lastError === undefined ? '' : `; last error: ${lastError}`
-        throw new HoldfastError('DRAIN_TIMEOUT', { deadlineMs, state: `${describe(figures())}${reason}` })
-      }
+      if (reading !== undefined && run?.isIdle(reading.sinceMs, nowMs, idleMs)) return
+      if (nowMs >= endMs)
+        throw drainTimeout(deadlineMs, figures(), state === 'working' ? undefined : lastError)
       await clock.sleep(Math.max(1, Math.min(10, endMs - nowMs)), signal)
     }
   }
@@ -209,6 +202,12 @@ class ConsumerRun {
     return [...this.#partitions].flatMap(({ source }) => source ?? [])
   }
 
+  /** Returns true if no message is in flight or parked, and none has been for `idleMs` after `sinceMs`. */
+  isIdle(sinceMs: number, nowMs: number, idleMs: number): boolean {
+    const { size, running, lastActivityMs } = this.scheduler
+    return size + running + this.parkedKeys === 0 && nowMs - Math.max(sinceMs, lastActivityMs) >= idleMs
+  }
+
   /** Returns true if every partition has a holder, and this process has subscribed to all that it holds. */
   async isReading(signal: AbortSignal | undefined): Promise<boolean> {
     const { topics, group, owner, broker } = this.#options
@@ -280,6 +279,11 @@ function leaseScope(group: string, topic: string): string {
 
 function isSame<T>(before: readonly T[], now: readonly T[]): boolean {
   return before.length === now.length && before.every((each, i) => each === now[i])
+}
+
+function drainTimeout(deadlineMs: number, figures: ConsumerFigures, lastError: unknown): HoldfastError {
+  const reason = lastError === undefined ? '' : `; last error: ${lastError}`
+  return new HoldfastError('DRAIN_TIMEOUT', { deadlineMs, state: `${describe(figures)}${reason}` })
 }
 
 function describe({

@@ -46,6 +46,28 @@ export async function requestLock(
   let failure: unknown
   let failures = 0
   let inFlight: Promise<LockReply> | undefined
+
+  /** Sends the request and waits for the reply. */
+  function enqueue(): Promise<LockReply> {
+    const leftMs = queueing.wait
+      ? Math.max(endMs - clock.monotonic(), REPLY_TIMEOUT_MIN_MS)
+      : LOCK_REPLY_TIMEOUT_MS
+    inFlight = engine.enqueue(request, queueing)
+    // No wake-up can be missed here, because `enqueue` and `watch` run in the same event loop tick.
+    if (queueing.wait) {
+      unwatch ??= engine.watch(request, (grant) => {
+        pushedGrant = grant ?? pushedGrant
+        wakeup.notify()
+      })
+    }
+    return orAbort(within(clock, Math.min(LOCK_REPLY_TIMEOUT_MS, leftMs), inFlight), signal)
+  }
+
+  function reportFailure(error: unknown): void {
+    if (observer !== undefined) observer.failed(error)
+    else if (failures === 1) log.warn('could not request a lock; retrying', { lock: request.name, error })
+  }
+
   try {
     for (;;) {
       let pauseMs: number
@@ -55,18 +77,7 @@ export async function requestLock(
           reply = { kind: 'held', ...pushedGrant }
           pushedGrant = undefined
         } else {
-          const leftMs = queueing.wait
-            ? Math.max(endMs - clock.monotonic(), REPLY_TIMEOUT_MIN_MS)
-            : LOCK_REPLY_TIMEOUT_MS
-          inFlight = engine.enqueue(request, queueing)
-          // No wake-up can be missed here, because `enqueue` and `watch` run in the same event loop tick.
-          if (queueing.wait) {
-            unwatch ??= engine.watch(request, (grant) => {
-              pushedGrant = grant ?? pushedGrant
-              wakeup.notify()
-            })
-          }
-          reply = await orAbort(within(clock, Math.min(LOCK_REPLY_TIMEOUT_MS, leftMs), inFlight), signal)
+          reply = await enqueue()
           inFlight = undefined
         }
         failure = undefined
@@ -91,8 +102,7 @@ export async function requestLock(
         if (nonRetryableError(engine, error) !== undefined) break
         failures += 1
         pauseMs = backoffMs(failures, { baseMs: 20, capMs: request.ttlMs / 4 }, clock)
-        if (observer !== undefined) observer.failed(error)
-        else if (failures === 1) log.warn('could not request a lock; retrying', { lock: request.name, error })
+        reportFailure(error)
       }
       const leftMs = endMs - clock.monotonic()
       if (leftMs <= 0 || signal?.aborted) break

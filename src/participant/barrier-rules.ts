@@ -53,37 +53,52 @@ export function decideStepCall(
   const own = found.get(phase)
   switch (phase) {
     case 'do':
-    case 'try': {
-      if (own === undefined) return { kind: 'again' }
-      const stored = decodeStepState(own)
-      if (stored.kind === 'undone' || found.has(phase === 'do' ? 'undo' : 'cancel')) {
-        return outOfOrder('STEP_UNDONE', call)
-      }
-      if (stored.kind === 'refused') return { kind: 'refuse', error: decodeRefusal(stored.text) }
-      return { kind: 'repeated', result: decodeResult(stored.text) }
-    }
+    case 'try':
+      return decideForward(call, own, found)
     case 'undo':
-    case 'cancel': {
-      if (!inserted.has(phase)) return repeated(own)
-      if (found.has('confirm')) return outOfOrder('STEP_CONFIRMED', call)
-      const forward = found.get(forwardOf(phase))
-      if (forward === undefined) return { kind: 'again' }
-      const stored = decodeStepState(forward)
-      return stored.kind === 'result'
-        ? { kind: 'run', forward: decodeResult(stored.text) }
-        : { kind: 'nothing' }
-    }
-    case 'confirm': {
-      if (!inserted.has(phase)) return repeated(own)
-      const tried = found.get('try')
-      const stored = tried === undefined ? undefined : decodeStepState(tried)
-      if (found.has('cancel') || stored?.kind === 'undone') {
-        return outOfOrder('STEP_UNDONE', call)
-      }
-      if (stored?.kind !== 'result') return outOfOrder('STEP_NOT_TRIED', call)
-      return { kind: 'run', forward: decodeResult(stored.text) }
-    }
+    case 'cancel':
+      return inserted.has(phase)
+        ? decideCompensation(call, found.get(forwardOf(phase)), found)
+        : repeated(own)
+    case 'confirm':
+      return inserted.has(phase) ? decideConfirmation(call, found) : repeated(own)
   }
+}
+
+function decideForward(
+  call: StepCall,
+  own: string | null | undefined,
+  found: ReadonlyMap<StepPhase, string | null>,
+): BarrierVerdict {
+  const { phase } = call
+  if (own === undefined) return { kind: 'again' }
+  const stored = decodeStepState(own)
+  if (stored.kind === 'undone' || found.has(phase === 'do' ? 'undo' : 'cancel')) {
+    return outOfOrder('STEP_UNDONE', call)
+  }
+  if (stored.kind === 'refused') return { kind: 'refuse', error: decodeRefusal(stored.text) }
+  return { kind: 'repeated', result: decodeResult(stored.text) }
+}
+
+function decideCompensation(
+  call: StepCall,
+  forward: string | null | undefined,
+  found: ReadonlyMap<StepPhase, string | null>,
+): BarrierVerdict {
+  if (found.has('confirm')) return outOfOrder('STEP_CONFIRMED', call)
+  if (forward === undefined) return { kind: 'again' }
+  const stored = decodeStepState(forward)
+  return stored.kind === 'result' ? { kind: 'run', forward: decodeResult(stored.text) } : { kind: 'nothing' }
+}
+
+function decideConfirmation(call: StepCall, found: ReadonlyMap<StepPhase, string | null>): BarrierVerdict {
+  const tried = found.get('try')
+  const stored = tried === undefined ? undefined : decodeStepState(tried)
+  if (found.has('cancel') || stored?.kind === 'undone') {
+    return outOfOrder('STEP_UNDONE', call)
+  }
+  if (stored?.kind !== 'result') return outOfOrder('STEP_NOT_TRIED', call)
+  return { kind: 'run', forward: decodeResult(stored.text) }
 }
 
 function outOfOrder(code: OutOfOrderCode, call: StepCall): BarrierVerdict {

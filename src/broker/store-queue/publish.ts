@@ -77,33 +77,43 @@ export async function publishBatch(
       call.onStored(await store(wanted.map((i) => batch[i] as Message)))
       for (const i of wanted) results[i] = STORED
     } catch (error) {
-      // CONFIG_INVALID means that one topic has the wrong number of partitions. Other topics continue.
-      const isTopicRefused = isHoldfastError(error, 'CONFIG_INVALID')
-      if (!isTopicRefused && !isInvalidValue(error)) {
-        batchError = error
-        if (isHoldfastError(error) && error.outcome !== 'not-applied')
-          for (const i of wanted) results[i] = { kind: 'unknown', error }
-        return
-      }
-      if (isTopicRefused && new Set(wanted.map((i) => batch[i]?.topic)).size === 1) {
-        const result = refused('store-queue', error.message, { cause: error })
-        for (const i of wanted) {
-          results[i] = result
-          blockedKeys.add(batch[i] as Message, i)
-        }
-        return
-      }
-      const [only] = wanted
-      if (wanted.length === 1 && only !== undefined) {
-        const reason = 'it contains a value that the database cannot store'
-        results[only] = refusedPermanently('store-queue', reason, { cause: error })
-        blockedKeys.add(batch[only] as Message, only)
-        return
-      }
+      if (recordFailure(wanted, error)) return
       const half = Math.ceil(wanted.length / 2)
       await storeChunk(wanted.slice(0, half))
       await storeChunk(wanted.slice(half))
     }
+  }
+
+  /** Records the results of a failed chunk. Returns false if the chunk must be split to find the cause. */
+  function recordFailure(wanted: readonly number[], error: unknown): boolean {
+    // CONFIG_INVALID means that one topic has the wrong number of partitions. Other topics continue.
+    const isTopicRefused = isHoldfastError(error, 'CONFIG_INVALID')
+    if (!isTopicRefused && !isInvalidValue(error)) {
+      failBatch(wanted, error)
+      return true
+    }
+    if (isTopicRefused && new Set(wanted.map((i) => batch[i]?.topic)).size === 1) {
+      const result = refused('store-queue', error.message, { cause: error })
+      for (const i of wanted) {
+        results[i] = result
+        blockedKeys.add(batch[i] as Message, i)
+      }
+      return true
+    }
+    const [only] = wanted
+    if (wanted.length === 1 && only !== undefined) {
+      const reason = 'it contains a value that the database cannot store'
+      results[only] = refusedPermanently('store-queue', reason, { cause: error })
+      blockedKeys.add(batch[only] as Message, only)
+      return true
+    }
+    return false
+  }
+
+  function failBatch(wanted: readonly number[], error: unknown): void {
+    batchError = error
+    if (isHoldfastError(error) && error.outcome !== 'not-applied')
+      for (const i of wanted) results[i] = { kind: 'unknown', error }
   }
 
   async function store(messages: readonly Message[]): Promise<ReadonlyMap<bigint, bigint>> {
