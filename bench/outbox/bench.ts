@@ -42,22 +42,7 @@ export const bench: Bench = {
     const samples: Sample[] = []
     for (let round = 1; round <= options.rounds; round++) {
       if (options.only === 'standstill') samples.push(...(await standstill(options)))
-      for (const [name, measure] of Object.entries(MEASURES)) {
-        if (options.only !== undefined && !name.includes(options.only)) continue
-        // Reverse the order in every second round, so that a disk that slows down does not always penalize
-        // the same system.
-        for (const system of round % 2 === 1 ? SYSTEMS : [...SYSTEMS].reverse()) {
-          if (system === holdfastNotify && !AFFECTED_BY_NOTIFY.includes(name)) continue
-          for (const sample of await measure(system, options)) {
-            samples.push({ system: system.name, ...sample })
-            options.progress(
-              `round ${round}: ${sample.metric}: ${system.name}: ${sample.value.toFixed(2)} ${sample.unit}` +
-                (sample.lost ? ` LOST ${sample.lost}` : '') +
-                (sample.duplicated ? ` twice ${sample.duplicated}` : ''),
-            )
-          }
-        }
-      }
+      samples.push(...(await measureRound(round, options)))
     }
     const ratio = (metric: string, other: string | readonly string[], best?: 'lowest'): number =>
       pairedRatio(samples, metric, holdfast.name, other, best)
@@ -76,6 +61,27 @@ export const bench: Bench = {
       ].filter((target) => !Number.isNaN(target.value)),
     }
   },
+}
+
+async function measureRound(round: number, options: BenchOptions): Promise<Sample[]> {
+  const samples: Sample[] = []
+  for (const [name, measure] of Object.entries(MEASURES)) {
+    if (options.only !== undefined && !name.includes(options.only)) continue
+    // Reverse the order in every second round, so that a disk that slows down does not always penalize
+    // the same system.
+    for (const system of round % 2 === 1 ? SYSTEMS : [...SYSTEMS].reverse()) {
+      if (system === holdfastNotify && !AFFECTED_BY_NOTIFY.includes(name)) continue
+      for (const sample of await measure(system, options)) {
+        samples.push({ system: system.name, ...sample })
+        options.progress(
+          `round ${round}: ${sample.metric}: ${system.name}: ${sample.value.toFixed(2)} ${sample.unit}` +
+            (sample.lost ? ` LOST ${sample.lost}` : '') +
+            (sample.duplicated ? ` twice ${sample.duplicated}` : ''),
+        )
+      }
+    }
+  }
+  return samples
 }
 
 async function withSystem<T>(

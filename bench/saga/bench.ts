@@ -1,7 +1,15 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { atLeast, type BenchTarget, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
+import {
+  atLeast,
+  type BenchOptions,
+  type BenchTarget,
+  median,
+  pairedRatio,
+  type Sample,
+  toRows,
+} from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import type { Bench } from '../main.ts'
 import type { Answer, Job } from './job.ts'
@@ -15,7 +23,8 @@ const CONCURRENCIES = [1, 16, 64]
  * 50 unfinished sagas take to recover after a crash.
  */
 export const bench: Bench = {
-  async run({ serverUrl, rounds, scale, only, progress }) {
+  async run(options) {
+    const { serverUrl, rounds, only, progress } = options
     const samples: Sample[] = []
     const wanted = (metric: string): boolean => only === undefined || metric.includes(only)
     for (let round = 1; round <= rounds; round++) {
@@ -24,24 +33,7 @@ export const bench: Bench = {
           for (const concurrency of CONCURRENCIES) {
             const metric = `${steps} ${kind} ${steps === 1 ? 'step' : 'steps'}, ${concurrency} at a time`
             if (!wanted(metric)) continue
-            for (const system of SYSTEMS) {
-              const job: Omit<Job, 'url'> = {
-                system,
-                steps,
-                kind,
-                mode: 'measure',
-                concurrency,
-                durationMs: 2_500 * scale,
-                count: 0,
-              }
-              const { answer, commits } = await measure(serverUrl, job)
-              samples.push({ system, metric, unit: 'sagas/s', value: answer.perSecond })
-              samples.push({ system, metric: `${metric}: p50`, unit: 'ms', value: answer.p50Ms })
-              samples.push({ system, metric: `${metric}: commits`, unit: 'a saga', value: commits })
-              progress(
-                `round ${round}: ${metric}: ${system}: ${answer.perSecond.toFixed(0)}/s, p50 ${answer.p50Ms.toFixed(2)} ms, ${commits.toFixed(2)} commits a saga`,
-              )
-            }
+            samples.push(...(await measureSystems(options, round, metric, { steps, kind, concurrency })))
           }
         }
       }
@@ -55,6 +47,34 @@ export const bench: Bench = {
     }
     return { bench: 'saga', rows: toRows(samples), targets: targetsOf(samples) }
   },
+}
+
+async function measureSystems(
+  { serverUrl, scale, progress }: BenchOptions,
+  round: number,
+  metric: string,
+  { steps, kind, concurrency }: Pick<Job, 'steps' | 'kind' | 'concurrency'>,
+): Promise<Sample[]> {
+  const samples: Sample[] = []
+  for (const system of SYSTEMS) {
+    const job: Omit<Job, 'url'> = {
+      system,
+      steps,
+      kind,
+      mode: 'measure',
+      concurrency,
+      durationMs: 2_500 * scale,
+      count: 0,
+    }
+    const { answer, commits } = await measure(serverUrl, job)
+    samples.push({ system, metric, unit: 'sagas/s', value: answer.perSecond })
+    samples.push({ system, metric: `${metric}: p50`, unit: 'ms', value: answer.p50Ms })
+    samples.push({ system, metric: `${metric}: commits`, unit: 'a saga', value: commits })
+    progress(
+      `round ${round}: ${metric}: ${system}: ${answer.perSecond.toFixed(0)}/s, p50 ${answer.p50Ms.toFixed(2)} ms, ${commits.toFixed(2)} commits a saga`,
+    )
+  }
+  return samples
 }
 
 function targetsOf(samples: readonly Sample[]): BenchTarget[] {

@@ -275,73 +275,99 @@ function checkPrices({ menuLog }: Rows, found: Found): void {
 }
 
 /** Compares the records that the four services have of each order. */
-function checkOrders({ orders, ledger, tickets, deliveries, trackedStatus }: Rows, found: Found): void {
-  for (const order of orders) {
-    const { id, status, payment, kitchen } = order
-    const money = ledger.get(id) ?? { charges: 0, declines: 0, refunds: 0, net: 0 }
-    const states = tickets.get(id) ?? new Map<string, number>()
-    const ticketCount = [...states.values()].reduce((a, b) => a + b, 0)
-    const accepted = states.get('accepted') ?? 0
-    const trips = deliveries.get(id) ?? 0
-
-    // An event is lost if one service did its work and the next service never reacted.
-    const lost = [
-      money.charges + money.declines === 0 && 'payment never received the order',
-      ticketCount === 0 && 'the restaurant never received the order',
-      payment === null &&
-        money.charges + money.declines > 0 &&
-        'the order service never received the reply from payment',
-      kitchen === null &&
-        ticketCount > (states.get('new') ?? 0) &&
-        'the order service never received the reply from the restaurant',
-      status === 'confirmed' && trips === 0 && 'delivery never received the confirmation',
-      status === 'confirmed' && trips > 0 && 'the order service was never notified of the delivery',
-      status === 'cancelling' &&
-        payment === 'charged' &&
-        money.refunds === 0 &&
-        'payment never received the cancellation',
-      status === 'cancelling' &&
-        kitchen === 'accepted' &&
-        accepted > 0 &&
-        'the restaurant never received the cancellation',
-      status === 'cancelling' &&
-        order.refunded === 0 &&
-        money.refunds > 0 &&
-        'the order service was never notified of the refund',
-      status === 'cancelling' &&
-        order.returned === 0 &&
-        (states.get('returned') ?? 0) > 0 &&
-        'the order service was never notified of the returned portions',
-    ].filter((text) => text !== false)
-    for (const text of lost) found('eventsLost', `${id}: ${text}`)
-
-    const halfDone = [
-      order.endedAtMs === null && `stuck in status "${status}"`,
-      status === 'cancelled' && money.net < 0 && `cancelled, but ${-money.net} cents were not refunded`,
-      status === 'cancelled' && accepted > 0 && 'cancelled, but its portions were not returned to stock',
-    ].filter((text) => text !== false)
+function checkOrders(rows: Rows, found: Found): void {
+  for (const order of rows.orders) {
+    const { id } = order
+    const records = recordsOfOrder(rows, id)
+    for (const text of lostEvents(order, records)) found('eventsLost', `${id}: ${text}`)
+    const halfDone = unfinishedWork(order, records)
     if (halfDone.length > 0) found('halfDone', `${id}: ${halfDone.join('; ')}`)
-
-    const expected = status === 'delivered' ? -order.totalCents : 0
-    const disagree = [
-      order.totalCents !== order.quantity * order.priceCents && 'its total is not price times quantity',
-      status === 'delivered' &&
-        money.net !== expected &&
-        `delivered, but the customer paid ${-money.net} cents instead of ${-expected}`,
-      status === 'delivered' && accepted !== 1 && `delivered, but the kitchen accepted ${accepted} tickets`,
-      status === 'delivered' && trips !== 1 && `delivered, but couriers made ${trips} trips`,
-      status === 'cancelled' && trips > 0 && 'cancelled, but a courier was sent',
-      status === 'cancelled' && money.net > 0 && `cancelled, but the refund was ${money.net} cents too high`,
-      payment === 'charged' && money.charges === 0 && 'marked as charged, but the ledger has no charge',
-      payment === 'declined' && money.charges > 0 && 'marked as declined, but the ledger has a charge',
-      ticketCount > 1 && `${ticketCount} tickets in the kitchen`,
-      order.endedAtMs !== null &&
-        trackedStatus.has(id) &&
-        trackedStatus.get(id) !== status &&
-        `${status}, but the tracking page shows "${trackedStatus.get(id)}"`,
-    ].filter((text) => text !== false)
+    const disagree = disagreements(order, records, rows)
     if (disagree.length > 0) found('servicesDisagree', `${id}: ${disagree.join('; ')}`)
   }
+}
+
+type AuditedOrder = Rows['orders'][number]
+type OrderRecords = ReturnType<typeof recordsOfOrder>
+
+function recordsOfOrder({ ledger, tickets, deliveries }: Rows, id: string) {
+  const money = ledger.get(id) ?? { charges: 0, declines: 0, refunds: 0, net: 0 }
+  const states = tickets.get(id) ?? new Map<string, number>()
+  const ticketCount = [...states.values()].reduce((a, b) => a + b, 0)
+  const accepted = states.get('accepted') ?? 0
+  const trips = deliveries.get(id) ?? 0
+  return { money, states, ticketCount, accepted, trips }
+}
+
+/** An event is lost if one service did its work and the next service never reacted. */
+function lostEvents(
+  order: AuditedOrder,
+  { money, states, ticketCount, accepted, trips }: OrderRecords,
+): string[] {
+  const { status, payment, kitchen } = order
+  return [
+    money.charges + money.declines === 0 && 'payment never received the order',
+    ticketCount === 0 && 'the restaurant never received the order',
+    payment === null &&
+      money.charges + money.declines > 0 &&
+      'the order service never received the reply from payment',
+    kitchen === null &&
+      ticketCount > (states.get('new') ?? 0) &&
+      'the order service never received the reply from the restaurant',
+    status === 'confirmed' && trips === 0 && 'delivery never received the confirmation',
+    status === 'confirmed' && trips > 0 && 'the order service was never notified of the delivery',
+    status === 'cancelling' &&
+      payment === 'charged' &&
+      money.refunds === 0 &&
+      'payment never received the cancellation',
+    status === 'cancelling' &&
+      kitchen === 'accepted' &&
+      accepted > 0 &&
+      'the restaurant never received the cancellation',
+    status === 'cancelling' &&
+      order.refunded === 0 &&
+      money.refunds > 0 &&
+      'the order service was never notified of the refund',
+    status === 'cancelling' &&
+      order.returned === 0 &&
+      (states.get('returned') ?? 0) > 0 &&
+      'the order service was never notified of the returned portions',
+  ].filter((text) => text !== false)
+}
+
+function unfinishedWork(order: AuditedOrder, { money, accepted }: OrderRecords): string[] {
+  const { status } = order
+  return [
+    order.endedAtMs === null && `stuck in status "${status}"`,
+    status === 'cancelled' && money.net < 0 && `cancelled, but ${-money.net} cents were not refunded`,
+    status === 'cancelled' && accepted > 0 && 'cancelled, but its portions were not returned to stock',
+  ].filter((text) => text !== false)
+}
+
+function disagreements(
+  order: AuditedOrder,
+  { money, ticketCount, accepted, trips }: OrderRecords,
+  { trackedStatus }: Rows,
+): string[] {
+  const { id, status, payment } = order
+  const expected = status === 'delivered' ? -order.totalCents : 0
+  return [
+    order.totalCents !== order.quantity * order.priceCents && 'its total is not price times quantity',
+    status === 'delivered' &&
+      money.net !== expected &&
+      `delivered, but the customer paid ${-money.net} cents instead of ${-expected}`,
+    status === 'delivered' && accepted !== 1 && `delivered, but the kitchen accepted ${accepted} tickets`,
+    status === 'delivered' && trips !== 1 && `delivered, but couriers made ${trips} trips`,
+    status === 'cancelled' && trips > 0 && 'cancelled, but a courier was sent',
+    status === 'cancelled' && money.net > 0 && `cancelled, but the refund was ${money.net} cents too high`,
+    payment === 'charged' && money.charges === 0 && 'marked as charged, but the ledger has no charge',
+    payment === 'declined' && money.charges > 0 && 'marked as declined, but the ledger has a charge',
+    ticketCount > 1 && `${ticketCount} tickets in the kitchen`,
+    order.endedAtMs !== null &&
+      trackedStatus.has(id) &&
+      trackedStatus.get(id) !== status &&
+      `${status}, but the tracking page shows "${trackedStatus.get(id)}"`,
+  ].filter((text) => text !== false)
 }
 
 /** Each idempotency key must create exactly one order, even if the customer retried the request. */

@@ -66,20 +66,29 @@ export function audit(dumps: readonly SiteDump[], answers: readonly Answer[]): A
       }
       continue
     }
-    const replaced = new Set(own.flatMap(({ saw }) => saw))
     const visible = new Set(readings.flatMap(({ versions }) => versions))
-    for (const { id, site, wrote, kind } of own) {
-      if (replaced.has(wrote) && visible.has(wrote)) {
-        find('cameBack', `${record.key}: ${wrote} is visible although a later operation replaced it`)
-      }
-      // A deletion does not leave a visible version.
-      if (kind === 'delete' || replaced.has(wrote) || visible.has(wrote) || inConflicts.has(wrote)) continue
-      find('lost', `${record.key}: ${wrote} from ${site} is missing although no operation replaced it`)
-      if (confirmed.has(id))
-        find('confirmedAndLost', `${record.key}: ${wrote} had been confirmed by two sites`)
-    }
+    checkVersions(record.key, own, { visible, inConflicts, confirmed }, find)
   }
   return { anomalies, findings }
+}
+
+/** Finds the writes of one record that are missing, or visible although they were replaced. */
+function checkVersions(
+  key: string,
+  own: SiteDump['entries'],
+  { visible, inConflicts, confirmed }: Record<'visible' | 'inConflicts' | 'confirmed', ReadonlySet<string>>,
+  find: (kind: AnomalyKind, text: string) => void,
+): void {
+  const replaced = new Set(own.flatMap(({ saw }) => saw))
+  for (const { id, site, wrote, kind } of own) {
+    if (replaced.has(wrote) && visible.has(wrote)) {
+      find('cameBack', `${key}: ${wrote} is visible although a later operation replaced it`)
+    }
+    // A deletion does not leave a visible version.
+    if (kind === 'delete' || replaced.has(wrote) || visible.has(wrote) || inConflicts.has(wrote)) continue
+    find('lost', `${key}: ${wrote} from ${site} is missing although no operation replaced it`)
+    if (confirmed.has(id)) find('confirmedAndLost', `${key}: ${wrote} had been confirmed by two sites`)
+  }
 }
 
 interface RecordName {

@@ -155,13 +155,17 @@ class Run {
         // The audit cannot expect a log entry for a deletion: deleting a missing record commits nothing.
         if (operation.kind !== 'delete') this.#answers.push({ id: operation.id, site, confirmed })
         if (confirmed) this.#counts.confirmed += 1
-        if (this.#cut.length > 0 || SITES.some((other) => !this.#sites.isUp(other)))
-          this.#counts.answeredWhileApart += 1
+        if (this.#isApart()) this.#counts.answeredWhileApart += 1
         if (staleMs === null) this.#counts.staleUnknown += 1
         else this.#counts.staleMsMax = Math.max(this.#counts.staleMsMax ?? 0, staleMs)
       }
       return
     }
+  }
+
+  /** Returns true if a link is cut or a site is down. */
+  #isApart(): boolean {
+    return this.#cut.length > 0 || SITES.some((site) => !this.#sites.isUp(site))
   }
 
   /**
