@@ -16,38 +16,24 @@ import type { Model } from './linearizability/model.ts'
 import { LINEARIZABLE_MODELS, type LinearizableModel } from './linearizability/models.ts'
 import { looksIndependent, pairOperations } from './linearizability/operation.ts'
 import { configurationsMaxOption, expiredOption, modelOption, totalOption } from './options.ts'
-import { checkTally, TALLY_MODELS, type TallyModel } from './tallies/check-tally.ts'
 import {
   checkTransactions,
   TRANSACTION_MODELS,
   type TransactionModel,
 } from './transactions/check-transactions.ts'
 import { transactionsFromJsonLines } from './transactions/formats/from-json-lines.ts'
-import { type CobraLog, parseCobra } from './transactions/formats/parse-cobra.ts'
-import { parseDbcop } from './transactions/formats/parse-dbcop.ts'
 import { parseText } from './transactions/formats/parse-text.ts'
 import type { TransactionHistory } from './transactions/history.ts'
 import { LEVELS, type Level } from './transactions/levels.ts'
 import type { Verdict } from './verdict.ts'
 
-/**
- * The names of all models. The model `set` checks isolation if a level is given or the history contains
- * transactions. Otherwise it checks linearizability.
- */
-export const MODELS = [
-  ...LINEARIZABLE_MODELS,
-  ...TRANSACTION_MODELS.filter((name) => name !== 'set'),
-  ...TALLY_MODELS,
-  'delivery',
-] as const
+/** The names of all models. */
+export const MODELS = [...LINEARIZABLE_MODELS, ...TRANSACTION_MODELS, 'delivery'] as const
 export type ModelName = (typeof MODELS)[number]
 
 export interface CheckHistoryOptions {
   readonly model: ModelName | Model
-  /**
-   * The isolation level, for transactional models. If you pass a level with the model `set`, the history is
-   * checked as a history of transactions.
-   */
+  /** The isolation level, for transactional models. */
   readonly level?: Level
   /** The file format. By default, it is detected from the content. */
   readonly format?: Format
@@ -64,12 +50,11 @@ export interface CheckHistoryOptions {
   readonly configurationsMax?: number
 }
 
-/** The input of a check: the content of a file, a folder of Cobra logs, or events in memory. */
+/** The input of a check: the content of a file, or events in memory. */
 export type HistorySource =
   | { readonly bytes: Uint8Array }
   /** `head` has the first bytes of the file. The iterator may reuse one buffer for all chunks. */
   | { readonly chunks: Iterable<Uint8Array>; readonly head: Uint8Array }
-  | { readonly logs: readonly CobraLog[] }
   | { readonly events: readonly HistoryEvent[] }
 
 /**
@@ -102,13 +87,12 @@ const Options = v.object({
 } satisfies EntriesOf<CheckHistoryOptions>)
 
 function isSource(source: HistorySource): Check {
-  const { bytes, chunks, head, logs, events } = source as Partial<Record<string, unknown>>
+  const { bytes, chunks, head, events } = source as Partial<Record<string, unknown>>
   return (
     bytes instanceof Uint8Array ||
     (chunks !== undefined && head instanceof Uint8Array) ||
-    Array.isArray(logs) ||
     Array.isArray(events) ||
-    'source must be { bytes }, { chunks, head }, { logs } or { events }'
+    'source must be { bytes }, { chunks, head } or { events }'
   )
 }
 
@@ -124,7 +108,7 @@ function checkSource(
       : [`${label} is not supported by the model ${modelNameOf(model)}, only by: ${models.join(', ')}`],
   )
   checkArguments('check', ...problems)
-  const transactional = transactionModel(model, level)
+  const transactional = transactionModel(model)
   if (transactional !== undefined) {
     const input = readHistoryTransactions(source, format, transactional)
     const verdict = checkTransactions(input, {
@@ -143,9 +127,6 @@ function checkSource(
     })
   }
   const { events, initial } = readHistoryEvents(source, format, modelNameOf(model))
-  if (model === 'set' && events.some((event) => event.f === 'txn')) {
-    return checkSource({ events }, 'events', { ...options, level: 'serializable' })
-  }
   if (model === 'delivery') {
     return checkDelivery(events, {
       ...(options.allowDuplicates === undefined ? {} : { allowDuplicates: options.allowDuplicates }),
@@ -154,19 +135,13 @@ function checkSource(
   }
   const paired = pairOperations(events, { independent: options.independent ?? looksIndependent(events) })
   const unit = events[0]?.line === undefined ? 'operation' : 'line'
-  const tally = TALLY_MODELS.find((name): name is TallyModel => name === model)
-  const verdict =
-    tally !== undefined
-      ? checkTally(paired, { model: tally, unit })
-      : checkLinearizable(paired, {
-          model: model as LinearizableModel | Model,
-          initial: options.initial === undefined ? initial : options.initial,
-          unit,
-          ...(expired === undefined ? {} : { expired }),
-          ...(options.configurationsMax === undefined
-            ? {}
-            : { configurationsMax: options.configurationsMax }),
-        })
+  const verdict = checkLinearizable(paired, {
+    model: model as LinearizableModel | Model,
+    initial: options.initial === undefined ? initial : options.initial,
+    unit,
+    ...(expired === undefined ? {} : { expired }),
+    ...(options.configurationsMax === undefined ? {} : { configurationsMax: options.configurationsMax }),
+  })
   return withCaveats(verdict, events)
 }
 
@@ -200,7 +175,7 @@ const MODEL_SPECIFIC_OPTIONS: readonly {
   {
     option: 'initial',
     label: 'an initial value',
-    models: ['register', 'cas-register', 'multi-register', 'kv'],
+    models: ['register', 'cas-register', 'kv'],
   },
   { option: 'total', label: 'a total', models: ['bank'] },
   { option: 'negativeBalances', label: 'allowing negative balances', models: ['bank'] },
@@ -211,24 +186,21 @@ function modelNameOf(model: ModelName | Model): string {
   return typeof model === 'string' ? model : model.name
 }
 
-function transactionModel(model: ModelName | Model, level: Level | undefined): TransactionModel | undefined {
-  if (typeof model !== 'string') return undefined
-  if (model === 'set') return level === undefined ? undefined : 'set'
+function transactionModel(model: ModelName | Model): TransactionModel | undefined {
   return TRANSACTION_MODELS.find((name) => name === model)
 }
 
 function historyFormatOf(source: HistorySource, options: CheckHistoryOptions): Format | 'events' {
   if ('events' in source) return 'events'
   if (options.format !== undefined) return options.format
-  if ('logs' in source) return 'cobra'
   const head = headOf(source)
   if ((head[0] === 0xff && head[1] === 0xfe) || (head[0] === 0xfe && head[1] === 0xff)) {
     throw malformedHistory(1, 'the file is encoded in UTF-16; convert it to UTF-8')
   }
   const guessed = detectFormat(head)
-  const { model, level } = options
-  const transactional = transactionModel(model, level) !== undefined || model === 'set'
-  if (guessed !== undefined && (transactional || !TRANSACTION_FORMATS.includes(guessed))) return guessed
+  const { model } = options
+  const transactional = transactionModel(model) !== undefined
+  if (guessed !== undefined && (transactional || guessed !== 'text')) return guessed
   // Treat any other text that looks like JSON as `jsonl`. That parser reports errors with a line number.
   if (/^\s*[{[]/.test(new TextDecoder().decode(head))) return 'jsonl'
   if (new TextDecoder().decode(head).trim() === '') throw malformedHistory(1, 'the history is empty')
@@ -238,8 +210,6 @@ function historyFormatOf(source: HistorySource, options: CheckHistoryOptions): F
     `the detected format ${guessed} contains transactions, but the model ${modelNameOf(model)} needs single operations`,
   )
 }
-
-const TRANSACTION_FORMATS: readonly Format[] = ['text', 'cobra', 'dbcop']
 
 function readHistoryEvents(
   source: HistorySource,
@@ -264,19 +234,15 @@ function readHistoryTransactions(
   model: TransactionModel,
 ): TransactionHistory | readonly HistoryEvent[] {
   if ('events' in source) return source.events
-  if (model === 'bank' && TRANSACTION_FORMATS.includes(format as Format)) {
+  if (model === 'bank' && format === 'text') {
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'check',
       problems: [`format ${format} cannot represent the transfers that the model bank needs`],
     })
   }
-  if (format === 'cobra') {
-    return parseCobra('logs' in source ? source.logs : [{ name: 'history', bytes: bytesOf(source) }])
-  }
-  if (format === 'dbcop') return parseDbcop(bytesOf(source))
   if (format === 'text') return parseText(textOf(source))
   if (format === 'jsonl' && model !== 'bank' && !beginsArray(new TextDecoder().decode(headOf(source)))) {
-    return transactionsFromJsonLines(chunksOf(source), model === 'long-fork' ? 'rw-register' : model)
+    return transactionsFromJsonLines(chunksOf(source), model)
   }
   return readHistoryEvents(source, format, model).events
 }

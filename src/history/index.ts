@@ -30,7 +30,6 @@ export {
   stack,
   unorderedQueue,
 } from './linearizability/models.ts'
-export { multiRegister } from './linearizability/multi-register.ts'
 export { type Operation, pairOperations } from './linearizability/operation.ts'
 export { type RecordedPool, type Recording, type RecordOptions, record } from './record/record.ts'
 export { drawAnomaly } from './report/draw-anomaly.ts'
@@ -48,8 +47,6 @@ export {
   type OperationLike,
   transactionsFromOperations,
 } from './transactions/formats/from-operations.ts'
-export { type CobraLog, parseCobra } from './transactions/formats/parse-cobra.ts'
-export { parseDbcop } from './transactions/formats/parse-dbcop.ts'
 export { parseText } from './transactions/formats/parse-text.ts'
 export {
   type BegunTransaction,

@@ -176,7 +176,7 @@ it.each([
   [[good, '--model', 'register', '--timeout', 'soon'], /--timeout must be a number/],
   [
     [good, '--model', 'set', '--initial', '0'],
-    /an initial value is not supported by the model .*, only by: register, cas-register, multi-register, kv/,
+    /an initial value is not supported by the model .*, only by: register, cas-register, kv/,
   ],
   [
     [good, '--model', 'rw-register', '--initial', '0'],
@@ -261,23 +261,8 @@ it('lets --initial null override the format, and rejects --initial for a custom 
     code: 64,
     out: '',
     err: expect.stringMatching(
-      /an initial value is not supported by the model .*any\.mjs, only by: register, cas-register, multi-register, kv/,
+      /an initial value is not supported by the model .*any\.mjs, only by: register, cas-register, kv/,
     ),
-  })
-})
-
-it('takes the initial values of multi-register by key', async () => {
-  const txn = (type: string, value: string): string =>
-    `{:process 0, :type ${type}, :f :txn, :value ${value}}\n`
-  const path = file(
-    'registers.edn',
-    txn(':invoke', '[[:read :x nil] [:w :y 2]]') + txn(':ok', '[[:read :x 0] [:w :y 2]]'),
-  )
-  const at = (initial: string) => check(path, '--model', 'multi-register', '--initial', initial)
-  expect([(await at('{"x":0}')).code, (await at('{"y":0}')).code]).toEqual([0, 1])
-  expect(await at('0')).toMatchObject({
-    code: 64,
-    err: expect.stringMatching(/must be an object of keys and values/),
   })
 })
 
@@ -287,21 +272,6 @@ it('allows negative balances only with --negative-balances', async () => {
   expect((await check(path, '--model', 'bank')).out).toMatch(/negative-balance/)
   expect((await check(path, '--model', 'bank', '--negative-balances')).code).toBe(0)
   expect((await check(good, '--model', 'register', '--negative-balances')).code).toBe(64)
-})
-
-it('finds a lost value with the model total-queue', async () => {
-  const path = file(
-    'queue.jsonl',
-    event(0, 'invoke', 'enqueue', 1) +
-      event(0, 'ok', 'enqueue', 1) +
-      event(0, 'invoke', 'drain') +
-      event(0, 'ok', 'drain', []),
-  )
-  const { code, out } = await check(path, '--model', 'total-queue')
-  expect({ code, out }).toEqual({
-    code: 1,
-    out: expect.stringMatching(/lost\n {2}1 was enqueued but never dequeued/),
-  })
 })
 
 it('detects that values are pairs of key and value', async () => {
@@ -314,12 +284,4 @@ it('detects that values are pairs of key and value', async () => {
   )
   expect((await check(path, '--model', 'register')).code).toBe(0)
   expect((await check(path, '--model', 'register', '--no-independent')).code).toBe(1)
-})
-
-it('detects transactions on sets without --level', async () => {
-  const path = file(
-    'set.jsonl',
-    event(0, 'ok', 'txn', [['add', 'x', 1]]) + event(0, 'ok', 'txn', [['r', 'x', [1]]]),
-  )
-  expect((await check(path, '--model', 'set')).code).toBe(0)
 })

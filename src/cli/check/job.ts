@@ -5,7 +5,7 @@ export const STANDARD_INPUT = '-'
 
 /** The input of the child process. It must be serializable as JSON. */
 export interface CheckJob extends Omit<CheckHistoryOptions, 'model' | 'expired' | 'configurationsMax'> {
-  /** The history to check: a file, a folder of Cobra logs, or `-` for standard input. */
+  /** The history to check: a file, or `-` for standard input. */
   readonly path: string
   readonly model: ModelName
   /** The path of a module that exports a custom model. It overrides `model`. */

@@ -1,5 +1,4 @@
-import { closeSync, openSync, readdirSync, readFileSync, readSync, statSync } from 'node:fs'
-import { join } from 'node:path'
+import { closeSync, openSync, readFileSync, readSync, statSync } from 'node:fs'
 import { gunzipSync } from 'node:zlib'
 import { isHoldfastError } from '../../core/errors.ts'
 import { checkHistory, type HistorySource, type Model } from '../../history/index.ts'
@@ -48,11 +47,6 @@ export async function runJob(job: CheckJob, orphaned: () => boolean): Promise<Ch
 function openHistorySource(path: string): HistorySource {
   if (path === STANDARD_INPUT) return { bytes: decompress(readFileSync(0)) }
   const stats = statSync(path)
-  if (stats.isDirectory()) {
-    const names = readdirSync(path).filter((name) => name.endsWith('.log'))
-    if (names.length === 0) throw new Error('the folder does not contain Cobra logs (*.log)')
-    return { logs: names.map((name) => ({ name, bytes: readFileSync(join(path, name)) })) }
-  }
   if (!stats.isFile()) return { bytes: decompress(readFileSync(path)) }
   const fd = openSync(path, 'r')
   const head = new Uint8Array(4096)

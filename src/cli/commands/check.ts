@@ -17,7 +17,7 @@ const EXIT_OF = { valid: EXIT.ok, invalid: EXIT.problem, unknown: EXIT.unreachab
 export const checkCommand: Command = {
   name: 'check',
   summary: 'check a recorded history against a model',
-  description: 'FILE can be a plain or gzip file, a folder of Cobra logs, or - for standard input.',
+  description: 'FILE can be a plain or gzip file, or - for standard input.',
   exitCodes:
     'Exit codes: 0 the history is valid. 1 it is invalid. 2 the verdict is unknown, or the check failed.\n' +
     '64 the arguments are wrong, or the file does not exist. 65 the history is malformed or unreadable.',
@@ -49,8 +49,7 @@ export const checkCommand: Command = {
     initial: {
       type: 'string',
       value: 'VALUE',
-      summary:
-        'registers and kv: the initial value as JSON (for multi-register, an object by key); default null',
+      summary: 'registers and kv: the initial value as JSON; default null',
     },
     html: { type: 'string', value: 'OUT', summary: 'write an HTML report with diagrams of the anomalies' },
     timeout: { type: 'string', value: 'S', summary: 'stop with the verdict unknown after this many seconds' },

@@ -14,7 +14,6 @@ import { LINEARIZABLE_MODELS, type LinearizableModel, linearizableModel } from '
 import { observedOnly } from './observed.ts'
 import type { Operation } from './operation.ts'
 import { type SearchResult, searchLinearization } from './search.ts'
-import { stackFault } from './stack-faults.ts'
 import { checkUniqueQueue } from './unique-queue.ts'
 import { checkUniqueRegister, type FastCheckResult, type FastFailure } from './unique-register.ts'
 
@@ -195,7 +194,7 @@ function checkPart(
 ): Anomaly | null | string {
   const unit = options.unit ?? 'line'
   const steps = model.steps?.(operations, unit) ?? operations
-  /** Maps steps back to operations. For example, all dequeues of one drain map to that drain. */
+  /** Maps steps back to operations. */
   const operationIndices = (places: readonly number[]): number[] =>
     steps === operations
       ? [...places]
@@ -219,11 +218,12 @@ function checkPart(
     builtIn === 'kv' || builtIn === 'register' || builtIn === 'cas-register'
       ? observedOnly(model, steps)
       : model
-  const fault = builtIn === 'stack' && options.fast !== false ? stackFault(steps) : undefined
-  const { configurationsMax = fault && PREFIX_CONFIGURATIONS_MAX } = options
-  const result = searchLinearization(steps, observed, { expired: options.expired, configurationsMax })
+  const result = searchLinearization(steps, observed, {
+    expired: options.expired,
+    configurationsMax: options.configurationsMax,
+  })
   if (result.kind === 'linearizable') return null
-  if (result.kind === 'gave-up') return fault === undefined ? result.reason : explained(fault)
+  if (result.kind === 'gave-up') return result.reason
   const [stuck] = operationIndices([result.operation]) as [number]
   const end = findPrefixEnd(operations, stuck, (prefix) =>
     searchLinearization(model.steps?.(prefix, unit) ?? prefix, observed, {

@@ -103,7 +103,7 @@ function showOperation({ f, input, output, known }: Operation): string {
   return `${call} → ${formatHistoryValue(output)}`
 }
 
-export function toInvolvedOperation(operation: Operation, unit: string): InvolvedOperation {
+function toInvolvedOperation(operation: Operation, unit: string): InvolvedOperation {
   return {
     name: `${unit} ${operation.invokedLine}`,
     session: String(operation.process),

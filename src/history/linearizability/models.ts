@@ -1,8 +1,6 @@
 import { canonical } from '../../core/canonical.ts'
 import { formatHistoryValue } from '../format-value.ts'
 import type { Model, ModelOperation } from './model.ts'
-import { multiRegister } from './multi-register.ts'
-import { stepsOfDrains } from './queue-drain.ts'
 
 /** Compares two values by content. Primitives of the same type need no serialization. */
 function same(a: unknown, b: unknown): boolean {
@@ -93,14 +91,10 @@ export function kv(initial: unknown = null): Model {
   }
 }
 
-/**
- * A FIFO queue with `enqueue`, `dequeue` and `drain`. A dequeue returns null if the queue is empty. A drain
- * dequeues until the queue is empty and returns the list of values.
- */
+/** A FIFO queue with `enqueue` and `dequeue`. A dequeue returns null if the queue is empty. */
 export const queue: Model<readonly unknown[]> = {
   name: 'queue',
-  operations: ['enqueue', 'dequeue', 'drain'],
-  steps: stepsOfDrains,
+  operations: ['enqueue', 'dequeue'],
   init: () => [],
   problem: (op) => (op.f === 'enqueue' ? nullElementProblem(op) : undefined),
   readOnly: (op) => op.f === 'dequeue' && op.known && orNull(op.output) === null,
@@ -125,8 +119,7 @@ interface Bag {
  */
 export const unorderedQueue: Model<Bag> = {
   name: 'unordered-queue',
-  operations: ['enqueue', 'dequeue', 'drain'],
-  steps: stepsOfDrains,
+  operations: ['enqueue', 'dequeue'],
   init: () => ({ items: [], taken: 0 }),
   problem: (op) => (op.f === 'enqueue' ? nullElementProblem(op) : undefined),
   step({ items, taken }, { f, input, output, known }) {
@@ -140,7 +133,7 @@ export const unorderedQueue: Model<Bag> = {
 }
 
 /** Rejects null as an element, because a null result means that the queue or stack is empty. */
-export function nullElementProblem({ f, input }: ModelOperation): string | undefined {
+function nullElementProblem({ f, input }: ModelOperation): string | undefined {
   return orNull(input) === null ? `${f} takes a value other than null, because null means "empty"` : undefined
 }
 
@@ -306,7 +299,6 @@ export const fencedLock: Model<{ readonly holder: string | null; readonly token:
 export const LINEARIZABLE_MODELS = [
   'register',
   'cas-register',
-  'multi-register',
   'kv',
   'queue',
   'unordered-queue',
@@ -325,8 +317,6 @@ export function linearizableModel(name: LinearizableModel, initial?: unknown): M
       return register(initial)
     case 'cas-register':
       return casRegister(initial)
-    case 'multi-register':
-      return multiRegister(initial) as Model
     case 'kv':
       return kv(initial)
     case 'queue':

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 import { formatHistoryValue } from '../format-value.ts'
 import type { Operation } from './operation.ts'
-import type { FastCheckResult, FastFailure } from './unique-register.ts'
+import type { FastCheckResult } from './unique-register.ts'
 import { sortedBy, ValueIds } from './unique-values.ts'
 
 /** The values of a queue, in columns that are indexed by value id. Times are positions in the history. */
@@ -21,7 +21,7 @@ interface Values {
 /** A dequeue that found the queue empty at some instant between `from` and `until`. */
 interface EmptyDequeue {
   readonly operation: number
-  from: number
+  readonly from: number
   readonly until: number
 }
 
@@ -35,9 +35,6 @@ interface EmptyDequeue {
  *
  * A dequeue without a response can explain a missing value (see `assignLostDequeues`). If an "empty" result
  * remains unexplained after all missing values are assigned, the general search must decide.
- *
- * For the steps of a drain, the checks in `checkDrainOrder` are sufficient, because all steps share one time
- * interval. `docs/design/0019-draining-a-queue.md` has the argument.
  */
 export function checkUniqueQueue(
   operations: readonly Operation[],
@@ -60,12 +57,10 @@ export function checkUniqueQueue(
   }
   const values = valueColumns(operations, enqueueOf.subarray(0, count))
   const empties: EmptyDequeue[] = []
-  let steps = false
   for (let i = 0; i < size; i++) {
     const operation = operations[i]!
     const { f, output, known } = operation
     if (f !== 'dequeue' || !known) continue
-    steps ||= operation.after !== undefined
     if (output === null || output === undefined) {
       empties.push({ operation: i, from: operation.invokedAt, until: operation.completedAt })
       continue
@@ -90,8 +85,6 @@ export function checkUniqueQueue(
     }
     take(values, v, i, operation)
   }
-  const inverted = steps ? checkDrainOrder(operations, values, { empties, ordered }) : null
-  if (inverted !== null) return inverted
   const isAssigned =
     unanswered.length === 0 || assignLostDequeues(operations, values, { empties, unanswered, ordered })
   const wrong = ordered ? outOfOrder(operations, values) : null
@@ -123,39 +116,6 @@ function take(values: Values, v: number, i: number, { invokedAt, completedAt }: 
   values.dequeueOf[v] = i
   values.dequeueStart[v] = invokedAt
   values.dequeueEnd[v] = completedAt
-}
-
-/**
- * Checks that each drain returned its values in queue order. Also updates `empties`, because a drain can find
- * the queue empty only after all its values were enqueued.
- */
-function checkDrainOrder(
-  operations: readonly Operation[],
-  values: Values,
-  { empties, ordered }: { readonly empties: readonly EmptyDequeue[]; readonly ordered: boolean },
-): FastFailure | null {
-  const { enqueueStart, enqueueEnd, dequeueOf, enqueueOf } = values
-  const valueOfStep = new Int32Array(operations.length).fill(-1)
-  for (let v = 0; v < values.count; v++) if (dequeueOf[v]! >= 0) valueOfStep[dequeueOf[v]!] = v
-  const endOf = new Map(empties.map((empty) => [empty.operation, empty]))
-  let latest = -1 // among the values drained so far, the value whose enqueue started last
-  for (let i = 0; i < operations.length; i++) {
-    const v = valueOfStep[i]!
-    if (operations[i]!.after === undefined) latest = v
-    else if (v < 0) {
-      const end = endOf.get(i)!
-      end.from = Math.max(end.from, enqueueStart[latest]!)
-    } else if (ordered && enqueueEnd[v]! < enqueueStart[latest]!) {
-      const [first, second] = [latest, v].map((value) =>
-        formatHistoryValue(operations[enqueueOf[value]!]!.input),
-      )
-      return {
-        explanation: `It dequeued ${first} before ${second}, but ${second} was enqueued first.`,
-        operations: [i, enqueueOf[v]!, enqueueOf[latest]!],
-      }
-    } else if (enqueueStart[v]! > enqueueStart[latest]!) latest = v
-  }
-  return null
 }
 
 /**

@@ -95,7 +95,7 @@ export function checkIsolationLevel(h: TransactionHistory, options: IsolationOpt
   return reason === undefined ? { verdict: 'valid', anomalies } : { verdict: 'unknown', anomalies, reason }
 }
 
-export function usesSessionOrder(h: TransactionHistory, { level, sessionOrder }: IsolationOptions): boolean {
+function usesSessionOrder(h: TransactionHistory, { level, sessionOrder }: IsolationOptions): boolean {
   const { session } = LEVEL_RULES[level]
   return sessionOrder ?? (session === 'by-definition' ? h.definition === 'axiomatic' : session)
 }
@@ -182,7 +182,7 @@ function reportForbiddenCycles(check: LevelCheck): void {
 }
 
 /** Read uncommitted forbids only cycles of ww edges. Read committed forbids only cycles without rw edges. */
-export function relevantKinds({ cycles }: LevelRules): number {
+function relevantKinds({ cycles }: LevelRules): number {
   if (cycles.includes('G-single')) return ALL_KINDS
   return cycles.includes('G1c') ? HAPPENS_BEFORE | (1 << WW) : 1 << WW
 }

@@ -7,12 +7,10 @@ import { type BankOptions, checkBank } from './bank.ts'
 import { checkIsolationLevel, type TransactionVerdict } from './check-isolation-level.ts'
 import { type OperationLike, transactionsFromOperations } from './formats/from-operations.ts'
 import { NOT_RECORDED, READ, READ_LIST, STATUS_NAMES, type TransactionHistory } from './history.ts'
-import { LEVEL_RULES, LEVELS, type Level } from './levels.ts'
-import { findLongForks, keyWrittenTwice } from './long-fork.ts'
+import { LEVELS, type Level } from './levels.ts'
 import { decideByRealTime } from './real-time-order.ts'
-import { checkSets } from './set-add.ts'
 
-export const TRANSACTION_MODELS = ['list-append', 'rw-register', 'bank', 'set', 'long-fork'] as const
+export const TRANSACTION_MODELS = ['list-append', 'rw-register', 'bank'] as const
 export type TransactionModel = (typeof TRANSACTION_MODELS)[number]
 
 /** The verdict on a history of transactions. `checkHistory` adds the duration, which includes parsing. */
@@ -20,7 +18,7 @@ export type TransactionCheck = Omit<Verdict, 'seconds'> & { readonly model: Tran
 
 export interface CheckTransactionsInput extends BankOptions {
   readonly model: TransactionModel
-  /** Default: `snapshot-isolation` for `long-fork`, otherwise `serializable`. */
+  /** Default: `serializable`. */
   readonly level?: Level
   /** Returns true when time is up. The verdict is then `unknown`, unless it is already decided. */
   readonly expired?: () => boolean
@@ -69,14 +67,11 @@ export function checkTransactions(
           reason: `every read has the same total, but ${level} was not checked; use the model rw-register to check a level`,
         }
   }
-  const level = options.level ?? (model === 'long-fork' ? 'snapshot-isolation' : 'serializable')
-  const h = isOperations(input)
-    ? transactionsFromOperations(input, model === 'long-fork' ? 'rw-register' : model)
-    : input
+  const level = options.level ?? 'serializable'
+  const h = isOperations(input) ? transactionsFromOperations(input, model) : input
   const isolation = { level, expired, sessionOrder }
-  let verdict = model === 'set' ? checkSets(h, isolation) : checkIsolationLevel(h, isolation)
-  if (model === 'long-fork') verdict = withForks(h, verdict, level)
-  else if (verdict.verdict === 'unknown') verdict = decideByRealTime(h, verdict, isolation)
+  let verdict = checkIsolationLevel(h, isolation)
+  if (verdict.verdict === 'unknown') verdict = decideByRealTime(h, verdict, isolation)
   return {
     verdict: verdict.verdict,
     model,
@@ -88,24 +83,7 @@ export function checkTransactions(
 }
 
 /** The name of a write in each model, so that anomalies show writes as they were recorded. */
-const WRITES: Readonly<Partial<Record<TransactionModel, string>>> = { 'list-append': 'append', set: 'add' }
-
-function withForks(h: TransactionHistory, verdict: TransactionVerdict, level: Level): TransactionVerdict {
-  const twice = keyWrittenTwice(h)
-  if (twice !== undefined) {
-    if (verdict.verdict === 'invalid') return verdict
-    return {
-      verdict: 'unknown',
-      anomalies: [],
-      reason: `key ${twice} is written more than once, which the model long-fork does not allow; use rw-register`,
-    }
-  }
-  if (!LEVEL_RULES[level].cycles.includes('G-nonadjacent')) return verdict
-  const forks = findLongForks(h)
-  return forks.length === 0
-    ? verdict
-    : { ...verdict, verdict: 'invalid', anomalies: [...forks, ...verdict.anomalies] }
-}
+const WRITES: Readonly<Partial<Record<TransactionModel, string>>> = { 'list-append': 'append' }
 
 function isOperations(input: TransactionHistory | Iterable<OperationLike>): input is Iterable<OperationLike> {
   return Symbol.iterator in input

@@ -7,7 +7,7 @@ export const FAIL = 1
 export const INFO = 2
 export const STATUS_NAMES = ['ok', 'fail', 'info'] as const
 
-/** Kinds of micro-operations. `READ` reads one value, `READ_LIST` a list or set. An append is a `WRITE`. */
+/** Kinds of micro-operations. `READ` reads one value, `READ_LIST` a list. An append is a `WRITE`. */
 export const READ = 0
 export const WRITE = 1
 export const READ_LIST = 2
@@ -55,8 +55,6 @@ export interface TransactionHistory {
   /** The value ids of list i are at indices `listFirst[i]` to `listFirst[i + 1] - 1` of `items`. */
   readonly listFirst: Int32Array
   readonly items: Int32Array
-  /** True if the lists are sets, so that the order of their elements has no meaning. */
-  readonly unordered: boolean
   showKey(key: number): string
   showValue(value: number): string
   showSession(session: number): string
@@ -172,7 +170,7 @@ export class TransactionHistoryBuilder {
   }
 
   /** `unit` is the word before a transaction's position in messages, such as `line` or `operation`. */
-  finish(options: { definition: Definition; unit: string; unordered?: boolean }): TransactionHistory {
+  finish(options: { definition: Definition; unit: string }): TransactionHistory {
     this.#first.push(this.#kind.length)
     this.#listFirst.push(this.#items.length)
     const tokens = this.#tokens
@@ -197,7 +195,6 @@ export class TransactionHistoryBuilder {
       values,
       listFirst: this.#listFirst.view(),
       items: this.#items.view(),
-      unordered: options.unordered ?? false,
       showKey: (key) => tokens.show(keyTokens.at(key)),
       showValue: (value) => (value < 0 ? 'nil' : tokens.show(values.token(value))),
       showSession: (session) => tokens.show(sessionTokens.at(session)),

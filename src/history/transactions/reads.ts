@@ -87,7 +87,7 @@ class ReadResolver {
   constructor(h: TransactionHistory) {
     this.#history = h
     this.#writes = indexWrites(h)
-    this.#hasLists = h.listFirst.length > 1 && !h.unordered
+    this.#hasLists = h.listFirst.length > 1
     this.#source = new Int32Array(h.kind.length).fill(NOTHING)
     this.#committed = h.status.map((status) => (status === OK ? 1 : 0))
     this.#lastRead = new Int32Array(h.keys).fill(-1)

@@ -124,8 +124,7 @@ function microOperations(h: TransactionHistory, t: number): Micro[] {
 }
 
 function elements(h: TransactionHistory, list: number): number[] {
-  const items = [...h.items.subarray(h.listFirst[list] as number, h.listFirst[list + 1] as number)]
-  return h.unordered ? [...new Set(items)].sort((a, b) => a - b) : items
+  return [...h.items.subarray(h.listFirst[list] as number, h.listFirst[list + 1] as number)]
 }
 
 type State = readonly (number | readonly number[])[]
@@ -146,17 +145,12 @@ function multiKeyModel(h: TransactionHistory, keys: readonly number[]): Model<St
         const now = (next ?? state)[at]
         if (kind === WRITE) {
           next ??= [...state]
-          next[at] = lists ? added(h, now as readonly number[], value as number) : (value as number)
+          next[at] = lists ? [...(now as readonly number[]), value as number] : (value as number)
         } else if (`${now}` !== `${value}`) return undefined
       }
       return next ?? state
     },
   }
-}
-
-function added(h: TransactionHistory, list: readonly number[], value: number): readonly number[] {
-  if (!h.unordered) return [...list, value]
-  return list.includes(value) ? list : [...list, value].sort((a, b) => a - b)
 }
 
 function noOrder(h: TransactionHistory, operations: readonly Operation[], stuck: number): TransactionAnomaly {

@@ -170,13 +170,9 @@ it.each([
   ['INFO  jepsen.util - 3\t:invoke\t:read\tnil', 'porcupine'],
   ['r 1 2\nw 1 3', 'text'],
   ['r(1,2,3,4)', 'text'],
-  ['\u0003\0\0\0\0\0\0\0', 'dbcop'],
-  ['[[{"events":[]}]]', 'dbcop'],
-  ['[x:=1 y==2] [z==?]!\n', 'dbcop'],
-  ['[k1==0]', 'dbcop'],
   ['[{"value":{"0":10},"type":"ok","process":0}]', 'jsonl'],
   ['[\n {"index":0,"process":0,"type":"invoke","value":[["r","x",null]]}', 'jsonl'],
-  ['S\0\0\0\0\0\0\0\u0001', 'cobra'],
+  ['S\0\0\0\0\0\0\0\u0001', undefined],
   ['Dear Sir', undefined],
 ])('the format of %j is %s', (text, format) => {
   expect(detectFormat(bytes(text))).toBe(format)

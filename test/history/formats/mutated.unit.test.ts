@@ -54,12 +54,11 @@ const HISTORIES: readonly string[] = [
     event(1, 'invoke', 'deliver', 'm1', 'k'),
     event(1, 'ok', 'deliver', 'm1', 'k'),
   ].join('\n'),
-  // Sample histories in other formats: EDN, Porcupine's two log formats, plain text and dbcop's JSON.
+  // Sample histories in other formats: EDN, Porcupine's two log formats and plain text.
   '{:process 0, :type :invoke, :f :write, :value 1}\n{:process 0, :type :ok, :f :write, :value 1}\n{:process 1, :type :invoke, :f :read, :value nil}\n{:process 1, :type :ok, :f :read, :value #{1 "a" \\b}}',
   'INFO  jepsen.util - 0\t:invoke\t:write\t3\nINFO  jepsen.util - 1\t:invoke\t:read\tnil\nINFO  jepsen.util - 0\t:ok\t:write\t3\nINFO  jepsen.util - 1\t:fail\t:read\t:timed-out',
   '{:process 0, :type :invoke, :f :put, :key "1", :value "x"}\n{:process 0, :type :ok, :f :put, :key "1", :value "x"}',
   'w x 1\nr y nil\n-----\nr x 1\n=====\nw y 2',
-  '{"id":1,"data":[[{"events":[{"Write":{"variable":0,"version":1}}],"committed":true}]]}',
 ]
 const BITS = [
   'null',

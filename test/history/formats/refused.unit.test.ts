@@ -184,25 +184,6 @@ const refused: readonly (readonly [what: string, model: Model, text: string, pro
     operation('acquire', null, {}),
     /line 2: acquire must return the fencing token/,
   ],
-  ['a transaction that is not a list', 'multi-register', operation('txn', 3), /line 1: txn takes a list of/],
-  [
-    'a micro-operation without a key',
-    'multi-register',
-    operation('txn', [['r']]),
-    /line 1: txn takes a list of/,
-  ],
-  [
-    'a response for another key in a transaction',
-    'multi-register',
-    operation('txn', [['r', 'x', null]], { value: [['r', 'y', 1]] }),
-    /line 2: the response of a txn must match its invocation/,
-  ],
-  [
-    'a response with a different write',
-    'multi-register',
-    operation('txn', [['w', 'x', 1]], { value: [['w', 'x', 2]] }),
-    /line 2: the response of a txn must match its invocation/,
-  ],
   ['an append of an object', 'kv', operation('append', { a: 1 }), /line 1: append takes a string/],
   [
     'an unknown operation',

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { checkLinearizable } from '../../../src/history/linearizability/check.ts'
 import type { Model } from '../../../src/history/linearizability/model.ts'
 import type { LinearizableModel } from '../../../src/history/linearizability/models.ts'
+import { register } from '../../../src/history/linearizability/models.ts'
 import { looksIndependent, pairOperations } from '../../../src/history/linearizability/operation.ts'
 import { history } from './notation.ts'
 
@@ -69,42 +70,6 @@ const table: readonly Row[] = [
     'cas-register',
     'valid',
     '1>write:1 1? 0>cas:[null,1] 0? 2>read 2=1 2>write:2 2= 2>read 2=2 2>read 2=1',
-  ],
-  [
-    'a transaction writes two keys atomically',
-    'multi-register',
-    'valid',
-    '0>txn:[["w","x",1],["w","y",1]] 0= 1>txn:[["r","x",null],["r","y",null]] 1=[["r","x",1],["r","y",1]]',
-  ],
-  [
-    'half of a transaction is seen',
-    'multi-register',
-    'invalid',
-    '0>txn:[["w","x",1],["w","y",1]] 1>txn:[["r","x",null],["r","y",null]] 1=[["r","x",1],["r","y",null]] 0=',
-  ],
-  [
-    'a transaction misses its own write',
-    'multi-register',
-    'invalid',
-    '0>txn:[["w","x",1],["r","x",null]] 0=[["w","x",1],["r","x",null]]',
-  ],
-  [
-    'a transaction without a response may be seen',
-    'multi-register',
-    'valid',
-    '0>txn:[["r","x",null],["write","y",1]] 0? 1>txn:[["read","y",null]] 1=[["read","y",1]]',
-  ],
-  [
-    'the reads of a transaction without a response are ignored',
-    'multi-register',
-    'valid',
-    '0>txn:[["w","x",1]] 0= 1>txn:[["r","x",null],["w","y",2]] 1? 2>txn:[["r","y",null]] 2=[["r","y",2]]',
-  ],
-  [
-    'the keys 1 and "1" differ',
-    'multi-register',
-    'invalid',
-    '0>txn:[["w",1,1]] 0= 1>txn:[["r","1",null]] 1=[["r","1",1]]',
   ],
   ['concurrent appends may take either order', 'kv', 'valid', '0>append:"a" 1>append:"b" 0= 1= 2>get 2="ba"'],
   ['an append is lost', 'kv', 'invalid', '0>append:"a" 0= 1>append:"b" 1= 2>get 2="b"'],
@@ -233,28 +198,25 @@ it('returns unknown with a reason if there are too many configurations', () => {
   expect(verdict).toMatchObject({ verdict: 'unknown', reason: expect.stringMatching(/more than 10000 ways/) })
 })
 
-// Twenty concurrent pushes have more possible orderings than the search can try.
-const many = Array.from({ length: 20 }, (_, i) => `${i + 2}>push:${i + 50}`).join(' ')
-const manyEnded = Array.from({ length: 20 }, (_, i) => `${i + 2}=`).join(' ')
+it('rejects an operation that the queue does not have', () => {
+  const operations = pairOperations(history('0>enqueue:1 0= 1>drain 1=[1]'))
+  expect(() => checkLinearizable(operations, { model: 'queue' })).toThrow(
+    expect.objectContaining({ code: 'HISTORY_OPERATION' }),
+  )
+})
 
 it.each([
-  ['a value that nobody pushed', '0>pop 0=99', 'nobody pushed'],
-  ['a value before its push', '0>pop 0=1 0>push:1 0=', 'before that value was pushed'],
-  ['a value twice', '0>push:1 0= 0>pop 0=1 0>pop 0=1', 'popped twice'],
-  [
-    '"empty" although it contained a value',
-    '0>push:1 0= 0>pop 0=null',
-    'was on the stack during the whole operation',
-  ],
-  ['a value that was not on top', '0>push:1 0= 0>push:2 0= 0>pop 0=1 0>pop 0=2', 'was still above it'],
-])('finds without a full search that a stack returned %s', (_, what, message) => {
-  const operations = pairOperations(history(`${many} ${manyEnded} ${what}`))
-  const { verdict, anomalies } = checkLinearizable(operations, { model: 'stack', configurationsMax: 1_000 })
-  expect(verdict).toBe('invalid')
-  expect(anomalies[0]?.explanation).toContain(message)
-  expect(
-    checkLinearizable(operations, { model: 'stack', configurationsMax: 1_000, fast: false }).verdict,
-  ).toBe('unknown')
+  ['valid', '0>write:[1,2] 1>read 1=1 1>read 1=2 0='],
+  ['invalid', '0>write:[1,2] 1>read 1=2 1>read 1=1 0='],
+])('applies the steps of a custom model in order: %s', (verdict, line) => {
+  const steps: Model['steps'] = (operations) =>
+    operations.flatMap((partOf) => {
+      if (!Array.isArray(partOf.input)) return partOf
+      const after = { ...partOf, input: partOf.input[0], partOf }
+      return [after, { ...partOf, input: partOf.input[1], partOf, after }]
+    })
+  const model = { ...register(), steps }
+  expect(checkLinearizable(pairOperations(history(line)), { model }).verdict).toBe(verdict)
 })
 
 describe('a custom model', () => {

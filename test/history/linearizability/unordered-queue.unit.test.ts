@@ -32,40 +32,27 @@ it.each([
     'invalid',
     '0>enqueue:1 0= 3>dequeue 3? 1>dequeue 1=null 1>dequeue 1=1',
   ],
-  ['draining in another order', 'valid', '0>enqueue:1 0= 0>enqueue:2 0= 1>drain 1=[2,1]'],
-  ['a drain that misses a value', 'invalid', '0>enqueue:1 0= 0>enqueue:2 0= 1>drain 1=[2]'],
   ['dequeuing a value of another key', 'invalid', '0>enqueue@x:1 0= 1>dequeue@y 1=1'],
 ])('%s is %s: %s', (_, verdict, line) => {
   expect(checkLinearizable(pairOperations(history(line)), { model }).verdict).toBe(verdict)
 })
 
-/** Tries every order of all steps, and every value that a dequeue without a response could have removed. */
+/** Tries every order, and every value that a dequeue without a response could have removed. */
 function allowedByForce(operations: readonly Operation[]): boolean {
-  const go = (
-    left: readonly Operation[],
-    bag: readonly unknown[],
-    taken: ReadonlyMap<Operation, number>,
-  ): boolean => {
+  const go = (left: readonly Operation[], bag: readonly unknown[]): boolean => {
     if (left.every((o) => !o.known)) return true
     const firstAnswer = Math.min(...left.map((o) => o.completedAt))
     const minus = (at: number): unknown[] => bag.toSpliced(at, 1)
     return left.some((o) => {
       if (o.invokedAt > firstAnswer) return false
       const without = left.filter((other) => other !== o)
-      if (o.f === 'enqueue') return go(without, [...bag, o.input], taken)
-      if (!o.known) return bag.some((_, at) => go(o.f === 'drain' ? left : without, minus(at), taken))
-      const answered =
-        o.f === 'drain' ? (o.output as readonly unknown[]) : o.output === null ? [] : [o.output]
-      const at = taken.get(o) ?? 0
-      if (at === answered.length) return bag.length === 0 && go(without, bag, taken)
-      const inside = bag.indexOf(answered[at])
-      if (inside < 0) return false
-      return o.f === 'drain'
-        ? go(left, minus(inside), new Map(taken).set(o, at + 1))
-        : go(without, minus(inside), taken)
+      if (o.f === 'enqueue') return go(without, [...bag, o.input])
+      if (!o.known) return bag.some((_, at) => go(without, minus(at)))
+      if (o.output === null) return bag.length === 0 && go(without, bag)
+      return bag.includes(o.output) && go(without, minus(bag.indexOf(o.output)))
     })
   }
-  return go(operations, [], new Map())
+  return go(operations, [])
 }
 
 function drawn(random: () => number, unique: boolean): HistoryEvent[] {
@@ -79,7 +66,7 @@ function drawn(random: () => number, unique: boolean): HistoryEvent[] {
     const process = names[slot] as number
     const f = open.get(process)
     if (f === undefined) {
-      const begun = random() < 0.5 ? 'enqueue' : random() < 0.75 ? 'dequeue' : 'drain'
+      const begun = random() < 0.5 ? 'enqueue' : 'dequeue'
       open.set(process, begun)
       const value = begun === 'enqueue' ? (unique ? ++put : 1 + below(2)) : null
       events.push({ process, type: 'invoke', f: begun, value })
@@ -92,7 +79,7 @@ function drawn(random: () => number, unique: boolean): HistoryEvent[] {
     } else if (f === 'enqueue') events.push({ process, type: 'ok', f })
     else {
       const any = (): number => 1 + below(unique ? Math.max(put, 1) : 2)
-      const value = f === 'drain' ? Array.from({ length: below(3) }, any) : random() < 0.3 ? null : any()
+      const value = random() < 0.3 ? null : any()
       events.push({ process, type: 'ok', f, value })
     }
   }

@@ -162,51 +162,6 @@ describe('explanations', () => {
   })
 })
 
-describe('set', () => {
-  const check = (lines: readonly string[], level: Level = 'serializable') =>
-    checkTransactions(history(lines, 'adya', true), { model: 'set', level })
-  it('additions can have any order, unless a read reveals their order', () => {
-    expect(check(['A: a x 1', 'B: a x 2', 'C: l x [2]', 'D: l x [1 2]'])).toMatchObject({ verdict: 'valid' })
-    expect(check(['A: a x 1', 'B: a x 2', 'C: l x [2]', 'D: l x [1]'])).toMatchObject({
-      verdict: 'invalid',
-      anomalies: [expect.objectContaining({ type: 'G-nonadjacent' })],
-    })
-  })
-  it.each(['read-atomic', 'causal'] as const)('does not call a fractured read valid at %s', (level) => {
-    expect(check(['A: a x 1, a y 1', 'B: l x [1], l y []'], level).verdict).toBe('unknown')
-    expect(check(['A: a x 1, a y 1', 'B: l x [1], l y [1]'], level).verdict).toBe('valid')
-  })
-  it('reports an element that was never added or was rolled back', () => {
-    expect(check(['A: a x 1', 'B: l x [1 7]']).anomalies[0]?.type).toBe('garbage')
-    expect(check(['A!: a x 1', 'B: l x [1]']).anomalies[0]?.type).toBe('G1a')
-  })
-})
-
-describe('long-fork', () => {
-  const fork = ['A: w x 1', 'B: w y 1', 'C: r x 1, r y nil', 'D: r x nil, r y 1']
-  it('finds two readers that each miss a write that the other saw', () => {
-    const { verdict, anomalies } = checkTransactions(history(fork), { model: 'long-fork' })
-    expect(verdict).toBe('invalid')
-    expect(anomalies[0]).toMatchObject({
-      type: 'long-fork',
-      explanation: expect.stringContaining('saw the write of x and not that of y'),
-    })
-  })
-  it('is allowed by causal consistency, and not reported if the reads agree', () => {
-    expect(checkTransactions(history(fork), { model: 'long-fork', level: 'causal' })).toMatchObject({
-      verdict: 'valid',
-    })
-    expect(checkTransactions(history(fork.slice(0, 3)), { model: 'long-fork' })).toMatchObject({
-      verdict: 'valid',
-    })
-  })
-  it('returns unknown if a key is written twice', () => {
-    expect(
-      checkTransactions(history(['A: w x 1', 'B: w x 2', 'C: r x 1']), { model: 'long-fork' }),
-    ).toMatchObject({ verdict: 'unknown' })
-  })
-})
-
 describe('bank', () => {
   const read = (value: unknown) => [
     { type: 'invoke', process: 0, f: 'read', value: null },
@@ -251,7 +206,7 @@ describe('bank', () => {
 })
 
 it('an anomaly shows its writes as they were recorded', () => {
-  const shown = (model: 'list-append' | 'set', write: string) => {
+  const shown = (model: 'list-append', write: string) => {
     const event = (process: number, type: 'ok' | 'fail', value: unknown) => ({
       process,
       type,
@@ -262,5 +217,4 @@ it('an anomaly shows its writes as they were recorded', () => {
     return checkTransactions(events, { model }).anomalies[0]?.operations.map(({ operations }) => operations)
   }
   expect(shown('list-append', 'append')).toEqual([['append x 1'], ['r x [1]']])
-  expect(shown('set', 'add')).toEqual([['add x 1'], ['r x [1]']])
 })

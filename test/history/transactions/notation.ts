@@ -12,11 +12,7 @@ import {
  * `A!` rolled back, `A?` got no response, and `A[2,5]` started at 2 and completed at 5.
  * `w x 1@3` writes version 3, `a x 1` appends, and `l x [1 2]` reads a list.
  */
-export function history(
-  lines: readonly string[],
-  definition: Definition = 'adya',
-  unordered = false,
-): TransactionHistory {
+export function history(lines: readonly string[], definition: Definition = 'adya'): TransactionHistory {
   const builder = new TransactionHistoryBuilder()
   lines.forEach((line, at) => {
     const match = /^(\w+)([!?]?)(?:\[(-?\d+),(-?\d+)\])?:\s*(.*)$/.exec(line)
@@ -55,5 +51,5 @@ export function history(
       else builder.write(key, Number(value), v)
     }
   })
-  return builder.finish({ definition, unit: 'transaction', unordered })
+  return builder.finish({ definition, unit: 'transaction' })
 }

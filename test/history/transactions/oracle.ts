@@ -3,10 +3,10 @@
  * try every order, so they share no graph code with the real checker.
  */
 export interface SmallOp {
-  readonly f: 'r' | 'w' | 'a' | 'l' | 'add' | 'set'
+  readonly f: 'r' | 'w' | 'a' | 'l'
   readonly key: string
   /**
-   * The content depends on the operation. `r` has a number or null. `w`, `a` and `add` have a number. `l` has
+   * The content depends on the operation. `r` has a number or null. `w` and `a` have a number. `l` has
    * a list, and `set` has the set's elements in ascending order.
    */
   readonly value: number | null | readonly number[]
@@ -167,18 +167,9 @@ function run(t: SmallTransaction, state: State): boolean {
         ...((state.get(op.key) as readonly number[] | null | undefined) ?? []),
         op.value as number,
       ])
-    else if (op.f === 'add') {
-      const held = (state.get(op.key) as readonly number[] | null | undefined) ?? []
-      state.set(
-        op.key,
-        [...held, op.value as number].sort((a, b) => a - b),
-      )
-    } else if (t.status !== 'ok') continue
+    else if (t.status !== 'ok') continue
     else if (op.f === 'r' && (state.get(op.key) ?? null) !== op.value) return false
-    else if (
-      (op.f === 'l' || op.f === 'set') &&
-      JSON.stringify(state.get(op.key) ?? []) !== JSON.stringify(op.value)
-    )
+    else if (op.f === 'l' && JSON.stringify(state.get(op.key) ?? []) !== JSON.stringify(op.value))
       return false
   }
   return true

@@ -1,6 +1,5 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { checkTransactions } from '../../../src/history/index.ts'
 import { type Alternatives, chooseAcyclic } from '../../../src/history/transactions/acyclic-solver.ts'
 import { checkIsolationLevel } from '../../../src/history/transactions/check-isolation-level.ts'
 import { Edges, outgoing, topologicalOrder } from '../../../src/history/transactions/graph.ts'
@@ -12,7 +11,6 @@ import {
 import { smallestCore } from '../../../src/history/transactions/smallest-core.ts'
 import { seededRandom } from '../../../src/testing/seeded-random.ts'
 import { casesOf, SEED } from '../../support/random-cases.ts'
-import { type SmallTransaction, serializable } from './oracle.ts'
 
 describe('choosing between alternatives', () => {
   const NODES = 7
@@ -279,48 +277,5 @@ describe('a contradiction in every order of versions', () => {
       })
     }
     expect(explained).toBeGreaterThan(5)
-  })
-})
-
-describe('transactions on sets', () => {
-  const op = fc.record({ add: fc.boolean(), key: fc.nat(1), pick: fc.nat(63) })
-  const transaction = fc.record({
-    session: fc.constantFrom('A', 'B'),
-    ops: fc.array(op, { minLength: 1, maxLength: 3 }),
-  })
-  it('get the same serializability verdict as a brute-force search', () => {
-    const seen = { true: 0, false: 0 }
-    fc.assert(
-      fc.property(fc.array(transaction, { minLength: 2, maxLength: 4 }), (drafts) => {
-        let next = 1
-        const numbered = drafts.map((t) => ({
-          ...t,
-          ops: t.ops.map((o) => ({ ...o, value: o.add ? next++ : 0 })),
-        }))
-        const added = (key: number): number[] =>
-          numbered.flatMap((t) => t.ops.filter((o) => o.add && o.key === key).map((o) => o.value))
-        const builder = new TransactionHistoryBuilder()
-        const small = numbered.map((t, i): SmallTransaction => {
-          builder.begin({ session: t.session, status: OK, at: i })
-          return {
-            session: t.session,
-            status: 'ok',
-            ops: t.ops.map((o) => {
-              const key = `k${o.key}`
-              const items = added(o.key).filter((_, n) => (o.pick & (1 << n)) !== 0)
-              if (o.add) builder.write(key, o.value)
-              else builder.readList(key, items)
-              return { f: o.add ? 'add' : 'set', key, value: o.add ? o.value : items }
-            }),
-          }
-        })
-        const truth = serializable(small, { session: false, realTime: false })
-        seen[`${truth}`]++
-        const h = builder.finish({ definition: 'adya', unit: 'transaction', unordered: true })
-        expect(checkTransactions(h, { model: 'set' }).verdict).toBe(truth ? 'valid' : 'invalid')
-      }),
-      { seed: SEED, numRuns: casesOf(160) },
-    )
-    expect(Math.min(seen.true, seen.false)).toBeGreaterThan(casesOf(10))
   })
 })

@@ -6,7 +6,7 @@ import { seededRandom } from '../../../src/testing/seeded-random.ts'
 import { casesOf, SEED } from '../../support/random-cases.ts'
 
 interface Operation {
-  readonly f: 'r' | 'w' | 'append' | 'list' | 'add' | 'set'
+  readonly f: 'r' | 'w' | 'append' | 'list'
   readonly key: number
   readonly value: number | null | readonly number[]
 }
@@ -32,7 +32,6 @@ function serializable(all: readonly Transaction[], session: boolean, realTime = 
         const now = after.get(key) ?? (f === 'w' || f === 'r' ? null : [])
         if (f === 'w') after.set(key, value)
         else if (f === 'append') after.set(key, [...(now as number[]), value])
-        else if (f === 'add') after.set(key, [...new Set([...(now as number[]), value as number])].sort())
         else if (t.status === 'ok' && JSON.stringify(now) !== JSON.stringify(value)) return false
       }
       return go(left.toSpliced(at, 1), after)
@@ -48,7 +47,7 @@ function before({ interval: a }: Transaction, { interval: b }: Transaction): boo
   return a !== undefined && b !== undefined && a[1] < b[0]
 }
 
-type Kind = 'registers' | 'lists' | 'sets'
+type Kind = 'registers' | 'lists'
 
 function draw(seed: number, kind: Kind): Transaction[] {
   const random = seededRandom(seed)
@@ -56,11 +55,9 @@ function draw(seed: number, kind: Kind): Transaction[] {
   const operation = (): Operation => {
     const key = below(2)
     const value = 1 + below(2)
-    if (below(2) === 0)
-      return { f: ({ registers: 'w', lists: 'append', sets: 'add' } as const)[kind], key, value }
+    if (below(2) === 0) return { f: ({ registers: 'w', lists: 'append' } as const)[kind], key, value }
     if (kind === 'lists')
       return { f: 'list', key, value: Array.from({ length: below(3) }, () => 1 + below(2)) }
-    if (kind === 'sets') return { f: 'set', key, value: [1, 2].filter(() => below(2) === 0) }
     return { f: 'r', key, value: below(3) === 0 ? null : value }
   }
   return Array.from({ length: 1 + below(5) }, () => ({
@@ -70,7 +67,7 @@ function draw(seed: number, kind: Kind): Transaction[] {
   }))
 }
 
-function build(all: readonly Transaction[], kind: Kind) {
+function build(all: readonly Transaction[]) {
   const builder = new TransactionHistoryBuilder()
   all.forEach(({ session, status, operations, interval }, at) => {
     builder.begin({
@@ -81,25 +78,25 @@ function build(all: readonly Transaction[], kind: Kind) {
       ...(interval && status === 'ok' && { completedAt: interval[1] }),
     })
     for (const { f, key, value } of operations) {
-      if (f === 'w' || f === 'append' || f === 'add') builder.write(key, value as number)
+      if (f === 'w' || f === 'append') builder.write(key, value as number)
       else if (f === 'r') builder.read(key, status === 'ok' ? (value as number | null) : undefined)
       else if (status === 'ok') builder.readList(key, value as number[])
     }
   })
-  return builder.finish({ definition: 'adya', unit: 'transaction', unordered: kind === 'sets' })
+  return builder.finish({ definition: 'adya', unit: 'transaction' })
 }
 
 const runs = casesOf(600)
 
-const MODELS = { registers: 'rw-register', lists: 'list-append', sets: 'set' } as const
+const MODELS = { registers: 'rw-register', lists: 'list-append' } as const
 
-describe.each(['registers', 'lists', 'sets'] as const)('%s', (kind) => {
+describe.each(['registers', 'lists'] as const)('%s', (kind) => {
   it.each(['serializable', 'strong-session-serializable'] as const)('no verdict of %s is wrong', (level) => {
     const seen: Record<string, number> = {}
     for (let seed = SEED; seed < SEED + runs; seed++) {
       const all = draw(seed, kind)
       const truth = serializable(all, level !== 'serializable')
-      const { verdict, reason } = checkTransactions(build(all, kind), { model: MODELS[kind], level })
+      const { verdict, reason } = checkTransactions(build(all), { model: MODELS[kind], level })
       seen[verdict] = (seen[verdict] ?? 0) + 1
       if (verdict === 'unknown') expect(reason).toBeTruthy()
       else expect({ seed, verdict, all }).toMatchObject({ verdict: truth ? 'valid' : 'invalid' })
@@ -118,7 +115,7 @@ describe.each(['registers', 'lists', 'sets'] as const)('%s', (kind) => {
           return { ...t, session, interval: [sent, sent + Math.floor(random() * 4)] }
         })
         const truth = serializable(all, false, level === 'strict-serializable')
-        const { verdict, anomalies } = checkTransactions(build(all, kind), { model: MODELS[kind], level })
+        const { verdict, anomalies } = checkTransactions(build(all), { model: MODELS[kind], level })
         seen[verdict] = (seen[verdict] ?? 0) + 1
         if (level === 'serializable' && verdict === 'unknown') continue
         expect({ seed, verdict, all }).toMatchObject({ verdict: truth ? 'valid' : 'invalid' })

@@ -17,7 +17,7 @@ export interface OperationLike {
 /** The placeholder for a missing `process` field. Each operation without a process is a separate session. */
 export const NO_PROCESS = 'none'
 
-const MICRO_OP_MODELS = ['list-append', 'rw-register', 'set'] as const
+const MICRO_OP_MODELS = ['list-append', 'rw-register'] as const
 export type MicroOpModel = (typeof MICRO_OP_MODELS)[number]
 
 function isMicroOpModel(model: unknown): Check {
@@ -28,8 +28,8 @@ function isMicroOpModel(model: unknown): Check {
 /**
  * Builds transactions from invocations and responses, which must be in real-time order.
  *
- * `value` is a list of micro-operations: `["r", key, value]`, `["w", key, value]`, `["append", key, value]`
- * or, for sets, `["add", key, value]`. An optional fourth element is the database's version number.
+ * `value` is a list of micro-operations: `["r", key, value]`, `["w", key, value]` or
+ * `["append", key, value]`. An optional fourth element is the database's version number.
  *
  * `ok` means that the transaction committed, and `fail` that it did not. After `info` or without a response,
  * it may have committed, and only its writes are used. Operations of `nemesis` and `log` are skipped.
@@ -83,11 +83,11 @@ export function transactionsFromOperations(
   for (const [process, invocation] of pending)
     addTransaction(builder, model, { status: INFO, process, invocation })
   if (!hasClients) throw malformedHistory(lastPlace, 'the history contains no operations', unit)
-  return builder.finish({ definition: 'adya', unit, unordered: model === 'set' })
+  return builder.finish({ definition: 'adya', unit })
 }
 
 const STATUS_OF = { ok: OK, fail: FAIL, info: INFO } as const
-const WRITE_NAMES = { 'rw-register': 'w', set: 'add', 'list-append': 'append' } as const
+const WRITE_NAMES = { 'rw-register': 'w', 'list-append': 'append' } as const
 
 interface IndexedEvent {
   readonly op: OperationLike
@@ -157,8 +157,7 @@ function addMicroOp(
     if (model === 'rw-register') builder.read(key, plain(value) ?? null, v)
     else {
       const list = value === null || value === undefined ? [] : listOf(value)
-      if (list === undefined)
-        throw fail(`a read must return a ${model === 'set' ? 'set' : 'list'}, got ${previewJson(value)}`)
+      if (list === undefined) throw fail(`a read must return a list, got ${previewJson(value)}`)
       builder.readList(
         key,
         list.map((item) => plain(item) ?? 'nil'),

@@ -218,10 +218,13 @@ describe('operations as Jepsen records them', () => {
   it('may contain the keywords and sets of an EDN parser', () => {
     const keyword = (name: string) => ({ name })
     const ops = [
-      { type: keyword('ok'), process: 0, f: keyword('txn'), value: [[keyword('add'), keyword('x'), 1]] },
+      { type: keyword('ok'), process: 0, f: keyword('txn'), value: [[keyword('append'), keyword('x'), 1]] },
       { type: ':ok', process: 1, f: ':txn', value: [[':r', keyword('x'), new Set([1])]] },
     ]
-    expect(checkTransactions(ops, { model: 'set' })).toMatchObject({ verdict: 'valid', operations: 2 })
+    expect(checkTransactions(ops, { model: 'list-append' })).toMatchObject({
+      verdict: 'valid',
+      operations: 2,
+    })
   })
   it.each([
     [{ type: 'done', process: 0, value: [] }, 'type must be'],
