@@ -466,18 +466,10 @@ export interface ErrorRecord {
 const idErrors = {
   ID_STATE_INVALID: {
     outcome: 'not-applied',
-    message: (d: { readonly kind: 'file' | 'key'; readonly path: string; readonly problem: string }) =>
-      `the id generator cannot use the ${d.kind} ${JSON.stringify(d.path)}: ${d.problem}`,
-    cause:
-      'A state file is corrupt, outdated, a link, or not writable. With Redis or etcd, the key does not contain a number.',
-    remedy: 'Repair the file or key in `path` as the message describes. Never empty it.',
-  },
-  ID_COUNTER_UNAVAILABLE: {
-    outcome: 'not-applied',
-    message: (d: { readonly server: string; readonly reason: string }) =>
-      `could not reserve a block of ids in ${d.server} (${d.reason})`,
-    cause: 'A request to Redis or etcd failed. A block may have been reserved; it stays unused.',
-    remedy: 'Check the server and retry.',
+    message: (d: { readonly path: string; readonly problem: string }) =>
+      `the id generator cannot use the file ${JSON.stringify(d.path)}: ${d.problem}`,
+    cause: 'A state file is corrupt, outdated, a link, or not writable.',
+    remedy: 'Repair the file in `path` as the message describes. Never empty it.',
   },
   ID_IN_USE: {
     outcome: 'not-applied',

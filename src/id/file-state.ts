@@ -60,7 +60,7 @@ export function invalidState(
   problem: string,
   options?: ErrorOptions,
 ): HoldfastError<'ID_STATE_INVALID'> {
-  return new HoldfastError('ID_STATE_INVALID', { kind: 'file', path, problem }, options)
+  return new HoldfastError('ID_STATE_INVALID', { path, problem }, options)
 }
 
 export function recordPath(path: string): string {

@@ -39,8 +39,7 @@ export type LeasedInstanceOptions = v.InferInput<typeof LeasedInstanceOptions>
 
 /**
  * Leases an instance number in the store and renews it. If the lease is lost, the generator stops. Requires a
- * shared counter (`storeCounter`, `redisCounter`, `etcdCounter`), because the next holder continues the
- * sequence.
+ * shared counter (`storeCounter`), because the next holder continues the sequence.
  * @throws CONFIG_INVALID
  */
 export function leasedInstance(store: Store, options: LeasedInstanceOptions = {}): InstanceSource {

@@ -19,7 +19,7 @@ const PermutedIdsOptions = v.object({
     (value) =>
       isInstance('instance', value) === true || typeof (value as InstanceSource)?.acquire === 'function',
   ),
-  /** Supplies the sequence numbers: `fileCounter`, `storeCounter`, `redisCounter` or `etcdCounter`. */
+  /** Supplies the sequence numbers: `fileCounter` or `storeCounter`. */
   source: objectWith<SequenceSource>('a counter, such as fileCounter(path),', 'open'),
   /** Converts sequence numbers to ids. Default: `multiplicative()`, which warns about its public keys. */
   permutation: v.optional(objectWith<Permutation>('a permutation', 'fill'), () => multiplicative()),
@@ -36,7 +36,7 @@ export type PermutedIdsOptions = v.InferInput<typeof PermutedIdsOptions>
 export interface PermutedIds extends AsyncDisposable {
   /**
    * Returns the next id. A failed call does not consume an id.
-   * @throws ID_STATE_INVALID, ID_IN_USE, ID_EXHAUSTED, IDS_STOPPED, ID_COUNTER_UNAVAILABLE, or a store error
+   * @throws ID_STATE_INVALID, ID_IN_USE, ID_EXHAUSTED, IDS_STOPPED, or a store error
    */
   next(): Promise<bigint>
 

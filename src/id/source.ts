@@ -1,4 +1,4 @@
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { SEQUENCE_MAX } from './layout.ts'
 
 /** A counter that advances before its numbers are used. A crash can leave a gap, but never a duplicate. */
@@ -20,20 +20,6 @@ export interface OpenSource {
 }
 
 export const RESERVE_MAX = 2 ** 32
-
-/** Sends a request to a counter's server, and converts driver errors to ID_COUNTER_UNAVAILABLE. */
-export async function callCounterServer<T>(server: string, send: () => Promise<T>): Promise<T> {
-  try {
-    return await send()
-  } catch (error) {
-    if (isHoldfastError(error)) throw error
-    throw new HoldfastError(
-      'ID_COUNTER_UNAVAILABLE',
-      { server, reason: (error as Error).message },
-      { cause: error },
-    )
-  }
-}
 
 /** @throws ID_EXHAUSTED if the block of `count` numbers that starts at `first` exceeds 2^48 - 1 */
 export function checkFits(first: number | bigint, count: number): void {

@@ -58,7 +58,7 @@ export interface LeaseKeeper extends Background {
   readonly held: readonly HeldLease[]
 }
 
-export const leaseNames = valueThat<readonly string[]>(
+const leaseNames = valueThat<readonly string[]>(
   'an array of 1 to 4096 different names',
   (names) =>
     Array.isArray(names) &&

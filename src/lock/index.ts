@@ -26,6 +26,5 @@ export {
   type SemaphoreOptions,
   type TryAcquireOptions,
 } from './locks.ts'
-export { type Owned, type Ownership, type OwnershipOptions, ownership } from './ownership.ts'
 export { type StoreLocksOptions, storeLocks } from './store/store-engine.ts'
 export { lockTables } from './store/tables.ts'

@@ -178,7 +178,6 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   './hunt': { 'hunt.operation': [text('settle'), fn] },
   './id': {
     bigintsAsText: new Exempt('a replacer, which JSON.stringify calls with any key and value'),
-    etcdCounter: [must(driver), options()],
     feistel: [may({ key: 1n })],
     fileCounter: [must('/tmp/ids')],
     idType: [must('ORD'), options()],
@@ -188,7 +187,6 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     multiplicative: [may({ multiplier: 3n, offset: 0n })],
     permutedIds: [required({ instance: 0, source: memoryCounter() })],
     readId: [must('1'), may('decimal')],
-    redisCounter: [must(driver), options()],
     storeCounter: [STORE, options()],
     'decimal.encode': [must(1n)],
     'decimal.encodeChecked': [must(1n)],
@@ -214,7 +212,6 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   './lock': {
     createLocks: [STORE, options()],
     election: [must(createLocks(store)), must('leader'), options()],
-    ownership: [STORE, required({ name: 'o', partitions: 2, onGained: () => {} })],
     storeLocks: [STORE, options()],
   },
   './metrics': { createMetrics: [STORE, options()] },

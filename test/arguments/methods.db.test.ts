@@ -24,7 +24,7 @@ import {
 } from 'holdfast/id'
 import { createInbox } from 'holdfast/inbox'
 import { keepLeases } from 'holdfast/lease'
-import { createLocks, election, ownership } from 'holdfast/lock'
+import { createLocks, election } from 'holdfast/lock'
 import { createOutbox, deadLetters } from 'holdfast/outbox'
 import { ConformanceClient, createParticipant } from 'holdfast/participant'
 import { redisGuard } from 'holdfast/redis'
@@ -282,11 +282,6 @@ const SUBJECTS: readonly Subject[] = [
   {
     name: 'candidate',
     open: () => election(createLocks(store), 'c').run(async () => {}),
-    rows: BACKGROUND,
-  },
-  {
-    name: 'ownership',
-    open: () => ownership(store, { name: 'o', partitions: 1, onGained: () => {} }),
     rows: BACKGROUND,
   },
   {

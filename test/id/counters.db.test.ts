@@ -1,21 +1,13 @@
-/** Tests the shared counters (store, Redis and etcd) on real servers. */
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
-import { Etcd3 } from 'etcd3'
 import {
-  etcdCounter,
   feistel,
   leasedInstance,
   type PermutedIds,
   permutedIds,
-  redisCounter,
   type SequenceSource,
   storeCounter,
 } from 'holdfast/id'
-import { Redis } from 'ioredis'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { stores } from '../inbox/stores.ts'
-import { tempFolder } from '../support/files.ts'
-import { freePorts, isListening } from '../support/ports.ts'
 import { until } from '../support/wait.ts'
 
 const permutation = feistel('public')
@@ -110,114 +102,3 @@ for (const { name, open } of stores) {
     })
   })
 }
-
-const INVALID_VALUES = ['abc', '-5', '4096.5', '', ' 12', '9'.repeat(20)]
-
-/** Requests one id from `source`. Returns the error code, or the id if the call succeeds. */
-async function codeOfNext(source: SequenceSource): Promise<unknown> {
-  await using ids = permutedIds({ instance: 1, source, permutation, blockSize: 10, prefetch: false })
-  return ids.next().then(
-    (id) => id,
-    (error: { code: unknown }) => error.code,
-  )
-}
-
-const has = (command: string): boolean => spawnSync('which', [command]).status === 0
-
-describe.skipIf(!has('redis-server'))('in Redis (skipped without redis-server)', () => {
-  const folder = tempFolder('redis')
-  let server: ChildProcess
-  let client: Redis
-  beforeAll(async () => {
-    const [port = 0] = await freePorts(1)
-    const args = ['--port', `${port}`, '--bind', '127.0.0.1', '--dir', folder.path, '--save', '']
-    server = spawn('redis-server', [...args, '--appendonly', 'yes', '--appendfsync', 'always'], {
-      stdio: 'ignore',
-    })
-    await until(() => isListening(port))
-    client = new Redis(port, '127.0.0.1')
-  })
-  afterAll(() => {
-    client.disconnect()
-    server.kill('SIGKILL')
-    folder.remove()
-  })
-  let keys = 0
-  describeCounter(() => {
-    const key = `ids${keys++}`
-    return { counter: (options) => redisCounter(client, { key, ...options }) }
-  })
-
-  it.each(INVALID_VALUES)('refuses the stored value %j and leaves it unchanged', async (state) => {
-    await client.set('bad:{1}', state)
-    expect(await codeOfNext(redisCounter(client, { key: 'bad' }))).toBe('ID_STATE_INVALID')
-    expect(await client.get('bad:{1}')).toBe(state)
-  })
-
-  it('reports a key of the wrong type and an unreachable server with their error codes', async () => {
-    await client.lpush('list:{1}', 'x')
-    expect(await codeOfNext(redisCounter(client, { key: 'list' }))).toBe('ID_STATE_INVALID')
-    const gone = new Redis(1, '127.0.0.1', { maxRetriesPerRequest: 0, retryStrategy: () => null })
-    gone.on('error', () => {})
-    expect(await codeOfNext(redisCounter(gone))).toBe('ID_COUNTER_UNAVAILABLE')
-  })
-
-  it('does not advance the counter if the block exceeds the range', async () => {
-    await client.set('full:{1}', `${2 ** 48 - 5}`)
-    expect(await codeOfNext(redisCounter(client, { key: 'full' }))).toBe('ID_EXHAUSTED')
-    expect(await client.get('full:{1}')).toBe(`${2 ** 48 - 5}`)
-  })
-})
-
-describe.skipIf(!has('etcd'))('in etcd (skipped without etcd)', () => {
-  const folder = tempFolder('etcd')
-  let server: ChildProcess
-  let client: Etcd3
-  beforeAll(async () => {
-    const [port = 0, peer = 0] = await freePorts(2)
-    const url = `http://127.0.0.1:${port}`
-    const peerUrl = `http://127.0.0.1:${peer}`
-    const args = [
-      '--data-dir',
-      folder.file('data'),
-      '--listen-client-urls',
-      url,
-      '--advertise-client-urls',
-      url,
-    ]
-    const peers = ['--listen-peer-urls', peerUrl, '--initial-advertise-peer-urls', peerUrl]
-    server = spawn('etcd', [...args, ...peers, '--initial-cluster', `default=${peerUrl}`], {
-      stdio: 'ignore',
-    })
-    await until(() => isListening(port))
-    client = new Etcd3({ hosts: url })
-    await until(() =>
-      client
-        .get('ready')
-        .string()
-        .then(() => true),
-    )
-  })
-  afterAll(() => {
-    client.close()
-    server.kill('SIGKILL')
-    folder.remove()
-  })
-  let keys = 0
-  describeCounter(() => {
-    const key = `ids${keys++}`
-    return { counter: (options) => etcdCounter(client, { key, ...options }) }
-  })
-
-  it.each(INVALID_VALUES)('refuses the stored value %j and leaves it unchanged', async (state) => {
-    await client.put('bad/1').value(state)
-    expect(await codeOfNext(etcdCounter(client, { key: 'bad' }))).toBe('ID_STATE_INVALID')
-    expect(await client.get('bad/1').string()).toBe(state)
-  })
-
-  it('throws ID_COUNTER_UNAVAILABLE if the server is unreachable', async () => {
-    const gone = new Etcd3({ hosts: 'http://127.0.0.1:1' })
-    expect(await codeOfNext(etcdCounter(gone))).toBe('ID_COUNTER_UNAVAILABLE')
-    gone.close()
-  })
-})

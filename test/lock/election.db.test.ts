@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Store, sql } from 'holdfast'
+import type { Store } from 'holdfast'
 import { fence } from 'holdfast/fence'
 import { keepLeases } from 'holdfast/lease'
-import { createLocks, election, type Owned, ownership, storeLocks, type Term } from 'holdfast/lock'
+import { createLocks, election, storeLocks, type Term } from 'holdfast/lock'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { stores } from '../inbox/stores.ts'
 import { until } from '../support/wait.ts'
@@ -124,29 +124,5 @@ describe.each(stores)('on $name', ({ open }) => {
     await until(() => runs >= 2)
     await b.stop()
     expect(await vote.leader()).toBeUndefined()
-  })
-
-  it('rebalances partitions when a process joins or leaves, and fences out former owners', async () => {
-    const gained: Owned[] = []
-    const join = (): ReturnType<typeof ownership> =>
-      ownership(store, { name: 'mail', partitions: 4, ttlMs: 2_000, onGained: (owned) => gained.push(owned) })
-    await using a = join()
-    await until(() => a.owned.length === 4)
-    const before = a.owned
-    await using b = join()
-    await until(() => a.owned.length === 2 && b.owned.length === 2)
-    expect([...a.owned, ...b.owned].map((owned) => owned.key).sort()).toEqual(['0', '1', '2', '3'])
-    for (const owned of b.owned) {
-      await store.transaction((tx) => fence(tx, owned))
-      const stale = before.find((other) => other.key === owned.key) as Owned
-      expect(stale.signal.aborted).toBe(true)
-      await expect(store.transaction((tx) => fence(tx, stale))).rejects.toMatchObject({ code: 'STALE_FENCE' })
-    }
-    await b.stop()
-    await until(() => a.owned.length === 4)
-    expect(new Set(gained.map((owned) => `${owned.key} ${owned.token}`)).size).toBe(gained.length)
-    const rows = await store.query(sql`select 1 as one from ${store.table('fence')}`)
-    expect(rows.length).toBe(2)
-    expect(() => ownership(store, { name: 'x', onGained: () => {} })).toThrow('either keys or partitions')
   })
 })

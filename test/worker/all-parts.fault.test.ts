@@ -3,7 +3,7 @@ import { getEventListeners } from 'node:events'
 import { type Background, type Logger, migrate, type Store } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
 import { keepLeases } from 'holdfast/lease'
-import { createLocks, election, ownership } from 'holdfast/lock'
+import { createLocks, election } from 'holdfast/lock'
 import { createOutbox } from 'holdfast/outbox'
 import { postgres } from 'holdfast/postgres'
 import { createReplica } from 'holdfast/replica'
@@ -43,7 +43,6 @@ const PARTS: Record<string, Create> = {
   'saga runner': (store, shared) => sagaRunner(store, { sagas: [saga('s', nothing)], ...shared }),
   'lease keeper': (store, shared) =>
     keepLeases(store, { scope: 's', names: ['0'], onGained: nothing, ...shared }),
-  ownership: (store, shared) => ownership(store, { name: 'o', partitions: 2, onGained: nothing, ...shared }),
   candidate: (store, { log, ...shared }) =>
     election(createLocks(store, { log }), 'e', { log }).run(async ({ signal }) => {
       await aborted(signal)
