@@ -9,7 +9,7 @@ import type { CausalOrder } from './order.ts'
  * A kind of value whose states can be merged in any order, any number of times, with the same result.
  *
  * States are immutable. `merge` must be commutative, associative and idempotent, and `empty` must be its
- * identity. `assertMergeLaws` of `holdfast/testing` searches for a counterexample.
+ * identity.
  * @see Shapiro, Preguiça, Baquero, Zawirski 2011, Conflict-free Replicated Data Types
  */
 export interface Mergeable<S> {
@@ -93,8 +93,8 @@ const MergeableSchema = v.object(
 )
 
 /**
- * Defines a custom `Mergeable`, such as the maximum of numbers or the union of lists. Test it with
- * `assertMergeLaws` before you store its states.
+ * Defines a custom `Mergeable`, such as the maximum of numbers or the union of lists. Test its merge laws
+ * before you store its states.
  * @throws CONFIG_INVALID if an option is missing or invalid
  */
 export function mergeable<S>(options: MergeableOptions<S>): Mergeable<S> {

@@ -10,18 +10,5 @@ export {
 export { type Fault, type FaultyBrokerOptions, faultyBroker } from './faulty-broker.ts'
 export { type ManualClock, manualClock } from './manual-clock.ts'
 export { type MemoryBroker, memoryBroker, testMessage } from './memory-broker.ts'
-export {
-  assertMergeLaws,
-  type BrokenLaw,
-  brokenMergeLaw,
-  type FastCheckLike,
-} from './merge-laws.ts'
 export { describeParticipantConformance } from './participant-conformance.ts'
-export {
-  type KillerOptions,
-  killAtRandom,
-  type ProcessExit,
-  spawnProcess,
-  type TestProcess,
-} from './process-killer.ts'
 export { seededRandom } from './seeded-random.ts'

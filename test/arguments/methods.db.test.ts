@@ -31,7 +31,7 @@ import { redisGuard } from 'holdfast/redis'
 import { createReplica } from 'holdfast/replica'
 import { saga, sagaHandle, sagaOperations, sagaRunner } from 'holdfast/saga'
 import { storeQueue } from 'holdfast/store-queue'
-import { failpoints, faultyBroker, manualClock, memoryBroker, spawnProcess } from 'holdfast/testing'
+import { failpoints, faultyBroker, manualClock, memoryBroker } from 'holdfast/testing'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { afterAll, describe, expect, it } from 'vitest'
 import { freshStore } from '../support/stores.ts'
@@ -471,11 +471,6 @@ const SUBJECTS: readonly Subject[] = [
     name: 'armed failpoint',
     open: () => failpoints.arm('store.commit.after', 'pause'),
     rows: { disarm: NOTHING, resume: NOTHING, hit: new Exempt('the failpoint calls it') },
-  },
-  {
-    name: 'test process',
-    open: () => spawnProcess(process.execPath, ['-e', 'setTimeout(() => {}, 20_000)']),
-    rows: { kill: [may('SIGKILL')], freeze: NOTHING, thaw: NOTHING, isFrozen: NOTHING },
   },
 ]
 

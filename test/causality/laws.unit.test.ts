@@ -11,8 +11,8 @@ import {
   observedRemoveSet,
   upDownCounter,
 } from '../../src/causality/index.ts'
-import { assertMergeLaws, brokenMergeLaw } from '../../src/testing/index.ts'
 import { casesOf, SEED } from '../support/random-cases.ts'
+import { assertMergeLaws, brokenMergeLaw } from './merge-laws.ts'
 
 /** A `Mergeable` with a generator of random operations. */
 interface Case<S, Op> {

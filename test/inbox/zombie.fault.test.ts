@@ -1,8 +1,8 @@
 import { storeQueue } from 'holdfast/store-queue'
 import { testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
-import { isStopped } from '../../src/testing/process-killer.ts'
 import { startFixture } from '../support/process.ts'
+import { isStopped } from '../support/process-killer.ts'
 import { until } from '../support/wait.ts'
 import { applied, stores } from './stores.ts'
 

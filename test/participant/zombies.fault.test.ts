@@ -1,9 +1,9 @@
 import { createServer } from 'node:http'
 import { callStep, createParticipant, expressStep } from 'holdfast/participant'
 import { describe, expect, it } from 'vitest'
-import { isStopped } from '../../src/testing/process-killer.ts'
 import { applied, apply, stores } from '../inbox/stores.ts'
 import { startFixture } from '../support/process.ts'
+import { isStopped } from '../support/process-killer.ts'
 import { until } from '../support/wait.ts'
 import { listen } from './listen.ts'
 

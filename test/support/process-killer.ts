@@ -1,8 +1,8 @@
 import { type ChildProcess, type SpawnOptions, spawn, spawnSync } from 'node:child_process'
 import { constants } from 'node:os'
 import * as v from 'valibot'
-import { checkArguments, isList, isName, isObject, isOneOf } from '../core/arguments.ts'
-import { type Clock, systemClock } from '../core/clock.ts'
+import { checkArguments, isList, isName, isObject, isOneOf } from '../../src/core/arguments.ts'
+import { type Clock, systemClock } from '../../src/core/clock.ts'
 import {
   abortSignal,
   clock,
@@ -10,7 +10,7 @@ import {
   type EntriesOf,
   functionOf,
   resolveOptions,
-} from '../core/option-schemas.ts'
+} from '../../src/core/option-schemas.ts'
 
 export interface ProcessExit {
   readonly code: number | null

@@ -1,8 +1,8 @@
 import * as v from 'valibot'
-import { type Mergeable, sameState } from '../causality/index.ts'
-import { checkArguments, hasMethods, isList } from '../core/arguments.ts'
-import { canonicalJson } from '../core/json.ts'
-import { count, functionOf, objectWith, resolveOptions, valueThat } from '../core/option-schemas.ts'
+import { type Mergeable, sameState } from '../../src/causality/index.ts'
+import { checkArguments, hasMethods, isList } from '../../src/core/arguments.ts'
+import { canonicalJson } from '../../src/core/json.ts'
+import { count, functionOf, objectWith, resolveOptions, valueThat } from '../../src/core/option-schemas.ts'
 
 const MERGEABLE_METHODS = ['merge', 'encode', 'decode']
 
