@@ -1,16 +1,6 @@
 import { type ChildProcess, type SpawnOptions, spawn, spawnSync } from 'node:child_process'
 import { constants } from 'node:os'
-import * as v from 'valibot'
 import { checkArguments, isList, isName, isObject, isOneOf } from '../../src/core/arguments.ts'
-import { type Clock, systemClock } from '../../src/core/clock.ts'
-import {
-  abortSignal,
-  clock,
-  durationMs,
-  type EntriesOf,
-  functionOf,
-  resolveOptions,
-} from '../../src/core/option-schemas.ts'
 
 export interface ProcessExit {
   readonly code: number | null
@@ -87,49 +77,6 @@ export function spawnProcess(
 export function isStopped(pid: number): boolean {
   const { stdout } = spawnSync('ps', ['-o', 'state=', '-p', String(pid)], { encoding: 'utf8' })
   return /^\s*T/.test(stdout ?? '')
-}
-
-export interface KillerOptions {
-  /** Returns the processes that may be killed. Called before each kill. */
-  readonly targets: () => readonly Pick<TestProcess, 'kill'>[]
-  /** The mean time between kills. Each wait is a random 50% to 150% of this value. */
-  readonly everyMs: number
-  readonly signal: AbortSignal
-  readonly random?: () => number
-  readonly clock?: Clock
-  readonly onKill?: (target: Pick<TestProcess, 'kill'>) => void
-}
-
-const Options = v.object({
-  targets: functionOf<KillerOptions['targets']>(),
-  everyMs: durationMs(),
-  signal: abortSignal,
-  random: v.optional(functionOf<() => number>()),
-  clock: v.optional(clock, systemClock),
-  onKill: v.optional(functionOf<KillerOptions['onKill']>()),
-} satisfies EntriesOf<KillerOptions>)
-
-/** Repeatedly sends SIGKILL to a random target until `signal` aborts. Returns the number of kills. */
-export async function killAtRandom(options: KillerOptions): Promise<number> {
-  const {
-    targets,
-    everyMs,
-    signal,
-    clock,
-    random = clock.random,
-    onKill,
-  } = resolveOptions('killAtRandom', Options, options)
-  let kills = 0
-  while (!signal.aborted) {
-    await clock.sleep(everyMs * (0.5 + random()), signal).catch(() => {})
-    const candidates = signal.aborted ? [] : targets()
-    const target = candidates[Math.floor(random() * candidates.length)]
-    if (target === undefined) continue
-    kills += 1
-    onKill?.(target)
-    await target.kill('SIGKILL')
-  }
-  return kills
 }
 
 function killAtExit(child: ChildProcess): void {
