@@ -23,14 +23,11 @@ export interface BenchOptions {
 
 const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   outbox: () => import('./outbox/bench.ts'),
-  transactions: () => import('./transactions/bench.ts'),
   libraries: () => import('./libraries/bench.ts'),
-  inbox: () => import('./inbox/bench.ts'),
   brokers: () => import('./brokers/bench.ts'),
   locks: () => import('./locks/bench.ts'),
   saga: () => import('./saga/bench.ts'),
   check: () => import('./check/bench.ts'),
-  barrier: () => import('./barrier/bench.ts'),
   'two-phase': () => import('./two-phase/bench.ts'),
   thrift: () => import('./thrift/bench.ts'),
   race: () => import('./race/bench.ts'),
@@ -38,8 +35,6 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   studio: () => import('./studio/bench.ts'),
   ids: () => import('./ids/bench.ts'),
   'id-index': () => import('./id-index/bench.ts'),
-  channels: () => import('./channels/bench.ts'),
-  causality: () => import('./causality/bench.ts'),
 }
 
 const USAGE = `Usage: npm run bench -- NAME [--json] [--rounds N] [--scale X] [--only METRIC]

@@ -1,6 +1,6 @@
 import { Redis } from 'ioredis'
 import type pg from 'pg'
-import { walBytes } from '../lib/costs.ts'
+import { walBytes } from '../lib/wal-bytes.ts'
 
 /** A cumulative counter on the server. */
 export interface Gauge {
