@@ -7,7 +7,7 @@ export interface SmallOp {
   readonly key: string
   /**
    * The content depends on the operation. `r` has a number or null. `w` and `a` have a number. `l` has
-   * a list, and `set` has the set's elements in ascending order.
+   * a list.
    */
   readonly value: number | null | readonly number[]
   readonly version?: number
