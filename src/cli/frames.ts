@@ -2,6 +2,5 @@ import { usersFrames } from '../core/users-frames.ts'
 
 /** Returns the stack frames of an error that are in the user's own files. */
 export function framesOf(error: unknown): string[] {
-  const { stack } = (error ?? {}) as { stack?: unknown }
-  return typeof stack === 'string' ? usersFrames(stack).map(({ text }) => text) : []
+  return usersFrames(error).map(({ text }) => text)
 }

@@ -1,3 +1,4 @@
+import { findSourceMap } from 'node:module'
 import { fileURLToPath } from 'node:url'
 
 interface UsersFrame {
@@ -8,14 +9,79 @@ interface UsersFrame {
 }
 
 const PACKAGE_ROOT = fileURLToPath(new URL('..', import.meta.url))
+const ABSOLUTE = String.raw`(?:file://|/|[A-Za-z]:[\\/])`
+const ABSOLUTE_PATH = new RegExp(`^${ABSOLUTE}`)
+/** A frame is `at PLACE` or `at NAME (PLACE)`. Paths may contain parentheses, so the last character decides. */
+const UNNAMED_FRAME = new RegExp(String.raw`^at (?:async )?(${ABSOLUTE}.*):(\d+):\d+$`)
+const NAMED_FRAME = new RegExp(String.raw`^at (?!.* \(eval at ).*? \((${ABSOLUTE}.*):(\d+):\d+\)$`)
 
-/** Returns the frames in the user's code, innermost first. Omits Node, Holdfast and other dependencies. */
-export function usersFrames(stack: string): UsersFrame[] {
-  return stack.split('\n').flatMap((text) => {
-    const [, at = '', line] =
-      /^\s*at (?:.*?\(|async )?((?:file:\/\/|\/|[A-Za-z]:[\\/])[^()]*):(\d+):\d+\)?$/.exec(text) ?? []
-    const file = at.startsWith('file:') ? fileURLToPath(at) : at
-    if (file === '' || file.startsWith(PACKAGE_ROOT) || /[\\/]node_modules[\\/]/.test(file)) return []
-    return [{ text: text.trim(), file, line: Number(line) }]
+/**
+ * Returns the frames of an error that are in the user's code, innermost first. Omits Node, Holdfast and other
+ * dependencies. Uses V8's call sites if the error still has them, and otherwise the text of its stack trace.
+ */
+export function usersFrames(error: unknown): UsersFrame[] {
+  const { stack, sites } = readStack(error)
+  const frames =
+    sites?.map(frameOfSite) ?? (typeof stack === 'string' ? stack.split('\n').map(frameOfText) : [])
+  return frames.flatMap((frame) => {
+    const file = pathOf(frame.file)
+    if (file === undefined || file.startsWith(PACKAGE_ROOT) || /[\\/]node_modules[\\/]/.test(file)) return []
+    return [{ ...frame, file }]
   })
+}
+
+/**
+ * Reads `error.stack`. V8 passes the call sites to `Error.prepareStackTrace` at the first read, and then keeps
+ * only the text. Test runners replace that function to apply source maps that Node does not know. Only their
+ * text has the right lines, so this function returns no call sites then.
+ */
+function readStack(error: unknown): { stack: unknown; sites: NodeJS.CallSite[] | undefined } {
+  const format = Error.prepareStackTrace
+  let sites: NodeJS.CallSite[] | undefined
+  if (format?.name === 'ErrorPrepareStackTrace') {
+    Error.prepareStackTrace = (formatted, given) => {
+      if (formatted === error) sites = given
+      return format(formatted, given)
+    }
+  }
+  try {
+    const stack = (error as { stack?: unknown } | null | undefined)?.stack
+    return { stack, sites }
+  } finally {
+    Error.prepareStackTrace = format
+  }
+}
+
+/** Call sites have positions in the compiled code, so this function applies the file's source map. */
+function frameOfSite(site: NodeJS.CallSite): UsersFrame {
+  const text = `at ${site}`
+  const file = site.getFileName() ?? ''
+  const line = site.getLineNumber() ?? 1
+  const column = site.getColumnNumber() ?? 1
+  const entry = findSourceMap(file)?.findEntry(line - 1, column - 1)
+  if (entry === undefined || !('originalSource' in entry) || !entry.originalSource)
+    return { text, file, line }
+  const source = pathOf(entry.originalSource) ?? entry.originalSource
+  const place = `${source}:${entry.originalLine + 1}:${entry.originalColumn + 1}`
+  return {
+    text: text.replace(`${file}:${line}:${column}`, () => place),
+    file: source,
+    line: entry.originalLine + 1,
+  }
+}
+
+function frameOfText(indented: string): UsersFrame {
+  const text = indented.trim()
+  const [, file = '', line] = UNNAMED_FRAME.exec(text) ?? NAMED_FRAME.exec(text) ?? []
+  return { text, file, line: Number(line) }
+}
+
+/** Returns undefined if `name` is neither an absolute path nor the URL of a local file. */
+function pathOf(name: string): string | undefined {
+  if (!ABSOLUTE_PATH.test(name)) return undefined
+  try {
+    return name.startsWith('file:') ? fileURLToPath(name) : name
+  } catch {
+    return undefined
+  }
 }

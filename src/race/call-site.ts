@@ -18,7 +18,7 @@ export function captureCallSite(message: string): Error {
 }
 
 /** Returns `, at FILE:LINE` for the first stack frame in the user's code, or '' if there is no such frame. */
-export function callSiteText({ stack = '' }: Error): string {
-  const [first] = usersFrames(stack)
+export function callSiteText(began: Error): string {
+  const [first] = usersFrames(began)
   return first === undefined ? '' : `, at ${first.file}:${first.line}`
 }
