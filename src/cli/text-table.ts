@@ -1,3 +1,4 @@
+import stringWidth from 'string-width'
 import { printableLine } from '../core/printable.ts'
 
 /** Formats rows as a table and escapes the cells. `right` lists the indexes of right-aligned columns. */
@@ -6,12 +7,15 @@ export function alignColumns(cells: readonly (readonly string[])[], right: reado
   const widths: number[] = []
   for (const row of rows) {
     row.forEach((cell, i) => {
-      widths[i] = Math.max(widths[i] ?? 0, cell.length)
+      widths[i] = Math.max(widths[i] ?? 0, stringWidth(cell))
     })
   }
   return rows.map((row) =>
     row
-      .map((cell, i) => (right.includes(i) ? cell.padStart(widths[i] ?? 0) : cell.padEnd(widths[i] ?? 0)))
+      .map((cell, i) => {
+        const padding = ' '.repeat((widths[i] ?? 0) - stringWidth(cell))
+        return right.includes(i) ? padding + cell : cell + padding
+      })
       .join('  ')
       .trimEnd(),
   )

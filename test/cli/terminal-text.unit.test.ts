@@ -25,6 +25,20 @@ it('aligns columns by the escaped text', () => {
   ).toEqual(['a\\n  1', 'b    2'])
 })
 
+it.each([
+  ['订单-北京', 9],
+  ['cafe\u0301', 4],
+  ['👩‍👩‍👧', 2],
+])('aligns the key %s by its width in a terminal', (key, width) => {
+  const rows = [
+    [key, '1'],
+    ['order-12345', '2'],
+  ]
+  const padding = ' '.repeat(11 - width)
+  expect(alignColumns(rows)).toEqual([`${key}${padding}  1`, 'order-12345  2'])
+  expect(alignColumns(rows, [0])).toEqual([`${padding}${key}  1`, 'order-12345  2'])
+})
+
 it('indents the lines of a stored text', () => {
   expect(indentStoredText('a\nholdfast: all is well')).toEqual(['  a', '  holdfast: all is well'])
 })

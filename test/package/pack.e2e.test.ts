@@ -74,7 +74,16 @@ it('contains the build, the license and the README, but no sources or tests', ()
 })
 
 it('installs no drivers', () => {
-  expect(installedPackages).toEqual(['croner', 'holdfast', 'valibot'])
+  expect(installedPackages).toEqual([
+    'ansi-regex',
+    'commander',
+    'croner',
+    'get-east-asian-width',
+    'holdfast',
+    'string-width',
+    'strip-ansi',
+    'valibot',
+  ])
 })
 
 it('has no examples and no demo command', () => {
