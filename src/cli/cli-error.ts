@@ -9,17 +9,24 @@ export class CliError extends Error {
   readonly code: string
   /** Stack frames in the user's files, printed below the message. May be empty. */
   readonly frames: readonly string[]
+  /** A further line of advice, printed below the message. */
+  readonly hint: string | undefined
 
   constructor(
     code: string,
     exitCode: number,
     message: string,
-    { frames = [], ...options }: ErrorOptions & { readonly frames?: readonly string[] } = {},
+    {
+      frames = [],
+      hint,
+      ...options
+    }: ErrorOptions & { readonly frames?: readonly string[]; readonly hint?: string } = {},
   ) {
     super(message, options)
     this.code = code
     this.exitCode = exitCode
     this.frames = frames
+    this.hint = hint
   }
 }
 

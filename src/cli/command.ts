@@ -25,7 +25,7 @@ export interface Command {
   /** The words that select the command, such as `status` or `dead-letters list`. */
   readonly name: string
   readonly summary: string
-  /** Details that the help prints below the summary. Line breaks are preserved. */
+  /** Details that the help prints below the summary. The help wraps them, and keeps a line break after a full stop. */
   readonly description?: string
   /** Replaces the standard line about exit codes at the end of the help. */
   readonly exitCodes?: string
@@ -35,6 +35,9 @@ export interface Command {
   readonly examples: readonly Example[]
   run(invocation: Invocation): Promise<Report>
 }
+
+/** Maps each heading of `holdfast --help` to the commands below it. */
+export type CommandSections = Readonly<Record<string, readonly Command[]>>
 
 interface Example {
   readonly line: string

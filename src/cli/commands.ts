@@ -1,14 +1,11 @@
-import type { Command } from './command.ts'
-import { checkCommand } from './commands/check.ts'
+import type { CommandSections } from './command.ts'
 import { deadLetterCommands } from './commands/dead-letters.ts'
 import { doctorCommand } from './commands/doctor.ts'
 import { fenceCommands } from './commands/fences.ts'
-import { huntCommand } from './commands/hunt.ts'
 import { idCommands } from './commands/id.ts'
 import { lockCommands } from './commands/locks.ts'
 import { migrateCommand } from './commands/migrate.ts'
 import { participantCheckCommand } from './commands/participant.ts'
-import { raceCommand } from './commands/race.ts'
 import { replicaCommands } from './commands/replicas.ts'
 import { sagaCommands } from './commands/sagas.ts'
 import { serveCommand } from './commands/serve.ts'
@@ -17,14 +14,14 @@ import { studioCommand } from './commands/studio.ts'
 import { twoPhaseCommands } from './commands/two-phase.ts'
 
 /**
- * All commands, in the order in which `holdfast --help` lists them.
+ * The commands under their headings in `holdfast --help`. See `load-tools.ts` for `hunt`, `race` and `check`.
  *
  * To add a command:
  * 1. Create `commands/NAME.ts` and export a `Command` (see `command.ts`) with a name, a summary, options, at
  *    least one example, and a `run` function. `commands/fences.ts` is a short file to copy. A name with a
  *    space, such as `fences list`, defines a subcommand.
- * 2. Add the command to this array. Argument parsing, `--help`, `--json` and `--verbose` then work without
- *    further code.
+ * 2. Add the command to a section. Argument parsing, `--help`, `--json` and `--verbose` then work without
+ *    further code. A new group of subcommands also needs a line in `GROUP_SUMMARIES`.
  * 3. In `run`, read options with `textValue`, `hasFlag` or `wholeNumber`. If the command needs the database,
  *    add `STORE_OPTIONS` to its options and call `withStore`. Wrap changes in `audited`, which records them
  *    in the audit log. Queries that the studio needs too belong in `src/operations/`.
@@ -34,21 +31,30 @@ import { twoPhaseCommands } from './commands/two-phase.ts'
  * 6. Add a test to `test/cli/`. The function `holdfast` in `test/cli/run.ts` runs a command in the test's
  *    process. To try the command by hand, run `npm run holdfast -- NAME`.
  */
-export const commands: readonly Command[] = [
-  migrateCommand,
-  huntCommand,
-  raceCommand,
-  statusCommand,
-  studioCommand,
-  ...deadLetterCommands,
-  ...sagaCommands,
-  ...twoPhaseCommands,
-  ...lockCommands,
-  ...fenceCommands,
-  ...replicaCommands,
-  participantCheckCommand,
-  serveCommand,
-  ...idCommands,
-  checkCommand,
-  doctorCommand,
-]
+export const commandSections: CommandSections = {
+  'Set up:': [migrateCommand, doctorCommand, participantCheckCommand],
+  'Operate:': [
+    statusCommand,
+    studioCommand,
+    ...deadLetterCommands,
+    ...sagaCommands,
+    ...twoPhaseCommands,
+    ...lockCommands,
+    ...fenceCommands,
+    ...replicaCommands,
+  ],
+  'Serve other programs:': [serveCommand, ...idCommands],
+}
+
+/** The summaries of the words that only group subcommands. */
+export const GROUP_SUMMARIES: Readonly<Record<string, string>> = {
+  participant: 'test a service that takes part in sagas over HTTP',
+  'dead-letters': 'inspect, retry and purge messages that failed permanently',
+  sagas: 'inspect, signal, cancel and repair sagas',
+  'two-phase': 'inspect and recover two-phase transactions',
+  locks: 'inspect and release locks',
+  fences: 'inspect and reset fencing tokens',
+  replicas: 'inspect the lag and the conflicts of a replica',
+  'replicas conflicts': 'inspect conflicts between concurrent writes',
+  id: 'generate and decode ids',
+}

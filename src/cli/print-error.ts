@@ -11,8 +11,9 @@ export function printCommandError(
 ): number {
   const { exitCode, code, outcome, message } = describeCommandError(error)
   const frames = error instanceof CliError ? error.frames : []
+  const hint = error instanceof CliError && error.hint !== undefined ? [error.hint] : []
   const more = verbose ? indentStoredText(stacksOf(error)) : frames.map((frame) => `    ${frame}`)
-  io.err(terminalText([`holdfast: ${message}`, ...more], { colour: false }))
+  io.err(terminalText([`holdfast: ${message}`, ...hint, ...more], { colour: false }))
   if (json) io.out(toJson({ error: { code, outcome, message } }))
   return exitCode
 }

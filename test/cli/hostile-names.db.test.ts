@@ -77,6 +77,10 @@ it('escapes the text that a command writes while it runs', async () => {
   }
   const written: string[] = []
   const write = (text: string) => void written.push(text)
-  await runCli(['stream'], { out: write, err: write, colour: false, env: {} }, [command])
+  await runCli(
+    ['stream'],
+    { out: write, err: write, colour: false, env: {} },
+    { sections: { 'Test:': [command] } },
+  )
   expect(written.join('')).toBe('a\\u001b[2J\nb\\u000d\n')
 })

@@ -1,35 +1,88 @@
 import { HoldfastError } from 'holdfast'
 import { describe, expect, it } from 'vitest'
 import { parseAge } from '../../src/cli/age.ts'
-import { commands } from '../../src/cli/commands.ts'
+import { commandSections } from '../../src/cli/commands.ts'
 import { describeCommandError } from '../../src/cli/describe-error.ts'
-import { parseCommandLine } from '../../src/cli/parse.ts'
+import { importToolCommands } from '../../src/cli/load-tools.ts'
+import { selectCommand } from '../../src/cli/select-command.ts'
 import { printAge } from '../../src/core/print-age.ts'
+import { commands } from './all-commands.ts'
 import { holdfast } from './run.ts'
 
+const silent = { out() {}, err() {}, colour: false, env: {} }
+const select = (line: string) =>
+  selectCommand(line.split(' '), silent, { sections: commandSections, importTools: importToolCommands })
+
+/** The overview, each group and each command. */
+const pages = new Set(
+  commands.flatMap(({ name }) => [
+    '',
+    ...name.split(' ').map((_, i, words) => words.slice(0, i + 1).join(' ')),
+  ]),
+)
+
 describe('the command line', () => {
+  it.each([...pages])('the help of "holdfast %s" has a summary and fits 80 columns', async (name) => {
+    const { code, out } = await holdfast(`help ${name}`.trim().split(' '))
+    expect(code).toBe(0)
+    expect(out).toMatch(new RegExp(`^Usage: holdfast ${name}.*\\n\\n[a-z]`))
+    expect(out.split('\n').filter((line) => line.length > 80)).toEqual([])
+  })
+
+  it('groups the commands in the overview', async () => {
+    const { out } = await holdfast(['--help'])
+    expect(out).toMatch(/^Find faults:\n {2}hunt .*^Set up:\n {2}migrate .*^Operate:\n {2}status /ms)
+  })
+
+  it.each([[[]], [['sagas']], [['replicas', 'conflicts']]])(
+    '%j prints help as a usage error',
+    async (argv) => {
+      expect(await holdfast(argv)).toMatchObject({
+        code: 64,
+        out: '',
+        err: expect.stringMatching(/^Usage: /),
+      })
+    },
+  )
+
+  it.each([
+    [
+      'hunt --fresh -- npm test --json --help -- -x',
+      { fresh: true },
+      ['npm', 'test', '--json', '--help', '--', '-x'],
+    ],
+    ['hunt --no-remedies npm', { 'no-remedies': true }, ['npm']],
+    ['check - --no-independent', { 'no-independent': true }, ['-']],
+    ['check - --independent --initial=-1', { independent: true, initial: '-1' }, ['-']],
+  ])('passes the arguments of "%s" unchanged', async (line, values, positionals) => {
+    expect(await select(line)).toEqual({ command: expect.anything(), values, positionals })
+  })
+
+  it('escapes control characters in a mistyped argument', async () => {
+    expect((await holdfast(['\u001b[2J'])).err).toMatch(/^holdfast: unknown command '\\u001b\[2J'/)
+  })
+
   it.each(commands.map((c) => c.name))('%s --help shows examples and exits with 0', async (name) => {
     const { code, out, err } = await holdfast([...name.split(' '), '--help'])
     expect({ code, err }).toEqual({ code: 0, err: '' })
     expect(out).toMatch(/^Usage: holdfast /)
-    expect(out).toMatch(/Examples:\n {2}# .+\n {2}holdfast /)
+    expect(out).toMatch(/Examples:\n( {2}# .+\n)+ {2}holdfast /)
     expect(out).toMatch(/--json /)
     expect(out).toMatch(/Exit codes: 0 /)
   })
 
-  it.each(commands.flatMap((c) => c.examples))('parses the example "$line"', ({ line }) => {
+  it.each(commands.flatMap((c) => c.examples))('parses the example "$line"', async ({ line }) => {
     const [program, ...argv] = line.replace(/ [>|].*$/, '').split(' ')
     expect(program).toBe('holdfast')
-    expect(parseCommandLine(argv, commands).kind).toBe('run')
+    expect(await select(argv.join(' '))).toHaveProperty('command')
   })
 
   it.each([
     '--json --store sqlite:x sagas list --limit 3',
     'sagas --store=sqlite:x list --json --limit=3',
     'sagas list --limit 3 --json --store sqlite:x',
-  ])('accepts the order of options in "%s"', (line) => {
-    expect(parseCommandLine(line.split(' '), commands)).toMatchObject({
-      kind: 'run',
+  ])('accepts the order of options in "%s"', async (line) => {
+    expect(await select(line)).toMatchObject({
       command: { name: 'sagas list' },
       values: { json: true, store: 'sqlite:x', limit: '3' },
       positionals: [],
@@ -49,14 +102,32 @@ describe('the command line', () => {
   })
 
   it.each([
-    ['stauts', /^holdfast: there is no command "stauts": choose migrate, .*\n$/],
-    ['migrate --stroe x', /^holdfast: unknown option '--stroe': run "holdfast migrate --help"\n$/],
+    ['stauts', /^holdfast: unknown command 'stauts' \(did you mean status\?\): run "holdfast --help"\n$/],
+    ['help hnut', /^holdfast: unknown command 'hnut' \(did you mean hunt\?\): run "holdfast --help"\n$/],
+    [
+      'sagas lsit',
+      /^holdfast: unknown command 'lsit' \(did you mean list\?\): run "holdfast sagas --help"\n$/,
+    ],
+    [
+      'migrate --dryrun',
+      /^holdfast: unknown option '--dryrun' \(did you mean --dry-run\?\): run "holdfast migrate --help"\n$/,
+    ],
+    [
+      'migrate --stroe=postgres://me:secret@db/x',
+      /^holdfast: unknown option '--stroe': run "holdfast migrate --help"\n$/,
+    ],
+    [
+      '--store sqlite:x id decode 1',
+      /^holdfast: unknown option '--store': run "holdfast id decode --help"\n$/,
+    ],
     [
       'migrate --store',
-      /^holdfast: option '--store <value>' argument missing: run "holdfast migrate --help"\n$/,
+      /^holdfast: option '--store <URL>' argument missing: run "holdfast migrate --help"\n$/,
     ],
+    ['dead-letters purge --topic --dry-run', /^holdfast: --topic needs a value; .*\n$/],
     ['migrate --json=yes', /^holdfast: option '--json' does not take an argument.*\n$/],
-    ['migrate here', /^holdfast: unexpected argument "here": run "holdfast migrate --help"\n$/],
+    ['migrate here', /^holdfast: too many arguments for 'migrate'.*: run "holdfast migrate --help"\n$/],
+    ['sagas show', /^holdfast: missing required argument 'ID': run "holdfast sagas show --help"\n$/],
     ['migrate', /^holdfast: no store is specified: pass --store .*\n$/],
     ['migrate --store shop.db', /^holdfast: --store must begin with sqlite: or postgres:\/\/.*\n$/],
     ['migrate --store mysql://me:secret@db/x', /^holdfast: --store must begin with .* got "mysql:"\n$/],

@@ -1,5 +1,6 @@
 import type { Io } from '../../src/cli/io.ts'
 import { runCli } from '../../src/cli/run-cli.ts'
+import type { CommandSources } from '../../src/cli/select-command.ts'
 
 export interface Outcome {
   readonly code: number
@@ -11,18 +12,26 @@ export interface Outcome {
 }
 
 /** Runs one command in this process and captures its output. */
-export async function holdfast(argv: readonly string[], env: Io['env'] = {}): Promise<Outcome> {
+export async function holdfast(
+  argv: readonly string[],
+  env: Io['env'] = {},
+  sources: Partial<CommandSources> = {},
+): Promise<Outcome> {
   let out = ''
   let err = ''
-  const code = await runCli(argv, {
-    out: (text) => {
-      out += text
+  const code = await runCli(
+    argv,
+    {
+      out: (text) => {
+        out += text
+      },
+      err: (text) => {
+        err += text
+      },
+      colour: false,
+      env,
     },
-    err: (text) => {
-      err += text
-    },
-    colour: false,
-    env,
-  })
+    sources,
+  )
   return { code, out, err, json: () => JSON.parse(out) }
 }

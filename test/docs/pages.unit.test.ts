@@ -4,12 +4,12 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, it } from 'vitest'
 import type { Command } from '../../src/cli/command.ts'
-import { commands } from '../../src/cli/commands.ts'
 import { STORE_OPTIONS } from '../../src/cli/open-store.ts'
 import { failpointNames } from '../../src/core/failpoint-names.ts'
 import { printMigrations } from '../../src/store/index.ts'
 import { postgres } from '../../src/store/postgres/index.ts'
 import { allTables } from '../../src/tables/index.ts'
+import { commands } from '../cli/all-commands.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const page = (name: string): string => readFileSync(join(root, 'docs', name), 'utf8')

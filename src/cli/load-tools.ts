@@ -1,0 +1,51 @@
+import { messageOf } from '../core/thrown.ts'
+import { CliError } from './cli-error.ts'
+import { type Command, EXIT } from './command.ts'
+
+export type ImportTools = () => Promise<{ readonly toolCommands: readonly Command[] }>
+
+/** Lets the overview list the tools without loading them. A test compares these lines with the commands. */
+export const TOOL_SUMMARIES: Readonly<Record<string, string>> = {
+  hunt: 'record your tests or your clicks, and find the requests that race',
+  race: 'run your own functions in every interleaving, and show the one that breaks',
+  check: 'check a recorded history against a model',
+}
+
+export const importToolCommands: ImportTools = () => import('./tool-commands.ts')
+
+/** @throws CliError with the install line if the package of the tools is not installed */
+export async function loadTool(name: string, importTools: ImportTools): Promise<Command> {
+  const { toolCommands } = await importTools().catch((cause: unknown) => {
+    if (!isPackageMissing(cause)) throw unloadable(messageOf(cause), cause)
+    throw new CliError(
+      'DEVTOOLS_MISSING',
+      EXIT.unreachable,
+      `"${name}" needs the package holdfast-devtools: run "npm install --save-dev holdfast-devtools"`,
+      {
+        cause,
+        hint: 'Until it is published, install its tarball as the "Install" section of the README shows.',
+      },
+    )
+  })
+  const command = toolCommands.find((tool) => tool.name === name)
+  if (command === undefined) throw unloadable(`it has no command "${name}"`)
+  return command
+}
+
+/** Uses exit code 2, because 1 means that a tool found a fault. */
+function unloadable(reason: string, cause?: unknown): CliError {
+  return new CliError(
+    'MODULE_UNREADABLE',
+    EXIT.unreachable,
+    `holdfast-devtools cannot be loaded: ${reason}`,
+    { cause },
+  )
+}
+
+/** A missing dependency of the tools has the same code, and its message has their package in a path. */
+function isPackageMissing(error: unknown): boolean {
+  const { code, message } = (error ?? {}) as { code?: unknown; message?: unknown }
+  return (
+    code === 'ERR_MODULE_NOT_FOUND' && String(message).startsWith("Cannot find package 'holdfast-devtools' ")
+  )
+}

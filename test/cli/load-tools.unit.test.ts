@@ -1,0 +1,73 @@
+import { execFileSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { dirname, join, relative } from 'node:path'
+import { afterAll, expect, it, vi } from 'vitest'
+import { TOOL_SUMMARIES } from '../../src/cli/load-tools.ts'
+import { toolCommands } from '../../src/cli/tool-commands.ts'
+import { tempFolder } from '../support/files.ts'
+import { holdfast } from './run.ts'
+
+const folder = tempFolder('load-tools')
+afterAll(folder.remove)
+
+/** Returns a loader that fails with the error that Node throws for `specifier` in an empty project. */
+function failingImport(specifier: string): () => Promise<never> {
+  const script = `import('${specifier}').catch(({ code, message }) => console.log(JSON.stringify({ code, message })))`
+  const output = execFileSync(process.execPath, ['-e', script], { cwd: folder.path, encoding: 'utf8' })
+  return () => Promise.reject(Object.assign(new Error(), JSON.parse(output)))
+}
+
+it('lists the tools with their own summaries', () => {
+  expect(TOOL_SUMMARIES).toEqual(Object.fromEntries(toolCommands.map(({ name, summary }) => [name, summary])))
+})
+
+it.each([
+  ['--help', 0],
+  ['--version', 0],
+  ['migrate --help', 0],
+  ['participant check --help', 0],
+  ['sagas show race', 0],
+  ['hnut', 0],
+  ['hunt --help', 1],
+  ['help hunt', 1],
+  ['--json race', 1],
+  ['check', 1],
+])('"%s" loads the tools %i times', async (line, times) => {
+  const importTools = vi.fn(async () => ({ toolCommands }))
+  await holdfast(line.split(' '), {}, { importTools })
+  expect(importTools).toHaveBeenCalledTimes(times)
+})
+
+it('prints the install line if the package is missing', async () => {
+  const importTools = failingImport('holdfast-devtools/cli')
+  const { code, err, json } = await holdfast(['hunt', '--json', '--', 'npm', 'test'], {}, { importTools })
+  expect(err).toBe(
+    'holdfast: "hunt" needs the package holdfast-devtools: run "npm install --save-dev holdfast-devtools"\n' +
+      'Until it is published, install its tarball as the "Install" section of the README shows.\n',
+  )
+  expect(code).toBe(2)
+  expect(json()).toMatchObject({ error: { code: 'DEVTOOLS_MISSING', outcome: 'not-applied' } })
+})
+
+it.each(['holdfast-devtools-parser', './holdfast-devtools/cli.js'])(
+  'reports that %s is missing',
+  async (name) => {
+    const { code, err } = await holdfast(['race'], {}, { importTools: failingImport(name) })
+    expect(err).toMatch(/^holdfast: .*Cannot find /)
+    expect(err).not.toContain('npm install')
+    // Exit code 1 would mean that a race was found.
+    expect(code).toBe(2)
+  },
+)
+
+it('has no static import that leads from the command line to the tools', () => {
+  const src = join(import.meta.dirname, '../../src')
+  const reached = new Set([join(src, 'cli/main.ts')])
+  for (const file of reached) {
+    for (const [, path = ''] of readFileSync(file, 'utf8').matchAll(/ from '(\.[^']*\.ts)'$/gm))
+      reached.add(join(dirname(file), path))
+  }
+  const files = [...reached].map((file) => relative(src, file))
+  expect(files).toContain(join('cli', 'commands', 'migrate.ts'))
+  expect(files.filter((file) => /\b(race|hunt|history)\b|^cli.check|tool-commands/.test(file))).toEqual([])
+})
