@@ -159,7 +159,7 @@ it('exits with 2 if the search exceeds the memory limit', async () => {
 })
 
 it.each([
-  [[], /FILE is missing/],
+  [[], /missing required argument .FILE./],
   [[good], /--model is missing/],
   [[good, '--model', 'nix'], /--model cannot be "nix"/],
   [[good, '--model', 'register', '--level', 'causal'], /level causal is for transactional models/],

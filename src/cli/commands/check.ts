@@ -8,6 +8,7 @@ import { type CheckJob, STANDARD_INPUT } from '../check/job.ts'
 import { runSupervisedCheck } from '../check/supervise.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
+import { alignColumns } from '../text-table.ts'
 import { writePage } from '../write-page.ts'
 
 const MEMORY_DEFAULT_MB = 4096
@@ -152,11 +153,11 @@ function textOf(verdict: Verdict, html: string | undefined): string[] {
   if (verdict.note !== undefined) lines.push(`  note: ${verdict.note}`)
   for (const { type, explanation, operations } of verdict.anomalies.slice(0, SHOWN_MAX)) {
     lines.push('', `${type}`, `  ${explanation}`)
-    const nameWidth = Math.max(...operations.map((o) => o.name.length))
-    for (const o of operations.slice(0, 12)) {
-      const mark = STATUS_SUFFIX[o.status]
-      lines.push(`    ${o.name.padEnd(nameWidth)}  process ${o.session}  ${o.operations.join('; ')}${mark}`)
-    }
+    const rows = operations.map((o) => [
+      o.name,
+      `process ${o.session}  ${o.operations.join('; ')}${STATUS_SUFFIX[o.status]}`,
+    ])
+    for (const row of alignColumns(rows).slice(0, 12)) lines.push(`    ${row}`)
   }
   const more = verdict.anomalies.length - SHOWN_MAX
   if (more > 0) lines.push('', `and ${more} more: see --json or --html`)
