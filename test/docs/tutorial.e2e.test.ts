@@ -46,18 +46,7 @@ it('leads from an empty folder to a working outbox', async () => {
     if (language === 'text') await expectToSee(block.text, lastOutput)
     if (language !== 'sh' || how === 'server') continue
     if (how === 'kill') await stop(what, 'SIGKILL')
-    for (const line of block.text.split('\n')) {
-      if (/^(mkdir|npm) /.test(line)) continue
-      if (how === 'background') await start(line)
-      else {
-        const { code, output } = await run(line)
-        expect(`${line}\n${code === 0 ? 'succeeds' : `fails: ${output}`}`).toMatch(
-          how === 'fails' ? /\nfails: / : /\nsucceeds$/,
-        )
-        if (how === 'fails') expect(output).toContain('CONSTRAINT_VIOLATED')
-        lastOutput = output
-      }
-    }
+    for (const line of block.text.split('\n')) lastOutput = (await followLine(line, how)) ?? lastOutput
   }
   const tickets = everStarted
     .map(({ output }) => output)
@@ -71,6 +60,21 @@ it('leads from an empty folder to a working outbox', async () => {
   // Ctrl-C stops the consumer, and nothing else keeps the process alive.
   expect(await stop('kitchen.ts', 'SIGINT')).toBe(0)
 })
+
+/** Runs one line of a shell block. Returns its output, unless it is skipped or runs in the background. */
+async function followLine(line: string, how: string): Promise<string | undefined> {
+  if (/^(mkdir|npm) /.test(line)) return undefined
+  if (how === 'background') {
+    await start(line)
+    return undefined
+  }
+  const { code, output } = await run(line)
+  expect(`${line}\n${code === 0 ? 'succeeds' : `fails: ${output}`}`).toMatch(
+    how === 'fails' ? /\nfails: / : /\nsucceeds$/,
+  )
+  if (how === 'fails') expect(output).toContain('CONSTRAINT_VIOLATED')
+  return output
+}
 
 /** Simulates `npm install` with symlinks. */
 function prepareFolder(): void {

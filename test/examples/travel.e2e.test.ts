@@ -61,6 +61,28 @@ it('follows the tutorial from an empty folder to a saga that survives a killed w
     await one.closed
     return one.output()
   }
+  const followLine = async (line: string, how: string | undefined): Promise<void> => {
+    if (/^(mkdir|npm) /.test(line)) return
+    if (how === 'background') {
+      worker = start(folder.path, command(line))
+      const { output } = worker
+      await until(() => output().includes('the worker is ready'), {
+        what: output(),
+      })
+    } else if (how === 'later') {
+      later = start(folder.path, command(line))
+      const output = worker?.output
+      await until(() => output?.().includes('trip-3: booked the hotel'))
+      // The worker prints that line before it commits. Wait for the journal entry before the kill.
+      await until(() => hasHotel(folder.file('trips.db')), { what: 'the hotel in the journal' })
+    } else if (how === 'kill') {
+      worker?.child.kill('SIGKILL')
+      await worker?.closed
+    } else if (how === 'until') {
+      await later?.closed
+      last = await run(line)
+    } else last = await run(line)
+  }
   try {
     for (const part of page.split(/^```/m)) {
       const [info = '', ...lines] = part.split('\n')
@@ -69,28 +91,7 @@ it('follows the tutorial from an empty folder to a saga that survives a killed w
       if (language === 'ts') writeFileSync(folder.file(file), text)
       else if (language === 'text') expect(last).toContain(text.trim())
       else if (language === 'sh') {
-        for (const line of text.trim().split('\n')) {
-          if (/^(mkdir|npm) /.test(line)) continue
-          if (how === 'background') {
-            worker = start(folder.path, command(line))
-            const { output } = worker
-            await until(() => output().includes('the worker is ready'), {
-              what: output(),
-            })
-          } else if (how === 'later') {
-            later = start(folder.path, command(line))
-            const output = worker?.output
-            await until(() => output?.().includes('trip-3: booked the hotel'))
-            // The worker prints that line before it commits. Wait for the journal entry before the kill.
-            await until(() => hasHotel(folder.file('trips.db')), { what: 'the hotel in the journal' })
-          } else if (how === 'kill') {
-            worker?.child.kill('SIGKILL')
-            await worker?.closed
-          } else if (how === 'until') {
-            await later?.closed
-            last = await run(line)
-          } else last = await run(line)
-        }
+        for (const line of text.trim().split('\n')) await followLine(line, how)
       } else file = [...part.matchAll(/`([\w-]+\.ts)`/g)].at(-1)?.[1] ?? file
     }
     expect(later?.output()).toContain("'car to Rome'")

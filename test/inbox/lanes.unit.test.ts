@@ -27,30 +27,39 @@ describe('Lanes', () => {
           done.push(lane.queue[0] as { key: string | null; n: number })
           lanes.finish(lane, 1)
         }
-        for (const act of actions) {
-          if (act.kind === 'push') lanes.push(owner, act.key, { key: act.key, n: n++ })
-          else if (act.kind === 'take') {
-            const lane = lanes.peek()
-            if (lane !== undefined) {
-              lanes.take(lane)
-              busy.push(lane)
-            }
-          } else if (act.kind === 'wake') {
-            const [lane] = paused.splice(act.pick % Math.max(1, paused.length), 1)
-            if (lane !== undefined) lanes.wake(lane)
-          } else {
-            const [lane] = busy.splice(act.pick % Math.max(1, busy.length), 1)
-            if (lane === undefined) continue
-            if (act.kind === 'finish') finish(lane)
-            else if (act.kind === 'requeue') lanes.requeue(lane)
-            else if (act.kind === 'pause') {
-              lanes.pause(lane)
-              paused.push(lane)
-            } else {
-              aside.add((lane.queue[0] as { n: number }).n)
-              paused.push(lanes.setAside(lane))
-            }
+        const take = () => {
+          const lane = lanes.peek()
+          if (lane !== undefined) {
+            lanes.take(lane)
+            busy.push(lane)
           }
+        }
+        const wake = (pick: number) => {
+          const [lane] = paused.splice(pick % Math.max(1, paused.length), 1)
+          if (lane !== undefined) lanes.wake(lane)
+        }
+        const endTurn = (kind: string, lane: (typeof busy)[number]) => {
+          if (kind === 'finish') finish(lane)
+          else if (kind === 'requeue') lanes.requeue(lane)
+          else if (kind === 'pause') {
+            lanes.pause(lane)
+            paused.push(lane)
+          } else {
+            aside.add((lane.queue[0] as { n: number }).n)
+            paused.push(lanes.setAside(lane))
+          }
+        }
+        const perform = (act: (typeof actions)[number]) => {
+          if (act.kind === 'push') lanes.push(owner, act.key, { key: act.key, n: n++ })
+          else if (act.kind === 'take') take()
+          else if (act.kind === 'wake') wake(act.pick)
+          else {
+            const [lane] = busy.splice(act.pick % Math.max(1, busy.length), 1)
+            if (lane !== undefined) endTurn(act.kind, lane)
+          }
+        }
+        for (const act of actions) {
+          perform(act)
           expect(new Set(busy).size).toBe(busy.length)
         }
         for (const lane of busy) finish(lane)

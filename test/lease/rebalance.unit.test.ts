@@ -105,12 +105,13 @@ describe('nextShare', () => {
           for (const name of step.release) s.holders.delete(name)
           for (const name of step.acquire) if (!s.holders.has(name)) s.holders.set(name, me)
         }
-        let rounds = 0
-        while (!balanced(s) && rounds++ < 6) {
+        const playRound = (): void => {
           if (together)
             for (const [me, step] of s.live.map((me) => [me, stepOf(me, s)] as const)) apply(me, step)
           else for (const me of s.live) apply(me, stepOf(me, s))
         }
+        let rounds = 0
+        while (!balanced(s) && rounds++ < 6) playRound()
         expect(balanced(s)).toBe(true)
         for (const me of s.live) expect(stepOf(me, s)).toEqual({ acquire: [], release: [], waiting: false })
       }),

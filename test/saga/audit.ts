@@ -1,6 +1,6 @@
 /** Checks the result of a random program against its journal and the tables of its participants. */
 import type { CallRow } from 'holdfast/saga'
-import { type Node, type Program, stepsOf } from './program.ts'
+import { type Node, type Program, type Step, stepsOf } from './program.ts'
 
 /** The final state of a program. */
 export interface Outcome {
@@ -28,6 +28,25 @@ export function auditProgram(program: Program, { state, entries, effects }: Outc
     return row?.outcome === 'done' && row.stage !== 2
   }
 
+  const facts = { state, has, isKept }
+  problems.push(...auditState(program, state))
+  for (const node of program.nodes) {
+    for (const step of stepsOf(node))
+      problems.push(...auditStores(step, facts), ...auditStep(node, step, facts))
+    problems.push(...auditNode(node, facts))
+    if (node.kind === 'tcc') problems.push(...auditReservation(node, facts))
+  }
+  return problems
+}
+
+interface Facts {
+  readonly state: string
+  has(effect: string): boolean
+  isKept(name: string): boolean
+}
+
+function auditState(program: Program, state: string): string[] {
+  const problems: string[] = []
   if (state === 'stuck') problems.push('it is stuck')
   else if (!['completed', 'failed', 'cancelled'].includes(state)) problems.push(`it is still ${state}`)
   const reasons = program.nodes.filter(mustFail)
@@ -35,36 +54,50 @@ export function auditProgram(program: Program, { state, entries, effects }: Outc
     problems.push(`it completed, although ${reasons[0]?.name ?? 'the code'} fails`)
   if (state === 'failed' && reasons.length === 0 && !program.throws)
     problems.push('it failed without a reason')
+  return problems
+}
 
-  for (const node of program.nodes) {
-    for (const { kind, name, fails } of stepsOf(node)) {
-      const [done, undone] = [has(`do ${name}`), has(`undo ${name}`)]
-      const kept = isKept(node.kind === 'child' ? node.name : name)
-      if (kind === 'both')
-        for (const what of [`do ${name}`, `undo ${name}`])
-          if (has(what) !== has(`${what} in the other`)) problems.push(`"${what}" happened in one store only`)
-      if (kept && state !== 'completed') problems.push(`${name} keeps its effect`)
-      if (kept && !done) problems.push(`${name} is done, but has no effect`)
-      if (kept && undone) problems.push(`${name} was undone`)
-      if (!kept && done && !undone) problems.push(`${name} was done and not undone`)
-      if (!done && undone && kind !== 'local') problems.push(`${name} was undone and not done`)
-      if (done && fails === 'refused') problems.push(`${name} was done, although it refuses`)
-    }
-    const isDecisive = node.kind !== 'race' && node.kind !== 'patch' && node.kind !== 'try'
-    if (state === 'completed' && isDecisive)
-      for (const { name } of stepsOf(node)) if (!has(`do ${name}`)) problems.push(`${name} was not done`)
-    if (node.kind === 'tcc') {
-      const [tried, confirmed, cancelled] = ['try', 'confirm', 'cancel'].map((what) =>
-        has(`${what} ${node.name}`),
-      )
-      if (confirmed !== (state === 'completed'))
-        problems.push(`${node.name} was ${confirmed ? '' : 'not '}confirmed`)
-      if (state === 'completed' ? cancelled : tried && !cancelled)
-        problems.push(`${node.name} was ${cancelled ? '' : 'not '}cancelled`)
-    }
-    if (node.kind === 'pivot' && has(`do ${node.name}`) !== (state === 'completed'))
-      problems.push(`the effect of pivot ${node.name} does not match the final state`)
-  }
+/** A step in two stores must take effect in both or in neither. */
+function auditStores({ kind, name }: Step, { has }: Facts): string[] {
+  const problems: string[] = []
+  if (kind === 'both')
+    for (const what of [`do ${name}`, `undo ${name}`])
+      if (has(what) !== has(`${what} in the other`)) problems.push(`"${what}" happened in one store only`)
+  return problems
+}
+
+function auditStep(node: Node, { kind, name, fails }: Step, { state, has, isKept }: Facts): string[] {
+  const problems: string[] = []
+  const [done, undone] = [has(`do ${name}`), has(`undo ${name}`)]
+  const kept = isKept(node.kind === 'child' ? node.name : name)
+  if (kept && state !== 'completed') problems.push(`${name} keeps its effect`)
+  if (kept && !done) problems.push(`${name} is done, but has no effect`)
+  if (kept && undone) problems.push(`${name} was undone`)
+  if (!kept && done && !undone) problems.push(`${name} was done and not undone`)
+  if (!done && undone && kind !== 'local') problems.push(`${name} was undone and not done`)
+  if (done && fails === 'refused') problems.push(`${name} was done, although it refuses`)
+  return problems
+}
+
+function auditNode(node: Node, { state, has }: Facts): string[] {
+  const problems: string[] = []
+  const isDecisive = node.kind !== 'race' && node.kind !== 'patch' && node.kind !== 'try'
+  if (state === 'completed' && isDecisive)
+    for (const { name } of stepsOf(node)) if (!has(`do ${name}`)) problems.push(`${name} was not done`)
+  if (node.kind === 'pivot' && has(`do ${node.name}`) !== (state === 'completed'))
+    problems.push(`the effect of pivot ${node.name} does not match the final state`)
+  return problems
+}
+
+function auditReservation(node: { readonly name: string }, { state, has }: Facts): string[] {
+  const problems: string[] = []
+  const [tried, confirmed, cancelled] = ['try', 'confirm', 'cancel'].map((what) =>
+    has(`${what} ${node.name}`),
+  )
+  if (confirmed !== (state === 'completed'))
+    problems.push(`${node.name} was ${confirmed ? '' : 'not '}confirmed`)
+  if (state === 'completed' ? cancelled : tried && !cancelled)
+    problems.push(`${node.name} was ${cancelled ? '' : 'not '}cancelled`)
   return problems
 }
 

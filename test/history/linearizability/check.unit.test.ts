@@ -270,41 +270,48 @@ function busyRegister(count: number): { events: ReturnType<typeof history>; seen
     random = (Math.imul(random, 1_103_515_245) + 12_345) >>> 0
     return Math.floor((random / 2 ** 32) * n)
   }
-  const inFlight = new Map<number, { f: string; value: unknown; answer?: unknown; result?: boolean }>()
+  type InFlight = { f: string; value: unknown; answer?: unknown; result?: boolean }
+  const inFlight = new Map<number, InFlight>()
   let state: number | null = null
   let seen = 0
+  const invoke = (process: number): void => {
+    const f = ['read', 'write', 'cas'][below(3)] as string
+    const value = f === 'read' ? null : f === 'write' ? below(5) : [below(5), below(5)]
+    inFlight.set(process, { f, value })
+    events.push({ type: 'invoke', process, f, value })
+  }
+  const apply = (operation: InFlight): void => {
+    const { f, value } = operation
+    operation.answer = f === 'read' ? state : value
+    if (f === 'write') state = value as number
+    if (f === 'cas') {
+      operation.result = state === (value as number[])[0]
+      if (operation.result) state = (value as number[])[1] as number
+    }
+    if (f === 'read' && state !== null) seen++
+    if (operation.answer === null) operation.answer = undefined
+    operation.answer ??= 'nil'
+  }
+  const complete = (process: number, operation: InFlight): void => {
+    inFlight.delete(process)
+    const { f, answer, result } = operation
+    events.push({
+      type: 'ok',
+      process,
+      f,
+      value: answer === 'nil' ? null : answer,
+      ...(result === false ? { result } : {}),
+    })
+  }
   for (let begun = 0; begun < count || inFlight.size > 0; ) {
     const process = below(10)
     const operation = inFlight.get(process)
     if (operation === undefined) {
       if (begun >= count) continue
       begun++
-      const f = ['read', 'write', 'cas'][below(3)] as string
-      const value = f === 'read' ? null : f === 'write' ? below(5) : [below(5), below(5)]
-      inFlight.set(process, { f, value })
-      events.push({ type: 'invoke', process, f, value })
-    } else if (operation.answer === undefined) {
-      const { f, value } = operation
-      operation.answer = f === 'read' ? state : value
-      if (f === 'write') state = value as number
-      if (f === 'cas') {
-        operation.result = state === (value as number[])[0]
-        if (operation.result) state = (value as number[])[1] as number
-      }
-      if (f === 'read' && state !== null) seen++
-      if (operation.answer === null) operation.answer = undefined
-      operation.answer ??= 'nil'
-    } else {
-      inFlight.delete(process)
-      const { f, answer, result } = operation
-      events.push({
-        type: 'ok',
-        process,
-        f,
-        value: answer === 'nil' ? null : answer,
-        ...(result === false ? { result } : {}),
-      })
-    }
+      invoke(process)
+    } else if (operation.answer === undefined) apply(operation)
+    else complete(process, operation)
   }
   return { events, seen }
 }

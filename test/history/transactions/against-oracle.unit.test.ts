@@ -114,15 +114,20 @@ function build(txns: readonly SmallTransaction[], definition: Definition) {
       completedAt: t.status === 'ok' ? (t.interval?.[1] ?? -1) : -1,
       at: i,
     })
-    for (const op of t.ops) {
-      if (op.f === 'l') {
-        if (t.status === 'ok') builder.readList(op.key, op.value as readonly number[])
-      } else if (op.f === 'r')
-        builder.read(op.key, t.status === 'ok' ? (op.value as number | null) : undefined)
-      else builder.write(op.key, op.value as number, op.version)
-    }
+    for (const op of t.ops) addOp(builder, t, op)
   })
   return builder.finish({ definition, unit: 'transaction' })
+}
+
+function addOp(
+  builder: TransactionHistoryBuilder,
+  t: SmallTransaction,
+  op: SmallTransaction['ops'][number],
+): void {
+  if (op.f === 'l') {
+    if (t.status === 'ok') builder.readList(op.key, op.value as readonly number[])
+  } else if (op.f === 'r') builder.read(op.key, t.status === 'ok' ? (op.value as number | null) : undefined)
+  else builder.write(op.key, op.value as number, op.version)
 }
 
 /**

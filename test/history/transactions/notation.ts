@@ -32,24 +32,27 @@ export function history(lines: readonly string[], definition: Definition = 'adya
       at: at + 1,
     })
     for (const op of ops.split(',').map((o) => o.trim())) {
-      if (op === '') continue
-      const [, f, key, rest] = /^(\w) (\w+) (.*)$/.exec(op) as unknown as [string, string, string, string]
-      if (f === 'l') {
-        builder.readList(
-          key,
-          rest
-            .replace(/[[\]]/g, '')
-            .split(' ')
-            .filter((v) => v !== '')
-            .map(Number),
-        )
-        continue
-      }
-      const [value, version] = rest.split('@') as [string, string | undefined]
-      const v = version === undefined ? undefined : Number(version)
-      if (f === 'r') builder.read(key, value === 'nil' ? null : value === '?' ? undefined : Number(value), v)
-      else builder.write(key, Number(value), v)
+      if (op !== '') addOp(builder, op)
     }
   })
   return builder.finish({ definition, unit: 'transaction' })
+}
+
+function addOp(builder: TransactionHistoryBuilder, op: string): void {
+  const [, f, key, rest] = /^(\w) (\w+) (.*)$/.exec(op) as unknown as [string, string, string, string]
+  if (f === 'l') {
+    builder.readList(
+      key,
+      rest
+        .replace(/[[\]]/g, '')
+        .split(' ')
+        .filter((v) => v !== '')
+        .map(Number),
+    )
+    return
+  }
+  const [value, version] = rest.split('@') as [string, string | undefined]
+  const v = version === undefined ? undefined : Number(version)
+  if (f === 'r') builder.read(key, value === 'nil' ? null : value === '?' ? undefined : Number(value), v)
+  else builder.write(key, Number(value), v)
 }

@@ -48,6 +48,7 @@ export function snapshotIsolated(all: readonly SmallTransaction[], rules: Oracle
     const startedAt: number[] = new Array(n).fill(-1)
     const committedAt: number[] = new Array(n).fill(-1)
     const commits: number[] = []
+    // biome-ignore lint/complexity/noExcessiveCognitiveComplexity: brute-force oracle that tries every order of starts and commits
     const go = (clock: number, state: State): boolean => {
       if (commits.length === n) return versionsFollow(commits.map((i) => txns[i] as SmallTransaction))
       for (let i = 0; i < n; i++) {
@@ -108,6 +109,7 @@ export function axiomatic(
   }
   const direct = [...so, ...wr]
   const happensBefore = closure(txns.length, direct)
+  // biome-ignore lint/complexity/noExcessiveCognitiveComplexity: brute-force oracle that tests the axioms on every commit order
   return somePermutation(txns.length, direct, (order) => {
     const at = (i: number): number => order.indexOf(i)
     for (let t3 = 0; t3 < txns.length; t3++) {

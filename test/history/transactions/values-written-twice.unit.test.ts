@@ -23,6 +23,7 @@ interface Transaction {
 function serializable(all: readonly Transaction[], session: boolean, realTime = false): boolean {
   const go = (left: readonly Transaction[], state: ReadonlyMap<number, unknown>): boolean => {
     if (left.every(({ status }) => status === 'info')) return true
+    // biome-ignore lint/complexity/noExcessiveCognitiveComplexity: brute-force oracle that tries every serial order
     return left.some((t, at) => {
       const earlier = left.slice(0, at).some((o) => o.session === t.session && o.status === 'ok')
       if (session && earlier) return false

@@ -45,34 +45,39 @@ export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string
     return run.rows[`${position}!`] !== undefined ? 3 : row.status === 'begun' ? 1 : 2
   }
 
+  function recordRow(event: Extract<TraceEvent, { type: 'row' }>): void {
+    const { position, step, kind, stage, outcome, result } = event
+    if (kind === 'compensate') run.state = 'compensating'
+    if (kind === 'race' && result !== null) winners.push({ race: step, winner: JSON.parse(result) as string })
+    if (WITHOUT_EFFECT.includes(kind)) return
+    const before = statusOf(position)
+    const beginOrder = run.rows[position]?.beginOrder ?? calls.size + 1
+    const status = stage === 0 ? 'begun' : (outcome as Row['status'])
+    run.rows[position] = { name: step, status, beginOrder }
+    if (stage >= 2) run.rows[`${position}!`] = { name: step, status: 'compensated', beginOrder }
+    if (statusOf(position) < before) problems.push(`the row of ${step} moved back`)
+    const modelKind = kind === 'pivot' || kind === 'child' ? kind : 'step'
+    calls.set(step, { position, name: step, kind: modelKind, undoLater: false, closed: false, after: 0 })
+  }
+
+  function checkAttempt(event: Extract<TraceEvent, { type: 'attempt' }>): void {
+    const { step, phase } = event
+    const call = callOf(step)
+    const isForward = phase === 'do' || phase === 'try'
+    if (ended !== undefined) problems.push(`${phase} of ${step} begins after the end of the saga`)
+    else if (call === undefined) problems.push(`${phase} of ${step} begins before its row is durable`)
+    else if (isForward && !mayHaveEffect(call, run, PROTOCOL))
+      problems.push(`${step} begins again after it was settled`)
+    else if (isForward && !step.includes('/') && [...calls.keys()].some(awaitsUndo))
+      problems.push(`${step} begins while an earlier call still needs compensation`)
+    else if (phase === 'undo' && !needsCompensation(call, run, PROTOCOL))
+      problems.push(`${step} is compensated without a reason`)
+  }
+
   for (const event of events) {
-    if (event.type === 'row') {
-      const { position, step, kind, stage, outcome, result } = event
-      if (kind === 'compensate') run.state = 'compensating'
-      if (kind === 'race' && result !== null)
-        winners.push({ race: step, winner: JSON.parse(result) as string })
-      if (WITHOUT_EFFECT.includes(kind)) continue
-      const before = statusOf(position)
-      const beginOrder = run.rows[position]?.beginOrder ?? calls.size + 1
-      const status = stage === 0 ? 'begun' : (outcome as Row['status'])
-      run.rows[position] = { name: step, status, beginOrder }
-      if (stage >= 2) run.rows[`${position}!`] = { name: step, status: 'compensated', beginOrder }
-      if (statusOf(position) < before) problems.push(`the row of ${step} moved back`)
-      const modelKind = kind === 'pivot' || kind === 'child' ? kind : 'step'
-      calls.set(step, { position, name: step, kind: modelKind, undoLater: false, closed: false, after: 0 })
-    } else if (event.type === 'attempt') {
-      const { step, phase } = event
-      const call = callOf(step)
-      const isForward = phase === 'do' || phase === 'try'
-      if (ended !== undefined) problems.push(`${phase} of ${step} begins after the end of the saga`)
-      else if (call === undefined) problems.push(`${phase} of ${step} begins before its row is durable`)
-      else if (isForward && !mayHaveEffect(call, run, PROTOCOL))
-        problems.push(`${step} begins again after it was settled`)
-      else if (isForward && !step.includes('/') && [...calls.keys()].some(awaitsUndo))
-        problems.push(`${step} begins while an earlier call still needs compensation`)
-      else if (phase === 'undo' && !needsCompensation(call, run, PROTOCOL))
-        problems.push(`${step} is compensated without a reason`)
-    } else ended = event.state
+    if (event.type === 'row') recordRow(event)
+    else if (event.type === 'attempt') checkAttempt(event)
+    else ended = event.state
   }
   // Check the saga's final state only after all events. One statement writes that state and the last call
   // rows, so the trace can list them in any order.

@@ -140,6 +140,7 @@ export function twoPhaseModel(rules: TwoPhaseRules, recoverers: number): Model<W
     }
   }
 
+  // biome-ignore lint/complexity/noExcessiveCognitiveComplexity: transition relation of the two-phase model (moves of a recoverer)
   function addRecovererMoves(now: World, recoverer: Recoverer, i: number, add: Add): void {
     const who = `recoverer ${i}`
     const it = (w: World): Recoverer => w.recoverers[i] as Recoverer
