@@ -44,14 +44,19 @@ export function brokenMergeLaw<S>(kind: Mergeable<S>, states: readonly S[]): Bro
     if (!same(merge(a, copyOf(kind, a)), a)) return broken('idempotent', a)
     if (!same(copyOf(kind, a), a)) return broken('encoding', a)
   }
+  const checkPair = (a: S, b: S): BrokenLaw | undefined => {
+    const ab = merge(a, b)
+    if (!same(ab, merge(b, a))) return broken('commutative', a, b)
+    if (!same(merge(a, ab), ab) || !same(merge(ab, b), ab)) return broken('monotone', a, b)
+    if (!isOrderRight(kind, a, b, ab)) return broken('order', a, b)
+    for (const c of states)
+      if (!same(merge(ab, c), merge(a, merge(b, c)))) return broken('associative', a, b, c)
+    return undefined
+  }
   for (const a of states)
     for (const b of states) {
-      const ab = merge(a, b)
-      if (!same(ab, merge(b, a))) return broken('commutative', a, b)
-      if (!same(merge(a, ab), ab) || !same(merge(ab, b), ab)) return broken('monotone', a, b)
-      if (!isOrderRight(kind, a, b, ab)) return broken('order', a, b)
-      for (const c of states)
-        if (!same(merge(ab, c), merge(a, merge(b, c)))) return broken('associative', a, b, c)
+      const law = checkPair(a, b)
+      if (law !== undefined) return law
     }
   return undefined
 }

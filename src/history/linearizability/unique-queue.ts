@@ -1,7 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 import { formatHistoryValue } from '../format-value.ts'
 import type { Operation } from './operation.ts'
-import type { FastCheckResult } from './unique-register.ts'
+import type { FastCheckResult, FastFailure } from './unique-register.ts'
 import { sortedBy, ValueIds } from './unique-values.ts'
 
 /** The values of a queue, in columns that are indexed by value id. Times are positions in the history. */
@@ -66,23 +66,8 @@ export function checkUniqueQueue(
       continue
     }
     const v = numbers.of(output)
-    if (v < 0)
-      return {
-        explanation: `It dequeued ${formatHistoryValue(output)}, which was never enqueued.`,
-        operations: [i],
-      }
-    if (operation.completedAt < values.enqueueStart[v]!) {
-      return {
-        explanation: `It dequeued ${formatHistoryValue(output)} before that value was enqueued.`,
-        operations: [i, enqueueOf[v]!],
-      }
-    }
-    if (values.dequeueOf[v]! >= 0) {
-      return {
-        explanation: `${formatHistoryValue(output)} was dequeued twice.`,
-        operations: [enqueueOf[v]!, values.dequeueOf[v]!, i],
-      }
-    }
+    const failure = checkDequeue(values, v, i, operation)
+    if (failure !== null) return failure
     take(values, v, i, operation)
   }
   const isAssigned =
@@ -91,6 +76,30 @@ export function checkUniqueQueue(
   if (wrong !== null) return wrong
   const falseEmpty = findFalseEmpty(operations, values, empties)
   return falseEmpty !== null && unanswered.length > 0 && isAssigned ? undefined : falseEmpty
+}
+
+/** Checks that dequeue `i` may return value `v`. A negative `v` stands for a value that nobody enqueued. */
+function checkDequeue(values: Values, v: number, i: number, operation: Operation): FastFailure | null {
+  const { output } = operation
+  const { enqueueOf } = values
+  if (v < 0)
+    return {
+      explanation: `It dequeued ${formatHistoryValue(output)}, which was never enqueued.`,
+      operations: [i],
+    }
+  if (operation.completedAt < values.enqueueStart[v]!) {
+    return {
+      explanation: `It dequeued ${formatHistoryValue(output)} before that value was enqueued.`,
+      operations: [i, enqueueOf[v]!],
+    }
+  }
+  if (values.dequeueOf[v]! >= 0) {
+    return {
+      explanation: `${formatHistoryValue(output)} was dequeued twice.`,
+      operations: [enqueueOf[v]!, values.dequeueOf[v]!, i],
+    }
+  }
+  return null
 }
 
 function valueColumns(operations: readonly Operation[], enqueueOf: Int32Array): Values {

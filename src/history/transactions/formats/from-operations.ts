@@ -137,21 +137,8 @@ function addMicroOp(
   const f = wordOf(micro[0])
   const key = plain(micro[1])
   const value: unknown = micro[2]
-  const version: unknown = micro[3]
   if (key === null || key === undefined) throw fail(`a micro-operation has no key: ${previewJson(micro)}`)
-  if (
-    version !== undefined &&
-    version !== null &&
-    typeof version !== 'number' &&
-    typeof version !== 'bigint'
-  ) {
-    throw fail(`a version must be a number, got ${previewJson(version)}`)
-  }
-  const v = version === undefined || version === null ? undefined : Number(version)
-  // Above 2^53, two different versions could round to the same number.
-  if (v !== undefined && !(Math.abs(v) <= Number.MAX_SAFE_INTEGER)) {
-    throw fail(`a version must be a number below 2^53, got ${previewJson(version)}`)
-  }
+  const v = versionOf(micro[3], fail)
   if (f === 'r' || f === 'read') {
     if (status !== OK) return
     if (model === 'rw-register') builder.read(key, plain(value) ?? null, v)
@@ -174,6 +161,19 @@ function addMicroOp(
   const written = plain(value)
   if (written === null || written === undefined) throw fail(`a write has no value: ${previewJson(micro)}`)
   builder.write(key, written, v)
+}
+
+function versionOf(version: unknown, fail: (problem: string) => Error): number | undefined {
+  if (version === undefined || version === null) return undefined
+  if (typeof version !== 'number' && typeof version !== 'bigint') {
+    throw fail(`a version must be a number, got ${previewJson(version)}`)
+  }
+  const v = Number(version)
+  // Above 2^53, two different versions could round to the same number.
+  if (!(Math.abs(v) <= Number.MAX_SAFE_INTEGER)) {
+    throw fail(`a version must be a number below 2^53, got ${previewJson(version)}`)
+  }
+  return v
 }
 
 /** Returns the text of a string or an EDN keyword. Parsers return keywords as `":ok"` or `{ name: "ok" }`. */
