@@ -123,6 +123,7 @@ function withoutComments(text) {
   )
 }
 
+// biome-ignore lint/complexity/noExcessiveCognitiveComplexity: temporary, until the layer rules are rewritten
 function importViolation(path, specifier) {
   const from = partOf(path)
   if (!specifier.startsWith('.')) {
