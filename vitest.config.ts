@@ -1,23 +1,19 @@
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { defaultExclude, defineConfig } from 'vitest/config'
+import { defaultExclude, defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
-/** In tests, each entry point of package.json resolves to its source file. */
-const { exports } = JSON.parse(readFileSync(new URL('./package.json', import.meta.url), 'utf8')) as {
-  exports: Record<string, { default?: string }>
-}
-const alias = Object.entries(exports).flatMap(([entry, { default: built }]) => {
-  if (built === undefined) return []
-  const source = built.replace('./dist/', './src/').replace(/\.js$/, '.ts')
-  return {
-    find: new RegExp(`^holdfast${entry.slice(1)}$`),
-    replacement: fileURLToPath(new URL(source, import.meta.url)),
-  }
-})
+type Options = NonNullable<TestProjectInlineConfiguration['test']>
 
-// Drizzle imports better-sqlite3. libsql has the same interface and installs without a compiler.
-const withLibsql = [...alias, { find: 'better-sqlite3', replacement: 'libsql' }]
+const pathOf = (file: string): string => fileURLToPath(new URL(file, import.meta.url))
+
+/** In tests, each entry point of the packages resolves to its source file. */
+const paths: Record<string, [string]> = JSON.parse(readFileSync(pathOf('tsconfig.json'), 'utf8'))
+  .compilerOptions.paths
+const alias = Object.entries(paths).map(([entry, [source]]) => ({
+  find: new RegExp(`^${entry}$`),
+  replacement: pathOf(source),
+}))
 
 // These limits only stop tests that hang. They are generous, so that tests also pass on a busy machine.
 const shared = {
@@ -37,40 +33,74 @@ class LongestFirst extends BaseSequencer {
   }
 }
 
-/** The tests with databases, brokers and processes. */
-export const systems = {
-  resolve: { alias: withLibsql },
-  test: {
-    ...shared,
-    name: 'systems',
-    server: { deps: { inline: ['drizzle-orm'] } },
-    include: ['test/**/*.{db,fault,e2e}.test.ts'],
-    exclude: [...defaultExclude, 'test/python/**', 'test/kafka/**'],
-    globalSetup: 'test/support/global-setup.ts',
+const TESTS = '{test,packages/*/test}/**'
+const SERVERS = 'test/support/global-setup.ts'
+const KAFKA = 'packages/holdfast/test/messaging/broker/kafka'
+const LIBRARIES = 'packages/holdfast/test/store/orm/libraries'
+const exclude = [...defaultExclude, 'test/python/**', `${KAFKA}/**`]
+
+/** Declares a project whose tests use databases, brokers and processes. */
+function system(name: string, include: string, options: Options = {}) {
+  return {
+    // Drizzle imports better-sqlite3. libsql has the same interface and installs without a compiler.
+    resolve: { alias: [...alias, { find: 'better-sqlite3', replacement: 'libsql' }] },
+    test: {
+      ...shared,
+      server: { deps: { inline: ['drizzle-orm'] } },
+      include: [include],
+      globalSetup: SERVERS,
+      ...options,
+      name,
+    },
+  }
+}
+
+/** `npm test` runs `unit` and `db`, and `npm run test:long` runs `long`. */
+const usual = [
+  {
+    resolve: { alias },
+    // Tests of pure code can share loaded modules. Loading them again took a third of the processor time.
+    test: { ...shared, name: 'unit', include: [`${TESTS}/*.unit.test.ts`], isolate: false },
   },
-}
+  system('db', `${TESTS}/*.db.test.ts`, { exclude }),
+  system('long', `${TESTS}/*.{fault,e2e}.test.ts`, { exclude }),
+]
 
-const unit = {
-  resolve: { alias },
-  // Tests of pure code can share loaded modules. Loading them again took a third of the processor time.
-  test: { ...shared, name: 'unit', include: ['test/**/*.unit.test.ts'], isolate: false },
-}
+const twoWorkers = { maxWorkers: 2, sequence: { groupOrder: 1 } }
 
-/** `npm test` uses the mode `quick`, and `npm run test:long` uses `long`. Without a mode, both sets run. */
-function projectsOf(mode: string) {
-  const only = (pattern: string) => ({ ...systems, test: { ...systems.test, include: [pattern] } })
-  if (mode === 'quick') return [unit, only('test/**/*.db.test.ts')]
-  if (mode === 'long') return [only('test/**/*.{fault,e2e}.test.ts')]
-  return [unit, systems]
-}
+/** These need more than `npm ci`, or take minutes. Each runs only by name: `npm run test:long -- --project kafka`. */
+const further = [
+  system('libraries', `${LIBRARIES}/*.test.ts`, { globalSetup: [`${LIBRARIES}/global-setup.ts`, SERVERS] }),
+  system('saga-programs', 'packages/holdfast/test/workflows/saga/programs.fault.test.ts', {
+    env: { HOLDFAST_SAGA_PROGRAMS: process.env.HOLDFAST_SAGA_PROGRAMS ?? '375' },
+  }),
+  system('studio', 'packages/holdfast/test/admin/studio/browser.test.ts'),
+  system('kafka', `${KAFKA}/*.test.ts`, { ...twoWorkers, globalSetup: `${KAFKA}/global-setup.ts` }),
+  system('python', 'test/python/*.test.ts', {
+    ...twoWorkers,
+    globalSetup: ['test/python/global-setup.ts', SERVERS],
+  }),
+  system('apps', 'test/apps/apps.test.ts', { hookTimeout: 600_000 }),
+  system('reference-histories', 'packages/devtools/test/check/reference/histories.test.ts', {
+    globalSetup: [],
+  }),
+  system('demo-histories', 'test/demo/histories.test.ts', { globalSetup: [], testTimeout: 600_000 }),
+  // A run that never ends, which test/interrupted kills.
+  system('endless', 'test/interrupted/endless.ts'),
+]
 
-export default defineConfig(({ mode }) => ({
+const isNamed = (name: string): boolean =>
+  new RegExp(`--project[= ]${name}( |$)`).test(process.argv.join(' '))
+
+export default defineConfig({
   test: {
     // CI has two cores. A third worker helps, because many tests wait for leases or for processes to start.
     maxWorkers: 3,
+    // Prints the failures and a summary. Add `--reporter=verbose` to see each test, and the reason of a skip.
+    reporters: 'minimal',
     // Holdfast writes warnings to the console by default, and most tests cause some.
     silent: 'passed-only',
     sequence: { sequencer: LongestFirst },
-    projects: projectsOf(mode),
+    projects: [...usual, ...further.filter(({ test }) => isNamed(test.name))],
   },
-}))
+})

@@ -1,4 +1,4 @@
-/** Bundles the browser app of the studio into dist/studio. */
+/** Bundles the browser app of the studio into the build of the package. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { build } from 'esbuild'
@@ -9,10 +9,10 @@ const license = readFileSync(join(root, 'node_modules/preact/LICENSE'), 'utf8').
 await build({
   absWorkingDir: root,
   entryPoints: [
-    { in: 'src/studio/app/main.tsx', out: 'app' },
-    { in: 'src/studio/app/styles/index.css', out: 'app' },
+    { in: 'packages/holdfast/src/admin/studio/app/main.tsx', out: 'app' },
+    { in: 'packages/holdfast/src/admin/studio/app/styles/index.css', out: 'app' },
   ],
-  outdir: 'dist/studio',
+  outdir: 'packages/holdfast/dist/admin/studio',
   bundle: true,
   minify: true,
   format: 'esm',

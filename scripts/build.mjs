@@ -1,24 +1,35 @@
-/** Builds dist. The library comes first, because the examples import the built `holdfast/*` entry points. */
-import { chmodSync, copyFileSync, existsSync, rmSync } from 'node:fs'
+/**
+ * Builds both packages and the examples, each against the build of the previous one.
+ * With `--if-stale`, does nothing if no input has changed since the last complete build.
+ */
+import { chmodSync, copyFileSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { filesUnder, root, run } from './tool.mjs'
+import { filesUnder, PACKAGES, root, runOrExit } from './tool.mjs'
 
-rmSync(join(root, 'dist'), { recursive: true, force: true })
-
-const projects = ['tsconfig.build.json']
-if (filesUnder('examples', '.ts').length > 0) projects.push('examples/tsconfig.json')
-for (const project of projects) {
-  const status = run('tsc', ['-p', project])
-  if (status !== 0) process.exit(status)
-}
-
-await import('./build-studio.mjs')
-
+/** Lists the inputs of the last build, so that a deleted file also makes the build stale. */
+const STAMP = join(root, 'dist/inputs.txt')
 // The npm package and the Python package ship the same Thrift IDL file.
-copyFileSync(
-  join(root, 'clients/python/src/holdfast_client/holdfast.thrift'),
-  join(root, 'dist/holdfast.thrift'),
-)
+const IDL = 'clients/python/src/holdfast_client/holdfast.thrift'
 
-const main = join(root, 'dist/cli/main.js')
-if (existsSync(main)) chmodSync(main, 0o755)
+const inputs = [
+  ...PACKAGES.flatMap((folder) => [...filesUnder(`${folder}/src`, ''), `${folder}/tsconfig.build.json`]),
+  ...filesUnder('examples', '.ts').filter((path) => !path.startsWith('examples/apps/')),
+  'examples/tsconfig.json',
+  'package-lock.json',
+  'scripts/build-studio.mjs',
+  'scripts/build.mjs',
+  'tsconfig.json',
+  IDL,
+]
+const state = inputs.map((path) => `${path} ${statSync(join(root, path)).mtimeMs}\n`).join('')
+const outputs = ['dist', ...PACKAGES.map((folder) => `${folder}/dist`)].map((path) => join(root, path))
+const isCurrent = () => [STAMP, ...outputs].every(existsSync) && readFileSync(STAMP, 'utf8') === state
+if (process.argv.includes('--if-stale') && isCurrent()) process.exit(0)
+
+for (const path of outputs) rmSync(path, { recursive: true, force: true })
+for (const folder of PACKAGES) runOrExit('tsc', ['-p', `${folder}/tsconfig.build.json`])
+runOrExit('tsc', ['-p', 'examples/tsconfig.json'])
+await import('./build-studio.mjs')
+copyFileSync(join(root, IDL), join(root, 'packages/holdfast/dist/holdfast.thrift'))
+chmodSync(join(root, 'packages/holdfast/dist/cli/main.js'), 0o755)
+writeFileSync(STAMP, state)

@@ -1,182 +1,130 @@
-/**
- * Enforces the import rule in docs/architecture.md. Also reports code outside src/cli that writes to the
- * console, reads the environment, exits the process or imports a driver.
- */
-import { readFileSync } from 'node:fs'
-import { join, posix } from 'node:path'
-import { filesUnder, root } from './tool.mjs'
+/** Enforces the structure that docs/architecture.md describes: layers, no cycles, and small folders. */
+import { posix } from 'node:path'
+import { importsOf } from './sources.mjs'
+import { filesUnder } from './tool.mjs'
 
-const contracts = ['store', 'broker', 'core']
-const base = ['lease', 'effects', 'fence', 'worker', ...contracts]
-const pure = ['causality', 'history', 'id']
-const capabilities = ['participant', 'version', 'outbox', 'inbox', 'saga', 'two-phase', 'lock', 'replica']
-/** Maps each part of src to the other parts that it may import. Permissions are not transitive. */
-const MAY_IMPORT = {
-  core: [],
-  causality: ['core'],
-  history: ['core'],
-  id: ['lease', 'worker', 'store', 'core'], // a counter or an instance number may come from a store
-  store: ['core'],
-  worker: ['core'],
-  broker: ['core'],
-  dialect: ['store', 'core'],
-  'broker-kind': ['broker', 'core'],
-  'store-queue': ['fence', 'worker', ...contracts], // a broker that keeps its messages in a store
-  lease: ['worker', ...contracts],
-  effects: contracts,
-  fence: contracts,
-  thrift: ['core'], // the wire format
-  participant: ['thrift', ...base],
-  version: base,
-  outbox: base,
-  inbox: ['outbox', ...base],
-  'two-phase': ['inbox', 'outbox', ...base],
-  saga: ['two-phase', 'participant', 'inbox', 'outbox', ...base],
-  lock: base,
-  replica: ['causality', 'version', 'inbox', 'outbox', ...base], // sends changes through outbox and inbox
-  metrics: ['worker', 'store', 'core'],
-  opentelemetry: ['metrics', 'store', 'core'],
-  tables: [...capabilities, ...pure, ...base, 'store-queue'],
-  managed: ['tables', 'inbox', 'outbox', 'store-queue', ...base], // an outbox with its relay and consumers
-  operations: [...capabilities, ...base, 'store-queue'],
-  server: ['operations', 'thrift', ...capabilities, ...pure, ...base],
-  nestjs: ['managed', 'inbox', ...base],
-  race: ['history', 'store', 'core'],
-  studio: ['operations', 'store', 'core'],
-  hunt: ['race', 'history', 'core'],
-  testing: [...capabilities, ...pure, ...base, 'dialect', 'broker-kind', 'store-queue', 'race', 'index'],
-  index: [...capabilities, ...pure, ...base, 'race', 'managed'],
-  cli: 'everything but testing',
-}
-
-/** Exceptions for single files. Do not re-export these files from an index, which would create a cycle. */
-const FILE_MAY_IMPORT = {
-  'src/worker/run-partitions.ts': ['lease', 'store'], // leases partitions while a worker runs
-}
-
-function partOf(path) {
-  const [first, second] = path.replace(/^src\//, '').split('/')
-  if (first === 'index.ts') return 'index'
-  if (first === 'store' && ['sqlite', 'postgres', 'mysql'].includes(second)) return 'dialect'
-  if (first === 'broker' && second === 'store-queue') return 'store-queue'
-  if (first === 'broker' && ['nats', 'rabbitmq', 'kafka', 'redis'].includes(second)) return 'broker-kind'
-  return first
-}
-
-/**
- * Returns the folder that a file belongs to. Imports within that folder are always allowed. Each dialect and
- * each broker counts as a separate folder.
- */
-function unitOf(path) {
-  return ['dialect', 'broker-kind'].includes(partOf(path))
-    ? posix.dirname(path).split('/').slice(0, 3).join('/')
-    : partOf(path)
-}
-
-const IMPORT =
-  /^[ \t]*(?:import|export)\s+(?:[\w$*{},\s]+?\sfrom\s+)?['"]([^'"\n]+)['"]|\bimport\(\s*['"]([^'"\n]+)['"]/gm
-const ONLY_CLI = [
-  [/\bconsole\s*\./g, 'only src/cli may use the console; use the injected log', ['src/core/log.ts']],
-  [
-    /\bprocess\s*\.\s*(?:env|exit|argv)\b/g,
-    'only src/cli may use process.env, process.exit and process.argv',
+/** The folders of each package, from the bottom up. A folder may import only the folders in earlier rows. */
+const LAYERS = {
+  holdfast: [
+    ['core'],
+    ['store'],
+    ['primitives'],
+    ['concurrency', 'messaging', 'id'],
+    ['workflows', 'replication'],
+    ['admin'],
+    ['integrations'],
+    ['cli'],
+    ['index.ts', 'internal.ts', 'testing'],
   ],
+  devtools: [['sql', 'html'], ['race', 'check'], ['hunt'], ['index.ts', 'cli']],
+}
+
+/** Only the command line chooses an adapter. Other code receives a store, a broker or a lock engine. */
+const ADAPTER =
+  /^(?:store\/(?:postgres|sqlite)|messaging\/broker\/(?:kafka|nats|rabbitmq)|concurrency\/lock\/(?:etcd|redis|zookeeper))\//
+
+/** The libraries of the production package, each with the place that may import it. The tools may use any. */
+const LIBRARIES = [
+  [/^(node:|valibot$)/, ''],
+  [/^croner$/, 'workflows/saga/'],
+  [/^@nestjs\//, 'integrations/nestjs/'],
+  [/^@opentelemetry\/api$/, 'integrations/opentelemetry/'], // only types; check-packages.mjs verifies that
+  [/^preact\b/, 'admin/studio/app/'], // bundled
+  [/^(?!holdfast)/, 'cli/'],
 ]
 
+const MAX_FILES_PER_FOLDER = 30
+
+const isBuilt = (path) => /(^|\/)(dist|\.cache|__pycache__)\/|^packages\/holdfast\/docs\//.test(path)
+const filesIn = (...folders) =>
+  folders.flatMap((folder) => filesUnder(folder, '')).filter((path) => !isBuilt(path))
+const imports = filesIn('packages', 'bench', 'scripts')
+  .filter((path) => /\.(tsx?|[cm]js)$/.test(path))
+  .flatMap(importsOf)
+const inSource = imports.filter(({ path }) => placeOf(path) !== undefined)
+
+const problems = [
+  ...inSource.flatMap((one) => {
+    const reason = one.target === undefined ? libraryViolation(one) : layerViolation(one)
+    return reason === undefined ? [] : [`${one.at}  '${one.specifier}': ${reason}`]
+  }),
+  ...cyclesAmong(imports, ({ path, target }) => [path, target]),
+  ...cyclesAmong(inSource, siblingsOf).filter((cycle) => /^import cycle: .*\/( |$)/m.test(cycle)),
+  ...fullFolders(filesIn('packages', 'test', 'bench', 'scripts', 'docs')),
+]
+for (const problem of problems) console.error(problem)
+process.exit(problems.length > 0 ? 1 : 0)
+
+/** Returns the package, the path inside its `src`, and the layer of a source file. */
+function placeOf(path) {
+  const [, name, inner] = /^packages\/(\w+)\/src\/(.+)$/.exec(path) ?? []
+  if (name === undefined) return undefined
+  const [folder] = inner.split('/')
+  return { name, inner, folder, layer: LAYERS[name].findIndex((row) => row.includes(folder)) }
+}
+
+function libraryViolation({ path, specifier }) {
+  const { name, inner } = placeOf(path)
+  if (name === 'devtools') return undefined
+  const isAllowed = LIBRARIES.some(([pattern, place]) => pattern.test(specifier) && inner.startsWith(place))
+  return isAllowed ? undefined : 'only cli may import this package; the application must pass its driver in'
+}
+
+function layerViolation({ path, specifier, target }) {
+  const [from, to] = [placeOf(path), placeOf(target)]
+  if (to === undefined) return 'the imported file is outside src'
+  if (from.layer === -1) return `add ${from.folder} to LAYERS in scripts/check-imports.mjs`
+  if (from.name !== to.name) {
+    if (from.name === 'holdfast') return 'the production package must not import the tools'
+    return specifier.startsWith('.') ? 'import holdfast or holdfast/internal instead' : undefined
+  }
+  const [adapter] = ADAPTER.exec(to.inner) ?? []
+  if (adapter !== undefined && from.folder !== 'cli' && !from.inner.startsWith(adapter)) {
+    return 'only cli may import an adapter'
+  }
+  return from.folder === to.folder || to.layer < from.layer
+    ? undefined
+    : `${from.folder} must not import ${to.folder}`
+}
+
 /**
- * Background work must use the timers and back-off of src/worker, so that it all starts, retries and stops in
- * the same way. The files in TIMING_FILES are exempt, because they only retry or time out a single call.
+ * Returns the two entries of one folder that an import connects. Each is a file or a subfolder. For example, an
+ * import of `a/c/y.ts` in `a/b/x.ts` connects `a/b/` with `a/c/`.
  */
-const TIMING = /\b(?:setTimeout|setInterval|backoffMs)\b|\bnode:timers\b/g
-const TIMING_FOLDERS = ['core', 'worker', 'race', 'hunt', 'testing']
-const TIMING_FILES = {
-  'src/store/run-transaction.ts': 'retries one transaction',
-  'src/store/deadline.ts': 'limits one transaction',
-  'src/store/sqlite/sqlite-join.ts': 'waits for the end of one transaction',
-  'src/store/listener.ts': 'reopens the connection for notifications',
-  'src/store/postgres/postgres-urgent.ts': 'retries one connection, for which statements wait',
-  'src/version/merge.ts': 'retries one update',
-  'src/lock/acquire.ts': 'retries one acquire',
-  'src/lock/withdraw.ts': 'retries one withdrawal',
-  'src/lock/renewal.ts': 'renews one lock, which often lives for milliseconds',
-  'src/saga/active-calls.ts': 'ends one sleep of a saga',
-  'src/saga/single-attempt.ts': 'limits one attempt',
-  'src/saga/calls/transaction.ts': 'retries one call',
-  'src/saga/execute.ts': 'limits the code of one aborted saga',
-  'src/saga/journal.ts': 'retries one batch of calls, for which their sagas wait',
-  'src/saga/late-attempts.ts': 'forgets one abandoned attempt',
-  'src/saga/retry-policy.ts': 'retries one call',
-  'src/saga/saga-run.ts': 'parks one saga',
-  'src/saga/cancellation.ts': 'cancels one saga at its deadline',
-  'src/saga/start.ts': 'retries one start',
-  'src/two-phase/two-phase.ts': 'retries one two-phase transaction',
-  'src/two-phase/coordinator.ts': 'retries one decision',
+function siblingsOf({ path, target }) {
+  const both = [path, target].map((one) => one.split(/(?<=\/)/))
+  const depth = both[0].findIndex((part, index) => part !== both[1][index])
+  return both.map((parts) => parts.slice(0, depth + 1).join(''))
 }
 
-/** Entry points of child processes. Like src/cli, they may use the console and `process`. */
-const PROGRAMS = ['src/hunt/agent/main.ts']
-
-/** Replaces comments with spaces, which preserves positions. May also blank a string that contains `//`. */
-function withoutComments(text) {
-  return text.replace(/\/\*[\s\S]*?\*\/|(?<![:'"`\\])\/\/[^\n]*/g, (comment) =>
-    comment.replace(/[^\n]/g, ' '),
-  )
+/** Describes a cycle for each back edge of a depth-first search. `endsOf` returns the nodes of an import. */
+function cyclesAmong(all, endsOf) {
+  const edges = new Map()
+  for (const one of all.filter(({ target }) => target !== undefined)) {
+    const [from, to] = endsOf(one)
+    edges.set(from, (edges.get(from) ?? new Map()).set(to, one))
+  }
+  const cycles = []
+  const finished = new Set()
+  const visit = (node, trail) => {
+    if (trail.includes(node)) {
+      const nodes = [...trail.slice(trail.indexOf(node)), node]
+      const steps = nodes.slice(1).map((to, index) => edges.get(nodes[index]).get(to))
+      const lines = steps.map(({ at, specifier }) => `\n  ${at}  '${specifier}'`)
+      cycles.push(`import cycle: ${nodes.join(' -> ')}${lines.join('')}`)
+    } else if (!finished.has(node)) {
+      for (const next of edges.get(node)?.keys() ?? []) visit(next, [...trail, node])
+      finished.add(node)
+    }
+  }
+  for (const node of edges.keys()) visit(node, [])
+  return cycles
 }
 
-// biome-ignore lint/complexity/noExcessiveCognitiveComplexity: temporary, until the layer rules are rewritten
-function importViolation(path, specifier) {
-  const from = partOf(path)
-  if (!specifier.startsWith('.')) {
-    if (specifier.startsWith('node:') || from === 'cli') return undefined
-    if (specifier === 'croner' && path === 'src/saga/recurring.ts') return undefined // a regular dependency
-    // This import is for types only. check-exports.mjs verifies that the entry point loads without it.
-    if (specifier === '@opentelemetry/api' && from === 'opentelemetry') return undefined
-    if (from === 'nestjs' && specifier.startsWith('@nestjs/')) return undefined // for dependency injection
-    if (specifier === 'valibot') return undefined // declares options
-    return 'only src/cli may import this package; the application must pass its driver in'
-  }
-  const target = posix.join(posix.dirname(path), specifier)
-  if (!target.startsWith('src/')) return 'the imported file is outside src'
-  const to = partOf(target)
-  if (to === 'testing' && from !== 'testing') return 'nothing in src imports testing'
-  if (from === 'testing' && to !== 'testing' && to !== 'core' && posix.basename(target) !== 'index.ts') {
-    return 'testing imports public indexes only'
-  }
-  if (from === 'cli') return undefined
-  if (from === to) {
-    return unitOf(path) === unitOf(target) ? undefined : `${unitOf(path)} must not import ${unitOf(target)}`
-  }
-  if (FILE_MAY_IMPORT[path]?.includes(to)) return undefined
-  const allowed = MAY_IMPORT[from]
-  if (allowed === undefined) return `add src/${from} to MAY_IMPORT in scripts/check-imports.mjs`
-  return allowed.includes(to) ? undefined : `${from} must not import ${to}`
+function fullFolders(files) {
+  const counts = new Map()
+  for (const folder of files.map(posix.dirname)) counts.set(folder, (counts.get(folder) ?? 0) + 1)
+  return [...counts]
+    .filter(([, count]) => count > MAX_FILES_PER_FOLDER)
+    .map(([folder, count]) => `${folder} has ${count} files at its top; move one concern into a subfolder`)
 }
-
-// The browser app is bundled, and its own tsconfig.json keeps server code out of it.
-const files = filesUnder('src', '.ts').filter((path) => !path.startsWith('src/studio/app/'))
-
-const offenders = files.flatMap((path) => {
-  const text = withoutComments(readFileSync(join(root, path), 'utf8'))
-  const at = (index) => `${path}:${text.slice(0, index).split('\n').length}`
-  const imports = [...text.matchAll(IMPORT)].flatMap((match) => {
-    const specifier = match[1] ?? match[2]
-    const reason = importViolation(path, specifier)
-    const index = match.index + match[0].indexOf(specifier)
-    return reason === undefined ? [] : [`${at(index)}  '${specifier}': ${reason}`]
-  })
-  if (partOf(path) === 'cli') return imports
-  const mayTime = TIMING_FOLDERS.includes(path.split('/')[1]) || TIMING_FILES[path] !== undefined
-  const timers = mayTime ? [] : [...text.matchAll(TIMING)]
-  return [
-    ...imports,
-    ...timers.map(({ index }) => `${at(index)}  timers and back-off belong to src/worker`),
-    ...(PROGRAMS.includes(path) ? [] : ONLY_CLI).flatMap(([pattern, reason, exceptions = []]) =>
-      exceptions.includes(path)
-        ? []
-        : [...text.matchAll(pattern)].map(({ index }) => `${at(index)}  ${reason}`),
-    ),
-  ]
-})
-
-for (const offender of offenders) console.error(offender)
-process.exit(offenders.length > 0 ? 1 : 0)

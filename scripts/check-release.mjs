@@ -1,11 +1,12 @@
-/** Checks that both packages and the changelog match a tag: `node scripts/check-release.mjs v0.1.0`. */
+/** Checks that all packages and the changelog match a tag: `node scripts/check-release.mjs v0.1.0`. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { root } from './tool.mjs'
 
 const VERSION_IN = {
-  'package.json': /"version": "(.+?)"/,
-  'package-lock.json': /"version": "(.+?)"/,
+  'packages/holdfast/package.json': /"version": "(.+?)"/,
+  'packages/devtools/package.json': /"version": "(.+?)"/,
+  'package-lock.json': /"packages\/holdfast": \{[^}]*?"version": "(.+?)"/,
   'clients/python/pyproject.toml': /^version = "(.+?)"/m,
   'CHANGELOG.md': /^## (\S+)/m,
 }

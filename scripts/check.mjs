@@ -4,12 +4,14 @@ import { run } from './tool.mjs'
 const checks = [
   ['format and lint', 'biome', ['check', '--error-on-warnings']],
   ['types', 'tsc', ['--noEmit', '-p', 'tsconfig.json']],
-  ['types of the browser app', 'tsc', ['-p', 'src/studio/app']],
-  ['import directions', process.execPath, ['scripts/check-imports.mjs']],
+  ['types of the browser app', 'tsc', ['-p', 'packages/holdfast/src/admin/studio/app']],
+  ['layers and cycles', process.execPath, ['scripts/check-imports.mjs']],
+  ['side effects and timers', process.execPath, ['scripts/check-side-effects.mjs']],
   ['exported names', process.execPath, ['scripts/check-names.mjs']],
-  ['build', process.execPath, ['scripts/build.mjs']],
+  ['build', process.execPath, ['scripts/build.mjs', '--if-stale']],
+  ['unused code', 'knip', ['--no-progress', '--treat-config-hints-as-errors']],
   ['errors page', process.execPath, ['scripts/errors-page.mjs', '--check']],
-  ['exports', process.execPath, ['scripts/check-exports.mjs']],
+  ['packages', process.execPath, ['scripts/check-packages.mjs']],
   ['documentation', process.execPath, ['scripts/check-docs.mjs']],
 ]
 

@@ -1,10 +1,10 @@
 /**
- * Generates the tables in docs/reference/errors.md from `src/core/error-table.ts`. Needs a current build.
+ * Generates the tables in docs/reference/errors.md from `packages/holdfast/src/core/errors/error-table.ts`. Needs a current build.
  * With `--check` it changes nothing and fails if the page differs.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { ERROR_SECTIONS } from '../dist/core/error-table.js'
+import { ERROR_SECTIONS } from '../packages/holdfast/dist/core/errors/error-table.js'
 import { root } from './tool.mjs'
 
 const path = join(root, 'docs/reference/errors.md')
@@ -19,7 +19,9 @@ for (const [section, kinds] of Object.entries(ERROR_SECTIONS)) {
 }
 if (after === before) process.exit(0)
 if (process.argv.includes('--check')) {
-  console.error('docs/reference/errors.md differs from src/core/error-table.ts: run npm run errors-page')
+  console.error(
+    'docs/reference/errors.md differs from packages/holdfast/src/core/errors/error-table.ts: run npm run docs',
+  )
   process.exit(1)
 }
 writeFileSync(path, after)

@@ -1,13 +1,19 @@
-/** `npm run race-picture` runs the example race and saves a screenshot of its HTML report for the README. */
+/** `npm run docs -- pictures` runs the example race and saves a screenshot of its HTML report for the README. */
 import assert from 'node:assert'
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync } from 'node:fs'
-import { launchChromium } from '../test/studio/chromium.ts'
+import { launchChromium } from '../packages/holdfast/test/admin/studio/chromium.ts'
 
 const REPORT = '.cache/race.html'
 
 mkdirSync('.cache', { recursive: true })
-const command = ['dist/cli/main.js', 'race', 'examples/races/withdraw.race.mjs', '--html', REPORT]
+const command = [
+  'packages/holdfast/dist/cli/main.js',
+  'race',
+  'examples/races/withdraw.race.mjs',
+  '--html',
+  REPORT,
+]
 assert.equal(spawnSync(process.execPath, command, { stdio: 'inherit' }).status, 1, 'the race was not found')
 
 const browser = await launchChromium()

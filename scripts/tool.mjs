@@ -6,18 +6,32 @@ import { fileURLToPath } from 'node:url'
 
 export const root = fileURLToPath(new URL('..', import.meta.url))
 
+/** The folders of the two packages, in the order in which they are built. */
+export const PACKAGES = ['packages/holdfast', 'packages/devtools']
+
 /** Runs a command synchronously with inherited output, and returns its exit code. */
 export function run(command, args, options = {}) {
   const PATH = [join(root, 'node_modules', '.bin'), process.env.PATH].join(delimiter)
   const { status, error } = spawnSync(command, args, {
     cwd: root,
     env: { ...process.env, PATH },
-    shell: process.platform === 'win32',
+    shell: process.platform === 'win32' && command !== process.execPath,
     stdio: 'inherit',
     ...options,
   })
   if (error !== undefined) throw error
   return status ?? 1
+}
+
+/** Like `run`, but ends this process if the command fails. */
+export function runOrExit(command, args, options) {
+  const status = run(command, args, options)
+  if (status !== 0) process.exit(status)
+}
+
+/** Builds unless the build is current. Errors go to standard error, so that the caller's output stays clean. */
+export function buildIfStale() {
+  runOrExit(process.execPath, ['scripts/build.mjs', '--if-stale'], { stdio: ['ignore', 2, 2] })
 }
 
 /** Lists the files under `folder` that end in one of `endings`. Paths start at the repository and use `/`. */

@@ -24,13 +24,13 @@ jobs:
       - name: Link the package to this repository
         run: |
           url="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
-          npm pkg set repository.type=git repository.url="git+$url.git" bugs.url="$url/issues" homepage="$url#readme"
-      - run: pipx run build --outdir packages/python clients/python
-      - run: npm pack --pack-destination packages
+          npm pkg set --workspaces repository.type=git repository.url="git+$url.git" bugs.url="$url/issues" homepage="$url#readme"
+      - run: pipx run build --outdir release/python clients/python
+      - run: npm pack --workspaces --pack-destination release
       - uses: actions/upload-artifact@v4
         with:
           name: packages
-          path: packages
+          path: release
 
   npm:
     needs: [test, build]
@@ -51,7 +51,8 @@ jobs:
         run: |
           registry=$(npm config get registry)
           if [ -n "$NPM_TOKEN" ]; then npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"; fi
-          npm publish ./holdfast-*.tgz --provenance --access public
+          npm publish ./holdfast-[0-9]*.tgz --provenance --access public
+          npm publish ./holdfast-devtools-*.tgz --provenance --access public
 
   python:
     needs: [test, build]

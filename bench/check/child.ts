@@ -3,7 +3,7 @@
  * measured. Arguments: FILE LEVEL. Prints one JSON object.
  */
 import { openSync, readSync } from 'node:fs'
-import { checkTransactions, type Level, transactionsFromJsonLines } from 'holdfast/history'
+import { checkTransactions, type Level, transactionsFromJsonLines } from 'holdfast-devtools/check'
 
 const [file, level] = process.argv.slice(2) as [string, Level]
 const startMs = performance.now()

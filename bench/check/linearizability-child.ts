@@ -8,7 +8,7 @@ import {
   type LinearizableModel,
   type Operation,
   pairOperations,
-} from 'holdfast/history'
+} from 'holdfast-devtools/check'
 
 type Kind = 'one-key' | 'unique' | 'queue'
 

@@ -1,4 +1,4 @@
-import { record } from 'holdfast/history'
+import { record } from 'holdfast-devtools/check'
 import { perSecond } from '../lib/clients.ts'
 import { atMost, type BenchTarget, median, type Sample } from '../lib/report.ts'
 import { openPool, startServer } from '../lib/server.ts'

@@ -61,7 +61,14 @@ async function hunt(script: string, url: string): Promise<{ readonly pair: reado
   try {
     const child = spawn(
       process.execPath,
-      [pathOf('../../dist/cli/main.js'), 'hunt', ...options, '--', process.execPath, pathOf(script)],
+      [
+        pathOf('../../packages/holdfast/dist/cli/main.js'),
+        'hunt',
+        ...options,
+        '--',
+        process.execPath,
+        pathOf(script),
+      ],
       { cwd },
     )
     const [out, err] = await Promise.all([text(child.stdout), text(child.stderr)])

@@ -1,4 +1,4 @@
-import { explore, type RaceDefinition, race } from 'holdfast/race'
+import { explore, type RaceDefinition, race } from 'holdfast-devtools'
 import { atLeast, atMost, median, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import type { Bench } from '../main.ts'

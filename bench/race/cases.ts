@@ -1,4 +1,4 @@
-import type { RaceDefinition } from 'holdfast/race'
+import type { RaceDefinition } from 'holdfast-devtools'
 import type pg from 'pg'
 import { inTransaction } from '../../test/support/in-transaction.ts'
 

@@ -1,5 +1,5 @@
 /** Deadlock, with Knex: two transfers lock the same two rows in opposite order. */
-import { race } from 'holdfast/race'
+import { race } from 'holdfast-devtools'
 import knexOf from 'knex'
 import pg from 'pg'
 

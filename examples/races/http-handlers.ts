@@ -3,7 +3,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import express from 'express'
 import fastify from 'fastify'
-import { race } from 'holdfast/race'
+import { race } from 'holdfast-devtools'
 import { Hono } from 'hono'
 import pg from 'pg'
 

@@ -1,5 +1,5 @@
 /** Lost update, with pg: two tasks read the same balance, and the second write overwrites the first. */
-import { race } from 'holdfast/race'
+import { race } from 'holdfast-devtools'
 import pg from 'pg'
 
 const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL })

@@ -1,5 +1,5 @@
 /** Phantom, with TypeORM: two tasks count the bookings of a room with one seat, and both book that seat. */
-import { race } from 'holdfast/race'
+import { race } from 'holdfast-devtools'
 import pg from 'pg'
 import { DataSource } from 'typeorm'
 

@@ -1,5 +1,5 @@
 // npx holdfast race withdraw.race.mjs, with DATABASE_URL naming an empty database
-import { race } from 'holdfast/race'
+import { race } from 'holdfast-devtools'
 import pg from 'pg'
 
 const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL })

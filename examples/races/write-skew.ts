@@ -2,7 +2,7 @@
  * Write skew, with Kysely: each doctor sees that the other is on call and goes home. They update different
  * rows, so the database does not detect a conflict.
  */
-import { race } from 'holdfast/race'
+import { race } from 'holdfast-devtools'
 import { Kysely, PostgresDialect } from 'kysely'
 import pg from 'pg'
 

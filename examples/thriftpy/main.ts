@@ -17,7 +17,7 @@ const python = join(cache, 'bin/python')
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const
 
 const args = process.argv.slice(2)
-if (args.some((arg) => arg !== '--short')) exit('usage: npm run example:thriftpy [-- --short]')
+if (args.some((arg) => arg !== '--short')) exit('usage: npm run example -- thriftpy [--short]')
 installPackages()
 
 let isInterrupted = false

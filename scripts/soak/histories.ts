@@ -8,12 +8,12 @@ import { spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import type { HistoryEvent } from 'holdfast/history'
+import type { HistoryEvent } from 'holdfast-devtools/check'
 import { openSqlite } from '../../test/support/sqlite.ts'
 import { query } from './cluster.ts'
 import { GROUPS, type Group, type JournalLine, type Places } from './routes.ts'
 
-const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+const CLI = fileURLToPath(new URL('../../packages/holdfast/dist/cli/main.js', import.meta.url))
 
 /** Writes one history per group into `folder`. Returns true if `holdfast check` finds all of them valid. */
 export async function checkHistories(places: Places, folder: string): Promise<boolean> {

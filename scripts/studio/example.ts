@@ -1,5 +1,5 @@
 import { studio } from 'holdfast/studio'
-import { listen } from '../../test/studio/http.ts'
+import { listen } from '../../packages/holdfast/test/admin/studio/http.ts'
 import { startPostgres } from '../../test/support/postgres-server.ts'
 import { openRunFolder } from '../../test/support/run-folder.ts'
 import { startBadNight } from './bad-night.ts'

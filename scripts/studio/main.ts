@@ -1,4 +1,4 @@
-/** `npm run example:studio`. The environment variable PORT selects the port. */
+/** `npm run example -- studio`. The environment variable PORT selects the port. */
 import { startExample } from './example.ts'
 
 console.log('Starting the food-delivery services and simulating outages…')

@@ -5,15 +5,15 @@
 import { readFileSync } from 'node:fs'
 import * as openTelemetry from '@opentelemetry/api'
 import { growCounter } from 'holdfast/causality'
-import { pairOperations } from 'holdfast/history'
 import { memoryCounter } from 'holdfast/id'
 import { createLocks } from 'holdfast/lock'
 import { createOutbox } from 'holdfast/outbox'
 import { createParticipant } from 'holdfast/participant'
-import { race } from 'holdfast/race'
 import { createReplica } from 'holdfast/replica'
 import { saga } from 'holdfast/saga'
 import { outboxTables } from 'holdfast/tables'
+import { race } from 'holdfast-devtools'
+import { pairOperations } from 'holdfast-devtools/check'
 import { describe, expect, it } from 'vitest'
 import {
   type Argument,
@@ -66,7 +66,7 @@ const A_DIALECT = new Exempt('only Holdfast calls the methods of a dialect')
 
 /** Keyed by entry point, then by export name. Methods of exported objects are written as `object.method`. */
 const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
-  '.': {
+  holdfast: {
     isHoldfastError: TYPE_GUARD,
     backgroundGroup: [must({ part: { start() {}, stop() {}, health() {} } })],
     defineTopics: [must({ t: {} }, 'an empty object', 'a bare object')],
@@ -87,12 +87,12 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     'silentLog.warn': NOTHING,
     'silentLog.error': NOTHING,
   },
-  './broker': {
+  'holdfast/broker': {
     directBroker: [required({ handle: () => {} })],
     partitionOf: [text('k'), must(8)],
     partitionOfMessage: [must({ id: 'i', key: null }), must(8)],
   },
-  './causality': {
+  'holdfast/causality': {
     bumpVector: [must(VECTOR), text('a')],
     compareStamps: [must(STAMP), must(STAMP)],
     compareVectors: [must(VECTOR), must(VECTOR)],
@@ -129,22 +129,22 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     'upDownCounter.add': [must({ ups: VECTOR, downs: VECTOR }), text('a'), must(1)],
     'upDownCounter.total': [must({ ups: VECTOR, downs: VECTOR })],
   },
-  './effects': {
+  'holdfast/effects': {
     once: [TX, required({ scope: 's', id: 'i' }), fn],
     pruneEffects: [STORE, required({ scope: 's', olderThanMs: 1 })],
     recordEffect: [TX, required({ scope: 's', id: 'i' })],
     recordEffects: [TX, required({ scope: 's', ids: ['i'] })],
     storeEffectResult: [TX, must({ scope: 's', id: 'i' }), must('{}', 'a text', 'null')],
   },
-  './etcd': { etcdLocks: [must(driver), options()] },
-  './fence': {
+  'holdfast/etcd': { etcdLocks: [must(driver), options()] },
+  'holdfast/fence': {
     fence: [TX, must(LOCK, 'an array')],
     fenceSql: [STORE],
     fencingHeader: [must(LOCK)],
     fencingMiddleware: [options()],
     readFencingHeader: [must('1; name="n"; holder="h"')],
   },
-  './history': {
+  'holdfast-devtools/check': {
     TransactionHistoryBuilder: NOTHING,
     checkDelivery: [must([], 'an array'), options()],
     checkHistory: [must({ events: EVENTS }), required({ model: 'register' }, 'initial')],
@@ -175,8 +175,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     casRegister: [anything()],
     kv: [anything()],
   },
-  './hunt': { 'hunt.operation': [text('settle'), fn] },
-  './id': {
+  'holdfast/id': {
     bigintsAsText: new Exempt('a replacer, which JSON.stringify calls with any key and value'),
     feistel: [may({ key: 1n })],
     fileCounter: [must('/tmp/ids')],
@@ -201,35 +200,35 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     'crockford32.decode': [must('0000000000001')],
     'crockford32.decodeChecked': [must('00000000000011')],
   },
-  './inbox': { createInbox: [STORE, options()] },
-  './lease': {
+  'holdfast/inbox': { createInbox: [STORE, options()] },
+  'holdfast/lease': {
     acquireLease: [STORE, required({ scope: 's', name: 'n', owner: 'o', ttlMs: 1_000 })],
     keepLeases: [STORE, required({ scope: 's', names: ['n'], onGained: () => {} })],
     listLeases: [STORE, options()],
     releaseLease: [STORE, must(LEASE), options()],
     renewLeases: [STORE, required({ scope: 's', owner: 'o', ttlMs: 1_000 })],
   },
-  './lock': {
+  'holdfast/lock': {
     createLocks: [STORE, options()],
     election: [must(createLocks(store)), must('leader'), options()],
     storeLocks: [STORE, options()],
   },
-  './metrics': { createMetrics: [STORE, options()] },
-  './kafka': { kafka: [must(driver), required({ bootstrapBrokers: ['localhost:9092'] })] },
-  './nats': { nats: [must({ jetstream: driver, headers: () => {} }), options()] },
-  './opentelemetry': { instrument: [must(openTelemetry), options()] },
-  './nestjs': {
+  'holdfast/metrics': { createMetrics: [STORE, options()] },
+  'holdfast/kafka': { kafka: [must(driver), required({ bootstrapBrokers: ['localhost:9092'] })] },
+  'holdfast/nats': { nats: [must({ jetstream: driver, headers: () => {} }), options()] },
+  'holdfast/opentelemetry': { instrument: [must(openTelemetry), options()] },
+  'holdfast/nestjs': {
     Consume: [text('billing'), must({ topic: 't' }, 'an empty object', 'a bare object')],
     HoldfastHealthIndicator: new Exempt('the module creates it'),
     HoldfastModule: NOTHING,
     HoldfastOutbox: NOTHING,
     HoldfastStore: NOTHING,
   },
-  './outbox': {
+  'holdfast/outbox': {
     createOutbox: [STORE, options()],
     deadLetters: [STORE],
   },
-  './participant': {
+  'holdfast/participant': {
     ConformanceClient: [must('http://localhost', 'a text'), must(1_000, 'a number')],
     callStep: [must('http://localhost/step'), required(CALL, 'input')],
     callThriftStep: [must('thrift://localhost:1/step'), required(CALL, 'input')],
@@ -240,11 +239,12 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     honoStep: [must(PARTICIPANT), required({ do: () => {} })],
     stepHeaders: [must(CALL)],
   },
-  './postgres': {
+  'holdfast/postgres': {
     postgres: [must(driver), options()],
     postgresDialect: A_DIALECT,
   },
-  './race': {
+  'holdfast-devtools': {
+    'hunt.operation': [text('settle'), fn],
     accessOf: [must(STEP)],
     assertSerializable: [must(RACE), options()],
     decodeSchedule: [must('r1:a'), must(2)],
@@ -257,9 +257,9 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     yieldPoint: [text('file')],
     'raceMatchers.toBeSerializable': [must(RACE), options()],
   },
-  './rabbitmq': { rabbitmq: [must(driver), options()] },
-  './redis': { redisGuard: [must(driver), options()], redisLocks: [must(driver), options()] },
-  './replica': {
+  'holdfast/rabbitmq': { rabbitmq: [must(driver), options()] },
+  'holdfast/redis': { redisGuard: [must(driver), options()], redisLocks: [must(driver), options()] },
+  'holdfast/replica': {
     answerPeerRequest: [must(REPLICA), text('{}')],
     answerRecord: [
       must({ replica: REPLICA, store, collection: 'notes' }),
@@ -277,7 +277,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     readReplicaStatus: [STORE, may('default')],
     showConflict: [STORE, text('i')],
   },
-  './saga': {
+  'holdfast/saga': {
     checkUpgrade: [STORE, must([SAGA], 'an array')],
     deliverReply: [TX, must({ id: 'i', headers: HEADERS, payload: 1 })],
     replyToSaga: [
@@ -291,9 +291,9 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     sagaOperations: [STORE],
     sagaRunner: [STORE, required({ sagas: [SAGA] })],
   },
-  './server': { serveThrift: [STORE, required({ port: 0 })] },
-  './sqlite': { sqlite: [required({ open: () => driver })], sqliteDialect: A_DIALECT },
-  './store': {
+  'holdfast/server': { serveThrift: [STORE, required({ port: 0 })] },
+  'holdfast/sqlite': { sqlite: [required({ open: () => driver })], sqliteDialect: A_DIALECT },
+  'holdfast/store': {
     compileSql: [must(store.table('outbox')), must(store.dialect)],
     createStore: [
       must({ dialect: store.dialect, begin: () => {}, adopt: () => {}, close: () => {} }),
@@ -303,10 +303,10 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     printMigrations: [STORE, must([outboxTables], 'an array')],
     pruneWitnesses: [STORE, required({ olderThanMs: 1 })],
   },
-  './store-queue': { storeQueue: [STORE, options()] },
-  './studio': { studio: [STORE, required({ authorize: () => false })] },
-  './tables': { tablesFor: [must(['outbox'], 'an array')] },
-  './testing': {
+  'holdfast/store-queue': { storeQueue: [STORE, options()] },
+  'holdfast/studio': { studio: [STORE, required({ authorize: () => false })] },
+  'holdfast/tables': { tablesFor: [must(['outbox'], 'an array')] },
+  'holdfast/testing': {
     armFailpointsFromEnv: [may('')],
     describeParticipantConformance: [...SUITE, options()],
     failpoint: new Exempt('runs on hot paths, so it does not validate its argument'),
@@ -320,8 +320,8 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     'failpoints.record': NOTHING,
     'failpoints.reset': NOTHING,
   },
-  './two-phase': { createTwoPhase: [STORE, required({ participants: { a: store } })] },
-  './version': {
+  'holdfast/two-phase': { createTwoPhase: [STORE, required({ participants: { a: store } })] },
+  'holdfast/version': {
     fulfilsIfMatch: [must({ kind: 'any' }), may(1n, 'a text')],
     mergeFields: [must({ base: {}, mine: {}, theirs: {} }), options()],
     mergeVersioned: [STORE, must('t'), must({ id: 1 }), fn, options()],
@@ -330,12 +330,14 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     toEtag: [must(1n, 'a text')],
     updateVersioned: [TX, must('t'), must({ id: 1 }), must(1n), must({ a: 1 }), options()],
   },
-  './zookeeper': { zookeeperLocks: [fn, options()] },
+  'holdfast/zookeeper': { zookeeperLocks: [fn, options()] },
 }
 
-const { exports } = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8')) as {
-  exports: Record<string, { readonly default?: string }>
-}
+/** The source file of each entry point. The private entry points trust their callers. */
+const sources: Record<string, [string]> = JSON.parse(
+  readFileSync(new URL('../../tsconfig.json', import.meta.url), 'utf8'),
+).compilerOptions.paths
+const PRIVATE = ['holdfast/internal', 'holdfast/internal/cli', 'holdfast-devtools/cli']
 
 interface Exported {
   readonly name: string
@@ -375,11 +377,9 @@ function isOwnError(value: unknown): boolean {
   return isClass(value) && value.prototype instanceof Error
 }
 
-const entries = Object.entries(exports).flatMap(([entry, { default: built }]) =>
-  built === undefined
-    ? []
-    : [{ entry, source: built.replace('./dist/', '../../src/').replace(/\.js$/, '.ts') }],
-)
+const entries = Object.entries(sources)
+  .filter(([entry]) => !PRIVATE.includes(entry))
+  .map(([entry, [source]]) => ({ entry, source: `../../${source}` }))
 // Import the entry points one at a time. If two of them export the same function, `ROWS` lists it under the
 // first entry point.
 const all: (Exported & { readonly entry: string })[] = []

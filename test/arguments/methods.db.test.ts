@@ -12,7 +12,6 @@ import {
   observedRemoveMap,
   observedRemoveSet,
 } from 'holdfast/causality'
-import { TransactionHistoryBuilder } from 'holdfast/history'
 import {
   feistel,
   idType,
@@ -33,6 +32,7 @@ import { saga, sagaHandle, sagaOperations, sagaRunner } from 'holdfast/saga'
 import { storeQueue } from 'holdfast/store-queue'
 import { failpoints, faultyBroker, manualClock, memoryBroker } from 'holdfast/testing'
 import { createTwoPhase } from 'holdfast/two-phase'
+import { TransactionHistoryBuilder } from 'holdfast-devtools/check'
 import { afterAll, describe, expect, it } from 'vitest'
 import { freshStore } from '../support/stores.ts'
 import {

@@ -1,8 +1,9 @@
 /** The contract that leases, effects and fences must satisfy on every store. */
-import { effectTables } from '../../src/effects/index.ts'
-import { fenceTables } from '../../src/fence/index.ts'
-import { leaseTables } from '../../src/lease/index.ts'
-import { migrate } from '../../src/store/index.ts'
+
+import { fenceTables } from '../../packages/holdfast/src/primitives/fence/index.ts'
+import { effectTables } from '../../packages/holdfast/src/primitives/idempotency/index.ts'
+import { leaseTables } from '../../packages/holdfast/src/primitives/lease/index.ts'
+import { migrate } from '../../packages/holdfast/src/store/index.ts'
 import { describeEffects } from './base/effects.ts'
 import { describeFence } from './base/fence.ts'
 import type { BaseUnderTest } from './base/fixture.ts'

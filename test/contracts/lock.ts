@@ -5,7 +5,7 @@ import {
   type LockEngine,
   type LockRequest,
   type Locks,
-} from '../../src/lock/index.ts'
+} from '../../packages/holdfast/src/concurrency/lock/index.ts'
 import { checkLockSpans, type LockSpan } from '../support/lock-history.ts'
 import { codeOf } from './code-of.ts'
 import { describeLockAdministration } from './lock-administration.ts'

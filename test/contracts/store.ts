@@ -1,6 +1,6 @@
 /** The contract suite that every store adapter must pass. */
-import { setFailpointHook } from '../../src/core/failpoint.ts'
-import { migrate, storeTables } from '../../src/store/index.ts'
+import { setFailpointHook } from '../../packages/holdfast/src/core/diagnostics/failpoint.ts'
+import { migrate, storeTables } from '../../packages/holdfast/src/store/index.ts'
 import { describeCommitAndRollback } from './store/commit-and-rollback.ts'
 import type { StoreFixture, StoreUnderTest } from './store/fixture.ts'
 import { describeHooks } from './store/hooks.ts'

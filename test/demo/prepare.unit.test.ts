@@ -2,7 +2,7 @@ import { postgres } from 'holdfast/postgres'
 import { allTables } from 'holdfast/tables'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { prepareTables } from '../../examples/food-delivery/shared/prepare.ts'
-import { ManualClock } from '../worker/manual-clock.ts'
+import { ManualClock } from '../../packages/holdfast/test/primitives/worker/manual-clock.ts'
 
 it('keeps retrying an unavailable database, and warns every 30 seconds', async () => {
   const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})

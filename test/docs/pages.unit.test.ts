@@ -3,16 +3,23 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, it } from 'vitest'
-import type { Command } from '../../src/cli/command.ts'
-import { STORE_OPTIONS } from '../../src/cli/open-store.ts'
-import { failpointNames } from '../../src/core/failpoint-names.ts'
-import { printMigrations } from '../../src/store/index.ts'
-import { postgres } from '../../src/store/postgres/index.ts'
-import { allTables } from '../../src/tables/index.ts'
-import { commands } from '../cli/all-commands.ts'
+import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
+import type { Command } from '../../packages/holdfast/src/cli/command.ts'
+import { STORE_OPTIONS } from '../../packages/holdfast/src/cli/open-store.ts'
+import { failpointNames } from '../../packages/holdfast/src/core/diagnostics/failpoint-names.ts'
+import { printMigrations } from '../../packages/holdfast/src/store/index.ts'
+import { postgres } from '../../packages/holdfast/src/store/postgres/index.ts'
+import { commands } from '../../packages/holdfast/test/cli/all-commands.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const page = (name: string): string => readFileSync(join(root, 'docs', name), 'utf8')
+
+const sourceFiles = ['holdfast', 'devtools'].flatMap((name) => {
+  const folder = join(root, 'packages', name, 'src')
+  return readdirSync(folder, { recursive: true, encoding: 'utf8' })
+    .filter((file) => file.endsWith('.ts'))
+    .map((file) => join(folder, file))
+})
 
 const never = (): never => {
   throw new Error('does not connect')
@@ -26,12 +33,9 @@ const tables = [
 ]
 
 it('errors.md lists each error code once, including codes outside the error table', () => {
-  const codes = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
-    .filter((file) => file.endsWith('.ts'))
+  const codes = sourceFiles
     .flatMap((file) => [
-      ...readFileSync(join(root, 'src', file), 'utf8').matchAll(
-        /readonly code = '(\w+)'|new CliError\(\s*'(\w+)'/g,
-      ),
+      ...readFileSync(file, 'utf8').matchAll(/readonly code = '(\w+)'|new CliError\(\s*'(\w+)'/g),
     ])
     .map(([, ours, cli]) => (ours ?? cli) as string)
   expect(codes.length).toBeGreaterThan(25)
@@ -41,9 +45,9 @@ it('errors.md lists each error code once, including codes outside the error tabl
 })
 
 it('failpoints.md and failpointNames list each failpoint exactly once', () => {
-  const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
-    .filter((file) => file.endsWith('.ts') && file !== 'core/failpoint.ts')
-    .map((file) => readFileSync(join(root, 'src', file), 'utf8'))
+  const sources = sourceFiles
+    .filter((file) => !file.endsWith('core/diagnostics/failpoint.ts'))
+    .map((file) => readFileSync(file, 'utf8'))
   const places = /\b(?:failpoint|branchFailpoint)\((?:[^()']*, )?'([^']+)'/g
   const names = sources.flatMap((text) => [...text.matchAll(places)].map(([, name]) => name as string))
   expect(names.length).toBeGreaterThan(40)
@@ -85,7 +89,7 @@ it.each(['reference/tables.md', 'reference/rights.md', 'how-to/retire-holdfast.m
 )
 
 it('race.md lists all fields and options of a race', () => {
-  const source = readFileSync(join(root, 'src/race/race.ts'), 'utf8')
+  const source = readFileSync(join(root, 'packages/devtools/src/race/race.ts'), 'utf8')
   const lists = source.matchAll(/v\.object\(\{.*?\} satisfies/gs)
   const allowed = [...lists].map(([list]) => [...list.matchAll(/^ +(\w+): v\./gm)].map(([, name]) => name))
   expect(allowed).toHaveLength(2)

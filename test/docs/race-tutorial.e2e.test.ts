@@ -2,16 +2,15 @@
  * Runs the steps of docs/tutorial/first-race.md. To save time, it uses the existing test server and does not
  * try remedies. A command in a block marked `sh finds` must exit with status 1.
  */
+
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { expect, it } from 'vitest'
+import { linkPackages, root } from '../support/checkout.ts'
 import { tempFolder } from '../support/files.ts'
 import { freshDatabase } from '../support/postgres.ts'
 import { readBlocks } from './blocks.ts'
-
-const root = fileURLToPath(new URL('../..', import.meta.url))
 
 it('leads from an empty folder to a race that is found and fixed', async () => {
   const [page = ''] = readFileSync(join(root, 'docs/tutorial/first-race.md'), 'utf8').split('## Where next')
@@ -19,7 +18,7 @@ it('leads from an empty folder to a race that is found and fixed', async () => {
   using folder = tempFolder('race-tutorial')
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
   mkdirSync(folder.file('node_modules'))
-  symlinkSync(root, folder.file('node_modules/holdfast'))
+  linkPackages(folder.path)
   for (const name of ['tsx', 'pg']) {
     symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
   }
@@ -36,7 +35,7 @@ it('leads from an empty folder to a race that is found and fixed', async () => {
     const [, ...args] = command.split(' ')
     const { status, stdout, stderr } = spawnSync(
       process.execPath,
-      [join(root, 'dist/cli/main.js'), ...args, '--no-remedies', '--store', database.url],
+      [join(root, 'packages/holdfast/dist/cli/main.js'), ...args, '--no-remedies', '--store', database.url],
       { cwd: folder.path, encoding: 'utf8' },
     )
     output = stdout + stderr

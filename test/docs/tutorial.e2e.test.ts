@@ -6,17 +6,17 @@
  * - `kill FILE`: the process that runs FILE is killed first.
  * - `server`: the block is skipped, because the test already has a server.
  */
+
 import { type ChildProcess, spawn } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { afterAll, expect, it } from 'vitest'
+import { linkPackages, root } from '../support/checkout.ts'
 import { tempFolder } from '../support/files.ts'
 import { freshDatabase } from '../support/postgres.ts'
 import { until } from '../support/wait.ts'
 import { readBlocks } from './blocks.ts'
 
-const root = fileURLToPath(new URL('../..', import.meta.url))
 const page = readFileSync(join(root, 'docs/tutorial/first-outbox.md'), 'utf8')
 const POSTGRES = 'postgres://postgres:postgres@127.0.0.1:54329/postgres'
 
@@ -80,7 +80,7 @@ async function followLine(line: string, how: string): Promise<string | undefined
 function prepareFolder(): void {
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
   mkdirSync(folder.file('node_modules'))
-  symlinkSync(root, folder.file('node_modules/holdfast'))
+  linkPackages(folder.path)
   for (const name of ['libsql', 'tsx', 'pg', 'zod']) {
     symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
   }
@@ -102,7 +102,9 @@ async function expectToSee(text: string, lastOutput: string): Promise<void> {
 function command(line: string): string[] {
   const [start, program = '', ...args] = line.split(' ')
   if (start === 'node') return [program, ...args]
-  return program === 'holdfast' ? [join(root, 'dist/cli/main.js'), ...args] : ['--import', 'tsx', ...args]
+  return program === 'holdfast'
+    ? [join(root, 'packages/holdfast/dist/cli/main.js'), ...args]
+    : ['--import', 'tsx', ...args]
 }
 
 async function run(line: string): Promise<{ code: number | null; output: string }> {

@@ -1,14 +1,13 @@
 /** Runs the travel example, and executes the steps of docs/tutorial/travel-saga.md. */
+
 import { type ChildProcess, spawn } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { expect, it } from 'vitest'
+import { linkPackages, root } from '../support/checkout.ts'
 import { tempFolder } from '../support/files.ts'
 import { openSqlite } from '../support/sqlite.ts'
 import { until } from '../support/wait.ts'
-
-const root = fileURLToPath(new URL('../..', import.meta.url))
 
 function start(
   cwd: string,
@@ -43,7 +42,7 @@ it('follows the tutorial from an empty folder to a saga that survives a killed w
   using folder = tempFolder('travel')
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
   mkdirSync(folder.file('node_modules'))
-  symlinkSync(root, folder.file('node_modules/holdfast'))
+  linkPackages(folder.path)
   for (const name of ['libsql', 'tsx'])
     symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
   const page = readFileSync(join(root, 'docs/tutorial/travel-saga.md'), 'utf8')
@@ -54,7 +53,9 @@ it('follows the tutorial from an empty folder to a saga that survives a killed w
   const command = (line: string): string[] => {
     const [launcher, program = '', ...args] = line.split(' ')
     if (launcher === 'node') return [program, ...args]
-    return program === 'holdfast' ? [join(root, 'dist/cli/main.js'), ...args] : ['--import', 'tsx', ...args]
+    return program === 'holdfast'
+      ? [join(root, 'packages/holdfast/dist/cli/main.js'), ...args]
+      : ['--import', 'tsx', ...args]
   }
   const run = async (line: string): Promise<string> => {
     const one = start(folder.path, command(line))

@@ -5,7 +5,6 @@ import { tempFolder } from '../support/files.ts'
 import { until } from '../support/wait.ts'
 
 const VITEST = 'node_modules/vitest/vitest.mjs'
-const CONFIG = 'test/interrupted/vitest.config.ts'
 
 it.runIf(process.platform === 'linux').each([
   ['SIGKILL', { INTERRUPTED_BROKERS: 'yes' }],
@@ -16,7 +15,7 @@ it.runIf(process.platform === 'linux').each([
   async (signal, env) => {
     using folder = tempFolder()
     const report = folder.file('report.json')
-    const run = spawn(process.execPath, [VITEST, 'run', '--config', CONFIG], {
+    const run = spawn(process.execPath, [VITEST, 'run', '--project', 'endless'], {
       env: { ...process.env, HOLDFAST_TEST_POSTGRES_URL: undefined, INTERRUPTED_REPORT: report, ...env },
       stdio: ['ignore', 'pipe', 'pipe'],
     })

@@ -55,7 +55,10 @@ afterAll(application.remove)
 let installedPackages: string[] = []
 
 beforeAll(() => {
-  expect(existsSync(join(root, 'dist/index.js')), 'dist is missing; run `npm run build`').toBe(true)
+  expect(
+    existsSync(join(root, 'packages/holdfast/dist/index.js')),
+    'dist is missing; run `npm run build`',
+  ).toBe(true)
   // Skip lifecycle scripts, because `prepack` would rebuild dist while other tests use it.
   run('npm', ['pack', '--ignore-scripts', '--pack-destination', application.path], root)
   const [tarball = ''] = readdirSync(application.path)

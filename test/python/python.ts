@@ -6,7 +6,7 @@ export const packageFolder = fileURLToPath(new URL('../../clients/python', impor
 
 /** The interpreter that has the package and all drivers. */
 export const python = process.env.HOLDFAST_TEST_PYTHON ?? ''
-if (python === '') throw new Error('run these tests with "npm run test:python"')
+if (python === '') throw new Error('run these tests with "npm run test:long -- --project python"')
 
 /** Runs Python in the package's folder and returns its output. Throws with the output if it fails. */
 export async function runPython(...args: string[]): Promise<string> {

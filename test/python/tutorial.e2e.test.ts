@@ -1,22 +1,21 @@
 /** Follows docs/tutorial/python.md: saves its files, runs its commands, and checks their output. */
+
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { expect, it, onTestFinished } from 'vitest'
 import { readBlocks } from '../docs/blocks.ts'
+import { linkPackages, root } from '../support/checkout.ts'
 import { tempFolder } from '../support/files.ts'
 import { freePorts } from '../support/ports.ts'
 import { python } from './python.ts'
-
-const root = fileURLToPath(new URL('../..', import.meta.url))
 
 it('leads from an empty folder to a handled event and a saga participant', async () => {
   const folder = tempFolder('tutorial')
   onTestFinished(folder.remove)
   mkdirSync(folder.file('node_modules'))
-  symlinkSync(root, folder.file('node_modules/holdfast'))
+  linkPackages(folder.path)
   symlinkSync(join(root, 'node_modules/libsql'), folder.file('node_modules/libsql'))
   const [kitchen, stock] = await freePorts(2)
   const page = readFileSync(join(root, 'docs/tutorial/python.md'), 'utf8')
@@ -29,7 +28,7 @@ it('leads from an empty folder to a handled event and a saga participant', async
     if (info !== 'sh' && info !== 'sh background') continue
     for (const line of text.split('\n')) {
       const [program, ...args] = line.split(' ')
-      if (program === 'npx') args[0] = join(root, 'dist/cli/main.js')
+      if (program === 'npx') args[0] = join(root, 'packages/holdfast/dist/cli/main.js')
       const child = spawn(program === 'python' ? python : process.execPath, args, { cwd: folder.path })
       for (const stream of [child.stdout, child.stderr]) stream.on('data', (data) => (output += String(data)))
       const closed = once(child, 'close')

@@ -1,7 +1,7 @@
 import { createRequire } from 'node:module'
 import { resolve } from 'node:path'
 import LibSql from 'libsql'
-import type { SqliteDatabaseLike } from '../../src/store/sqlite/sqlite-client.ts'
+import type { SqliteDatabaseLike } from '../../packages/holdfast/src/store/sqlite/sqlite-client.ts'
 
 export type SqliteDriver = 'libsql' | 'better-sqlite3' | 'node:sqlite'
 

@@ -1,4 +1,4 @@
-"""Real databases with the tables of `holdfast migrate`. Run the tests with `npm run test:python`."""
+"""Real databases with the tables of `holdfast migrate`. Run the tests with `npm run test:long -- --project python`."""
 
 import os
 import sqlite3
@@ -17,7 +17,7 @@ from django.conf import settings
 from django.db import connections, transaction
 from support import STACKS
 
-CLI = Path(__file__).parents[3] / "dist/cli/main.js"
+CLI = Path(__file__).parents[3] / "packages/holdfast/dist/cli/main.js"
 
 
 @pytest.fixture(scope="session")

@@ -4,9 +4,9 @@ import {
   recordEffect,
   recordEffects,
   storeEffectResult,
-} from '../../../src/effects/index.ts'
-import { type Lease, renewLeases } from '../../../src/lease/index.ts'
-import { type OwnTransaction, type Store, sql } from '../../../src/store/index.ts'
+} from '../../../packages/holdfast/src/primitives/idempotency/index.ts'
+import { type Lease, renewLeases } from '../../../packages/holdfast/src/primitives/lease/index.ts'
+import { type OwnTransaction, type Store, sql } from '../../../packages/holdfast/src/store/index.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { acquire, type BaseUnderTest, passTime } from './fixture.ts'

@@ -1,5 +1,5 @@
-import { fence } from '../../../src/fence/index.ts'
-import { type Store, sql } from '../../../src/store/index.ts'
+import { fence } from '../../../packages/holdfast/src/primitives/fence/index.ts'
+import { type Store, sql } from '../../../packages/holdfast/src/store/index.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import type { BaseUnderTest } from './fixture.ts'

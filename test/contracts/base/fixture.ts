@@ -1,6 +1,6 @@
-import type { Clock } from '../../../src/core/clock.ts'
-import { acquireLease, type Lease } from '../../../src/lease/index.ts'
-import { type Store, sql } from '../../../src/store/index.ts'
+import type { Clock } from '../../../packages/holdfast/src/core/time/clock.ts'
+import { acquireLease, type Lease } from '../../../packages/holdfast/src/primitives/lease/index.ts'
+import { type Store, sql } from '../../../packages/holdfast/src/store/index.ts'
 
 export interface BaseUnderTest {
   readonly store: Store

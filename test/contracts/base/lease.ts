@@ -1,6 +1,12 @@
-import type { Clock } from '../../../src/core/clock.ts'
-import { acquireLease, type Lease, listLeases, releaseLease, renewLeases } from '../../../src/lease/index.ts'
-import { sql } from '../../../src/store/index.ts'
+import type { Clock } from '../../../packages/holdfast/src/core/time/clock.ts'
+import {
+  acquireLease,
+  type Lease,
+  listLeases,
+  releaseLease,
+  renewLeases,
+} from '../../../packages/holdfast/src/primitives/lease/index.ts'
+import { sql } from '../../../packages/holdfast/src/store/index.ts'
 import type { TestKit } from '../test-kit.ts'
 import { acquire, type BaseUnderTest, passTime } from './fixture.ts'
 

@@ -1,5 +1,9 @@
 import { expect, it } from 'vitest'
-import { type Message, type PublishResult, partitionOfMessage } from '../../../src/broker/index.ts'
+import {
+  type Message,
+  type PublishResult,
+  partitionOfMessage,
+} from '../../../packages/holdfast/src/messaging/broker/index.ts'
 import type { BrokerFixture, BrokerServer } from './fixture.ts'
 import { byKey, firstsByKey, messages, randomTopic } from './messages.ts'
 import { publishAll, publishUntilStored } from './publish.ts'

@@ -1,4 +1,9 @@
-import type { Broker, Delivery, Message, Subscription } from '../../../src/broker/index.ts'
+import type {
+  Broker,
+  Delivery,
+  Message,
+  Subscription,
+} from '../../../packages/holdfast/src/messaging/broker/index.ts'
 import { range } from './messages.ts'
 import { sleep, WAIT_MS, waitUntil } from './wait.ts'
 

@@ -1,4 +1,4 @@
-import { type Store, sql } from '../../../src/store/index.ts'
+import { type Store, sql } from '../../../packages/holdfast/src/store/index.ts'
 
 export interface StoreUnderTest {
   readonly store: Store

@@ -1,5 +1,5 @@
-import { migrate, sql, type TableSet } from '../../../src/store/index.ts'
-import { requireRevision } from '../../../src/store/migration-runner.ts'
+import { migrate, sql, type TableSet } from '../../../packages/holdfast/src/store/index.ts'
+import { requireRevision } from '../../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import type { StoreFixture } from './fixture.ts'

@@ -13,7 +13,7 @@ try:
     from thriftpy2.protocol.binary import TBinaryProtocol
     from thriftpy2.thrift import TType
 except ImportError as error:
-    raise ImportError("Thrift needs thriftpy2; run: pip install 'holdfast-client[thrift]'") from error
+    raise ImportError("Thrift needs thriftpy2; run: pip install thriftpy2") from error
 
 IDL_PATH = Path(__file__).with_name("holdfast.thrift")
 IDL: Any = thriftpy2.load(str(IDL_PATH), module_name="holdfast_client_thrift")

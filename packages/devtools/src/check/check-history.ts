@@ -1,7 +1,14 @@
+import {
+  type Check,
+  checkArguments,
+  type EntriesOf,
+  flag,
+  HoldfastError,
+  isObject,
+  oneOf,
+  resolveOptions,
+} from 'holdfast/internal'
 import * as v from 'valibot'
-import { type Check, checkArguments, isObject } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { type EntriesOf, flag, oneOf, resolveOptions } from '../core/option-schemas.ts'
 import { checkDelivery } from './delivery/check-delivery.ts'
 import { malformedHistory } from './errors.ts'
 import { type HistoryEvent, isClient } from './event.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from 'holdfast/internal'
 
 /** `line` is a position in the given `unit`. Lines start at 1. Bytes and operations start at 0. */
 export function malformedHistory(line: number, problem: string, unit = 'line'): Error {

@@ -1,4 +1,4 @@
-import { type Check, show } from '../core/arguments.ts'
+import { type Check, show } from 'holdfast/internal'
 
 /**
  * Returns false for Jepsen's special processes `nemesis` (the fault injector) and `log`. Their events appear

@@ -1,6 +1,7 @@
 /** Schemas of the options that several checks share. */
+
+import { count, functionOf, valueThat } from 'holdfast/internal'
 import * as v from 'valibot'
-import { count, functionOf, valueThat } from '../core/option-schemas.ts'
 import type { Model } from './linearizability/model.ts'
 
 export const expiredOption = v.optional(functionOf<() => boolean>())

@@ -1,7 +1,7 @@
-import type { Command } from './command.ts'
-import { checkCommand } from './commands/check.ts'
-import { huntCommand } from './commands/hunt.ts'
-import { raceCommand } from './commands/race.ts'
+import type { Command } from 'holdfast/internal/cli'
+import { checkCommand } from './check/command.ts'
+import { huntCommand } from './hunt/command.ts'
+import { raceCommand } from './race/command.ts'
 
-/** The development tools. Only `load-tools.ts` imports this file, and it repeats their summaries. */
+/** The development tools. `cli/load-tools.ts` in holdfast imports this file, and repeats their summaries. */
 export const toolCommands: readonly Command[] = [huntCommand, raceCommand, checkCommand]

@@ -1,6 +1,5 @@
 import { writeFileSync } from 'node:fs'
-import { CliError } from './cli-error.ts'
-import { EXIT } from './command.ts'
+import { CliError, EXIT } from 'holdfast/internal/cli'
 
 /** Writes the report for `--html OUT`. Throws a CliError if the file cannot be written. */
 export function writePage(path: string, html: string): void {

@@ -1,4 +1,4 @@
-import { printable } from '../../core/printable.ts'
+import { printable } from 'holdfast/internal'
 
 /** Escapes text for an SVG or HTML element, or for an attribute in double quotes. */
 export function escapeText(text: string): string {

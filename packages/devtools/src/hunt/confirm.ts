@@ -6,8 +6,9 @@
  * Starting the command is slow, so each host tries all unfinished jobs, including jobs from other test files.
  * A job is finished when it has a verdict, or when all of its own entries have been tried.
  */
-import { headline } from '../race/difference-text.ts'
+
 import type { RaceReport } from '../race/index.ts'
+import { headline } from '../race/report/difference-text.ts'
 import type { CachedPairResult } from './cache.ts'
 import { usesIssued } from './credentials.ts'
 import type { DatabaseState } from './database-state.ts'

@@ -2,8 +2,8 @@
  * Reads and writes all rows and sequences of a database. Values use PostgreSQL's text format, which is exact
  * for every type.
  */
-import { HoldfastError } from '../core/errors.ts'
-import type { RawClient } from '../race/intercept-pg.ts'
+import { HoldfastError } from 'holdfast/internal'
+import type { RawClient } from '../race/postgres/intercept-pg.ts'
 
 export interface TableState {
   readonly columns: readonly string[]

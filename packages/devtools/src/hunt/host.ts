@@ -2,7 +2,7 @@
  * Runs the user's command again until a process reaches the `StopCondition`. The searches then run inside
  * that process, which is called the host.
  */
-import { messageOf } from '../core/thrown.ts'
+import { messageOf } from 'holdfast/internal'
 import type { AgentChannel } from './channel.ts'
 import { launch, orUndefinedAfter, type Project } from './launch.ts'
 import type { PairVerdict, Search, StopCondition } from './model.ts'

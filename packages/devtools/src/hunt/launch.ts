@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from 'holdfast/internal'
 import { AgentChannel, type Handlers } from './channel.ts'
 import type { Databases } from './databases.ts'
 import {

@@ -1,5 +1,5 @@
 import { EventEmitter } from 'node:events'
-import { checkArguments, isName } from '../core/arguments.ts'
+import { checkArguments, isName } from 'holdfast/internal'
 
 export const OPERATION = Symbol.for('holdfast.hunt.operation')
 

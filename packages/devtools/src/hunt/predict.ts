@@ -10,13 +10,13 @@
  * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
  */
 
-import { PURE_FUNCTIONS } from '../race/sql-words.ts'
 import {
   accessesOf,
   mayTouchSameRow,
   type StepStatement,
   type TableAccess,
-} from '../race/suggest-preemptions.ts'
+} from '../race/search/suggest-preemptions.ts'
+import { PURE_FUNCTIONS } from '../sql/sql-words.ts'
 import { credentialHeaders, withCredentialsOf } from './credentials.ts'
 import { digest, type RecordedCall, requestShape, statementShape } from './model.ts'
 

@@ -2,8 +2,8 @@
  * Records one ordinary run of the user's command. Calls run one at a time across all processes, so that the
  * database state before each call can be saved.
  */
-import { messageOf } from '../core/thrown.ts'
-import type { StepStatement } from '../race/suggest-preemptions.ts'
+import { messageOf } from 'holdfast/internal'
+import type { StepStatement } from '../race/search/suggest-preemptions.ts'
 import type { DatabaseState } from './database-state.ts'
 import { launch, orUndefinedAfter, type Project } from './launch.ts'
 import type { CallEnd, CallStart, RecordedCall } from './model.ts'

@@ -1,8 +1,7 @@
 /** Formats the results of a hunt as text and as JUnit XML. Pure. */
 
-import { plural } from '../core/plural.ts'
-import { oneLine } from '../core/printable.ts'
-import { escapeText } from '../history/report/svg-text.ts'
+import { oneLine, plural } from 'holdfast/internal'
+import { escapeText } from '../html/svg-text.ts'
 import type { CachedPairResult } from './cache.ts'
 import { SECRETS_WARNING } from './race-file.ts'
 

@@ -11,9 +11,8 @@
  * advisory lock.
  */
 import type { EventEmitter } from 'node:events'
-import { HoldfastError } from '../core/errors.ts'
-import { messageOf } from '../core/thrown.ts'
-import type { RawClient } from '../race/intercept-pg.ts'
+import { HoldfastError, messageOf } from 'holdfast/internal'
+import type { RawClient } from '../race/postgres/intercept-pg.ts'
 import { OWN_RELATIONS } from './database-state.ts'
 
 type Client = RawClient & EventEmitter

@@ -1,8 +1,8 @@
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from 'holdfast/internal'
 import { exploreWithin } from './explore.ts'
 import { checkRace, type Race, type RaceOptions, resolveRaceOptions } from './race.ts'
-import type { RaceReport } from './report.ts'
-import { renderReport } from './report-terminal.ts'
+import type { RaceReport } from './report/report.ts'
+import { renderReport } from './report/report-terminal.ts'
 
 /** The default time limit of a test in Vitest and Jest. */
 const TEST_MS = 5_000

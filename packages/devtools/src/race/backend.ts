@@ -1,8 +1,8 @@
-import { HoldfastError } from '../core/errors.ts'
-import type { SnapshotRow, Tables } from './outcome.ts'
-import type { Relations } from './pg-catalog.ts'
+import { HoldfastError } from 'holdfast/internal'
+import type { SnapshotRow, Tables } from './oracle/outcome.ts'
+import type { Relations } from './postgres/pg-catalog.ts'
 import type { RaceDatabase } from './race.ts'
-import type { Op, Task } from './task.ts'
+import type { Op, Task } from './scheduler/task.ts'
 
 /** The rows after a run, with generated ids marked. `value()` marks the ids in a task's result. */
 export interface MarkedRows {

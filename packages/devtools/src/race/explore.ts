@@ -1,12 +1,12 @@
-import { Explorer } from './explorer.ts'
-import { afterEarlierSearches } from './one-search-at-a-time.ts'
-import { openPgBackend } from './pg-backend.ts'
+import { openPgBackend } from './postgres/pg-backend.ts'
 import { checkRace, type Race, type RaceOptions, type ResolvedOptions, resolveRaceOptions } from './race.ts'
 import type { Trial } from './remedy/propose.ts'
 import { type Exploration, tryRemedies } from './remedy/try-remedies.ts'
-import { type RaceReport, wantsRemedies, withRemedies } from './report.ts'
-import { ScheduleRunner } from './schedule-runner.ts'
-import { realNow } from './virtual-globals.ts'
+import { type RaceReport, wantsRemedies, withRemedies } from './report/report.ts'
+import { realNow } from './sandbox/virtual-globals.ts'
+import { Explorer } from './search/explorer.ts'
+import { afterEarlierSearches } from './search/one-search-at-a-time.ts'
+import { ScheduleRunner } from './search/schedule-runner.ts'
 
 /**
  * Searches the interleavings of the tasks for a race, and tries remedies if it finds one. The search

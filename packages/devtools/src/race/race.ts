@@ -1,21 +1,24 @@
-import * as v from 'valibot'
-import { checkArguments, isName, isObject, show } from '../core/arguments.ts'
 import {
   abortSignal,
+  checkArguments,
   count,
   durationMs,
   type EntriesOf,
   flag,
   functionOf,
+  isName,
+  isObject,
   resolveOptions,
+  type Store,
+  show,
   TIMER_MAX_MS,
   text,
   valueThat,
-} from '../core/option-schemas.ts'
-import type { Store } from '../store/index.ts'
-import type { SnapshotRow } from './outcome.ts'
-import type { StepStatement } from './suggest-preemptions.ts'
-import { SPIN_MS } from './watchdog.ts'
+} from 'holdfast/internal'
+import * as v from 'valibot'
+import type { SnapshotRow } from './oracle/outcome.ts'
+import { SPIN_MS } from './scheduler/watchdog.ts'
+import type { StepStatement } from './search/suggest-preemptions.ts'
 
 /** The connection that `setup` and `invariant` receive. Tasks do not use it. */
 export interface RaceDatabase {

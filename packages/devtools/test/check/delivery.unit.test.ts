@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
-import { checkDelivery } from '../../src/history/delivery/check-delivery.ts'
-import type { HistoryEvent } from '../../src/history/event.ts'
+import { checkDelivery } from '../../src/check/delivery/check-delivery.ts'
+import type { HistoryEvent } from '../../src/check/event.ts'
 
 /**
  * Builds a history from a short notation. `p1` is a successful publish of message 1. `p1>` starts that

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
+import { freshPool } from '../../../../test/support/postgres.ts'
 import { readDatabaseState, scriptOf, writeDatabaseState } from '../../src/hunt/database-state.ts'
-import { openControl } from '../../src/race/pg-control-connection.ts'
-import { freshPool } from '../support/postgres.ts'
+import { openControl } from '../../src/race/postgres/pg-control-connection.ts'
 
 it.each(['writeDatabaseState', 'the backup script'])(
   '%s restores every value and sequence exactly',

@@ -1,7 +1,7 @@
 import pg from 'pg'
 import { expect, it, onTestFinished } from 'vitest'
+import { freshPool } from '../../../../test/support/postgres.ts'
 import { WriteGuard } from '../../src/hunt/write-guard.ts'
-import { freshPool } from '../support/postgres.ts'
 
 it('guards new and partitioned tables, and lets the command copy the database', async () => {
   await using database = await freshPool()

@@ -1,8 +1,8 @@
 /** Hostile names, errors and return values must not break the search or its report. */
 import LibSql from 'libsql'
 import { afterAll, beforeAll, expect, it } from 'vitest'
+import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
 import { decodeSchedule, explore, race, raceHtml, renderReport } from '../../src/race/index.ts'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
 
 let db: FreshPool
 beforeAll(async () => {

@@ -1,12 +1,13 @@
 /** Tests the Vitest matcher, `assertSerializable` under node:test, and explicit yield points. */
+
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { linkPackages, root } from '../../../../test/support/checkout.ts'
+import { tempFolder } from '../../../../test/support/files.ts'
+import { type FreshPool, freshPool, inTransaction } from '../../../../test/support/postgres.ts'
 import { explore, type RaceOptions, race, raceMatchers, yieldPoint } from '../../src/race/index.ts'
-import { tempFolder } from '../support/files.ts'
-import { type FreshPool, freshPool, inTransaction } from '../support/postgres.ts'
 
 declare module 'vitest' {
   interface Matchers<T> {
@@ -51,16 +52,17 @@ describe('toBeSerializable', () => {
 })
 
 it('assertSerializable fails under node:test with the report, and passes after the repair', () => {
-  const root = fileURLToPath(new URL('../..', import.meta.url))
-  expect(existsSync(join(root, 'dist/race/index.js')), 'dist is built: npm run build').toBe(true)
+  expect(existsSync(join(root, 'packages/devtools/dist/race/index.js')), 'dist is built: npm run build').toBe(
+    true,
+  )
   using folder = tempFolder('node-test')
   mkdirSync(folder.file('node_modules'))
-  symlinkSync(root, folder.file('node_modules/holdfast'))
+  linkPackages(folder.path)
   symlinkSync(join(root, 'node_modules/pg'), folder.file('node_modules/pg'))
   writeFileSync(
     folder.file('race.test.mjs'),
     `import { after, test } from 'node:test'
-     import { assertSerializable, race } from 'holdfast/race'
+     import { assertSerializable, race } from 'holdfast-devtools'
      import pg from 'pg'
      const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL })
      after(() => pool.end())

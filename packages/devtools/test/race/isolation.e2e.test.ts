@@ -1,8 +1,8 @@
 /** Each published anomaly must be found at exactly those PostgreSQL isolation levels that permit it. */
 import type pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { type FreshPool, freshPool, inTransaction } from '../../../../test/support/postgres.ts'
 import { explore, type RaceDefinition, race, renderReport } from '../../src/race/index.ts'
-import { type FreshPool, freshPool, inTransaction } from '../support/postgres.ts'
 
 let db: FreshPool
 beforeAll(async () => {

@@ -5,8 +5,8 @@ import knexOf, { type Knex } from 'knex'
 import { Kysely, sql as kyselySql, PostgresDialect } from 'kysely'
 import { DataSource } from 'typeorm'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
 import { explore, race } from '../../src/race/index.ts'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
 
 type Withdraw = (amount: number, lock: boolean) => Promise<unknown>
 const READ = `select balance from account where id = 'a'`

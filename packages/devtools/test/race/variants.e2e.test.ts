@@ -2,8 +2,8 @@
 import { randomBytes, randomUUID } from 'node:crypto'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { type FreshPool, freshPool, inTransaction } from '../../../../test/support/postgres.ts'
 import { explore, type RaceDefinition, type RaceOptions, race, renderReport } from '../../src/race/index.ts'
-import { type FreshPool, freshPool, inTransaction } from '../support/postgres.ts'
 
 let db: FreshPool
 const query = (text: string, values?: unknown[]) => db.pool.query(text, values)

@@ -3,8 +3,8 @@ import { randomBytes, randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
 import { explore, type RaceDatabase, type RaceDefinition, race, renderReport } from '../../src/race/index.ts'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
 
 let db: FreshPool
 const query = (text: string, values?: unknown[]) => db.pool.query(text, values)

@@ -3,7 +3,13 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { sql } from '../../src/index.ts'
+import {
+  type FreshPool,
+  freshPool,
+  inTransaction as inTransactionOn,
+} from '../../../../test/support/postgres.ts'
+import { sql } from '../../../holdfast/src/index.ts'
+import { postgres } from '../../../holdfast/src/store/postgres/index.ts'
 import {
   assertSerializable,
   explore,
@@ -13,8 +19,6 @@ import {
   raceHtml,
   renderReport,
 } from '../../src/race/index.ts'
-import { postgres } from '../../src/store/postgres/index.ts'
-import { type FreshPool, freshPool, inTransaction as inTransactionOn } from '../support/postgres.ts'
 
 let db: FreshPool
 let pool: pg.Pool

@@ -7,7 +7,7 @@ import {
   whyNotPlain,
   withColumn,
   withCondition,
-} from '../../src/race/sql-text.ts'
+} from '../../src/sql/sql-text.ts'
 
 describe('a SELECT to which FOR UPDATE can be added', () => {
   it.each([

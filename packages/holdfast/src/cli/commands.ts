@@ -24,7 +24,7 @@ import { twoPhaseCommands } from './commands/two-phase.ts'
  *    further code. A new group of subcommands also needs a line in `GROUP_SUMMARIES`.
  * 3. In `run`, read options with `textValue`, `hasFlag` or `wholeNumber`. If the command needs the database,
  *    add `STORE_OPTIONS` to its options and call `withStore`. Wrap changes in `audited`, which records them
- *    in the audit log. Queries that the studio needs too belong in `src/operations/`.
+ *    in the audit log. Queries that the studio needs too belong in `src/admin/api/`.
  * 4. Return `{ exitCode, text, data }` instead of printing. `run-cli.ts` prints `text`, or `data` with
  *    `--json`. To fail, throw `usageError(...)` or a `CliError`.
  * 5. Add a section `## NAME` to docs/reference/cli.md. A test checks that it mentions every option.

@@ -1,4 +1,4 @@
-import { isHoldfastError } from '../core/errors.ts'
+import { isHoldfastError } from '../core/errors/errors.ts'
 import { CliError, usageError } from './cli-error.ts'
 import { EXIT } from './command.ts'
 

@@ -1,4 +1,4 @@
-import { messageOf } from '../core/thrown.ts'
+import { messageOf } from '../core/errors/thrown.ts'
 import { CliError } from './cli-error.ts'
 import { type Command, EXIT } from './command.ts'
 
@@ -11,7 +11,10 @@ export const TOOL_SUMMARIES: Readonly<Record<string, string>> = {
   check: 'check a recorded history against a model',
 }
 
-export const importToolCommands: ImportTools = () => import('./tool-commands.ts')
+/** Not a literal in `import`, so that this package compiles before the tools, and bundlers leave them out. */
+const TOOLS = 'holdfast-devtools/cli'
+
+export const importToolCommands: ImportTools = () => import(TOOLS)
 
 /** @throws CliError with the install line if the package of the tools is not installed */
 export async function loadTool(name: string, importTools: ImportTools): Promise<Command> {

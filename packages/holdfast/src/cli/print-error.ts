@@ -1,4 +1,4 @@
-import { printable } from '../core/printable.ts'
+import { printable } from '../core/text/printable.ts'
 import { CliError } from './cli-error.ts'
 import { describeCommandError } from './describe-error.ts'
 import type { Io } from './io.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors/errors.ts'
 import type { Store, TableSet } from '../store/index.ts'
 import { sql } from '../store/index.ts'
 import { missingTables, tableNamesOf } from './missing-tables.ts'

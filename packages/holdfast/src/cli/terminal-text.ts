@@ -1,4 +1,4 @@
-import { printable, printableLine } from '../core/printable.ts'
+import { printable, printableLine } from '../core/text/printable.ts'
 import type { Io } from './io.ts'
 
 const COLOURS = { WARNING: 33, PROBLEM: 31 } as const

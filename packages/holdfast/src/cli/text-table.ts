@@ -1,5 +1,5 @@
 import stringWidth from 'string-width'
-import { printableLine } from '../core/printable.ts'
+import { printableLine } from '../core/text/printable.ts'
 
 /** Formats rows as a table and escapes the cells. `right` lists the indexes of right-aligned columns. */
 export function alignColumns(cells: readonly (readonly string[])[], right: readonly number[] = []): string[] {

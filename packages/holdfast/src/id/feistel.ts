@@ -1,5 +1,5 @@
 import * as v from 'valibot'
-import { count, resolveOptions } from '../core/option-schemas.ts'
+import { count, resolveOptions } from '../core/validation/option-schemas.ts'
 import { checkId, ID_MAX, permutationKey } from './layout.ts'
 import type { Permutation } from './permutation.ts'
 

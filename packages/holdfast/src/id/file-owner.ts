@@ -25,8 +25,8 @@ import {
 } from 'node:fs/promises'
 import net from 'node:net'
 import { basename, dirname, join } from 'node:path'
-import { HoldfastError } from '../core/errors.ts'
-import { failpoint } from '../core/failpoint.ts'
+import { failpoint } from '../core/diagnostics/failpoint.ts'
+import { HoldfastError } from '../core/errors/errors.ts'
 
 interface FileOwner {
   release(): Promise<void>

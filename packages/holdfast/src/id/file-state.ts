@@ -21,7 +21,7 @@ import {
   writeSync,
 } from 'node:fs'
 import { dirname } from 'node:path'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors/errors.ts'
 import { SEQUENCE_MAX } from './layout.ts'
 
 const DIGITS_MAX = 32

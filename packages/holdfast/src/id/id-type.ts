@@ -1,7 +1,7 @@
 import * as v from 'valibot'
-import { checkArguments } from '../core/arguments.ts'
-import { flag, oneOf, resolveOptions } from '../core/option-schemas.ts'
-import type { StandardSchemaV1 } from '../core/standard-schema.ts'
+import { checkArguments } from '../core/validation/arguments.ts'
+import { flag, oneOf, resolveOptions } from '../core/validation/option-schemas.ts'
+import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import { base62, crockford32, notAnId } from './text.ts'
 
 declare const brand: unique symbol

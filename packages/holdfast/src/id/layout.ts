@@ -1,6 +1,6 @@
 import * as v from 'valibot'
-import { type Check, checkArguments, isObject, show } from '../core/arguments.ts'
-import { valueThat } from '../core/option-schemas.ts'
+import { type Check, checkArguments, isObject, show } from '../core/validation/arguments.ts'
+import { valueThat } from '../core/validation/option-schemas.ts'
 
 /** The parts of a decoded id: its generator, and its position in that generator's sequence. */
 export interface IdParts {

@@ -1,5 +1,5 @@
 import * as v from 'valibot'
-import { resolveOptions } from '../core/option-schemas.ts'
+import { resolveOptions } from '../core/validation/option-schemas.ts'
 import { checkId, ID_MAX, permutationKey } from './layout.ts'
 import type { Permutation } from './permutation.ts'
 

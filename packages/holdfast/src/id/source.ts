@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors/errors.ts'
 import { SEQUENCE_MAX } from './layout.ts'
 
 /** A counter that advances before its numbers are used. A crash can leave a gap, but never a duplicate. */

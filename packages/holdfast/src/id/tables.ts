@@ -1,5 +1,5 @@
-import { createTables } from '../store/create-tables.ts'
-import type { TableSet } from '../store/migration-runner.ts'
+import { createTables } from '../store/migrations/create-tables.ts'
+import type { TableSet } from '../store/migrations/migration-runner.ts'
 
 /** One row per counter and instance. `next_sequence` is the first unreserved number, and never decreases. */
 export const idTables: TableSet = {

@@ -1,5 +1,5 @@
-import { checkArguments, isOneOf } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors/errors.ts'
+import { checkArguments, isOneOf } from '../core/validation/arguments.ts'
 import { checkId, ID_MAX } from './layout.ts'
 
 /** A text encoding for ids. All encodings except decimal have a fixed length. */

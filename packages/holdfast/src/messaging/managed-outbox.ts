@@ -9,13 +9,11 @@
  * name would likewise compete for leases. See docs/design/0022-managed-outbox.md.
  */
 import * as v from 'valibot'
-import type { Broker } from '../broker/index.ts'
-import { storeQueue } from '../broker/store-queue/index.ts'
-import { aborted } from '../core/abort.ts'
-import { type Check, checkArguments, isName, isObject } from '../core/arguments.ts'
-import { deferred } from '../core/deferred.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { type Log, type Logger, withInfoAsDebug } from '../core/log.ts'
+import { type Log, type Logger, withInfoAsDebug } from '../core/diagnostics/log.ts'
+import { HoldfastError } from '../core/errors/errors.ts'
+import { aborted } from '../core/time/abort.ts'
+import { deferred } from '../core/time/deferred.ts'
+import { type Check, checkArguments, isName, isObject } from '../core/validation/arguments.ts'
 import {
   type EntriesOf,
   flag,
@@ -23,19 +21,26 @@ import {
   resolveOptions,
   storedName,
   valueThat,
-} from '../core/option-schemas.ts'
-import type { TopicName, Topics } from '../core/topics.ts'
-import type { WithTransaction } from '../inbox/consumer-options.ts'
-import { type ConsumerWork, inboxEntries } from '../inbox/inbox.ts'
-import { type Consumer, type ConsumerBase, createInbox, type InboxOptions } from '../inbox/index.ts'
-import { createOutbox, type Outbox, type OutboxOptions, type RelayOptions } from '../outbox/index.ts'
-import { outboxEntries } from '../outbox/outbox-options.ts'
+} from '../core/validation/option-schemas.ts'
+import { fenceTables } from '../primitives/fence/tables.ts'
+import { effectTables } from '../primitives/idempotency/tables.ts'
+import { leaseTables } from '../primitives/lease/tables.ts'
+import { type Background, background } from '../primitives/worker/background.ts'
+import { resolveDrainMs } from '../primitives/worker/drain.ts'
+import { type BackgroundGroup, backgroundGroup } from '../primitives/worker/group.ts'
 import { isStore } from '../store/arguments.ts'
-import { migrate, type OwnTransaction, type Store } from '../store/index.ts'
-import { type PartName, tablesFor } from '../tables/index.ts'
-import { type Background, background } from '../worker/background.ts'
-import { resolveDrainMs } from '../worker/drain.ts'
-import { type BackgroundGroup, backgroundGroup } from '../worker/group.ts'
+import { migrate, type OwnTransaction, type Store, type TableSet } from '../store/index.ts'
+import type { Broker } from './broker/index.ts'
+import { storeQueue } from './broker/store-queue/index.ts'
+import { queueTables } from './broker/store-queue/tables.ts'
+import type { WithTransaction } from './inbox/consumer-options.ts'
+import { type ConsumerWork, inboxEntries } from './inbox/inbox.ts'
+import { type Consumer, type ConsumerBase, createInbox, type InboxOptions } from './inbox/index.ts'
+import { inboxTables } from './inbox/tables.ts'
+import { createOutbox, type Outbox, type OutboxOptions, type RelayOptions } from './outbox/index.ts'
+import { outboxEntries } from './outbox/outbox-options.ts'
+import { deadLetterTables, outboxTables } from './outbox/tables.ts'
+import type { TopicName, Topics } from './topics.ts'
 
 const LOCAL = '.local'
 /** The relay and consumer options that a managed outbox sets itself. Callers cannot pass them. */
@@ -128,7 +133,12 @@ export function managedOutbox<const T extends Topics = Topics>(
   const outbox = createOutbox(store, { name: name + suffix, topics, notify, payloadLimitBytes, log })
   const inbox = createInbox(store, { topics, windowMs, payloadLimitBytes })
 
-  const used = new Set<PartName>(isLocal ? ['outbox', 'queue'] : ['outbox'])
+  const used = new Set([
+    leaseTables,
+    outboxTables,
+    deadLetterTables,
+    ...(isLocal ? [fenceTables, queueTables] : []),
+  ])
   const tables = createTables ? tableCreation(store, used, log) : undefined
   const parts: Record<string, Background> = {
     ...(tables && { tables }),
@@ -168,7 +178,7 @@ export function managedOutbox<const T extends Topics = Topics>(
         group: name + suffix,
         autostart: false,
       })
-      used.add('inbox')
+      used.add(effectTables).add(inboxTables)
       parts[key] = consumer
       group = backgroundGroup(parts)
       return consumer
@@ -208,11 +218,11 @@ export function managedOutbox<const T extends Topics = Topics>(
 }
 
 /** Creates the tables in the background. If the database is unavailable, logs the error and retries. */
-function tableCreation(store: Store, used: ReadonlySet<PartName>, log: Log): Background {
+function tableCreation(store: Store, used: ReadonlySet<TableSet>, log: Log): Background {
   return background(
     { name: 'table creation', clock: store.clock, log: withInfoAsDebug(log), drainMs: 0, autostart: false },
     async (life) => {
-      await migrate(store, tablesFor([...used]), { signal: life.stopping })
+      await migrate(store, [...used], { signal: life.stopping })
       life.started()
       await aborted(life.stopping)
     },

@@ -1,7 +1,14 @@
 import * as v from 'valibot'
-import { isObject, isSchema } from './arguments.ts'
-import { count, type EntriesOf, oneOf, resolveOptions, storedName, valueThat } from './option-schemas.ts'
-import type { StandardSchemaV1 } from './standard-schema.ts'
+import { isObject, isSchema } from '../core/validation/arguments.ts'
+import {
+  count,
+  type EntriesOf,
+  oneOf,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/validation/option-schemas.ts'
+import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 
 export interface TopicOptions {
   /** A Standard Schema (zod, valibot, arktype). `publish` accepts its input; handlers receive its output. */

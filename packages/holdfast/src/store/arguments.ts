@@ -1,4 +1,4 @@
-import { type Check, hasMethods, show } from '../core/arguments.ts'
+import { type Check, hasMethods, show } from '../core/validation/arguments.ts'
 
 export function isStore(store: unknown): Check {
   return hasMethods('store', store, STORE, 'transaction', 'read', 'table')

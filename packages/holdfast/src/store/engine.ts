@@ -1,11 +1,11 @@
-import type { Deadline } from './deadline.ts'
 import type { Dialect, Isolation, LockStrength, LockWait } from './dialect.ts'
-import type { LibraryLink } from './libraries/link.ts'
-import type { Loan } from './loan.ts'
-import type { PreparedEnd, PreparedEngine } from './prepared.ts'
-import type { Sql, SqlValue } from './sql.ts'
-import type { StatementPromise } from './statement-promise.ts'
-import type { Row } from './transaction.ts'
+import type { LibraryLink } from './orm/link.ts'
+import type { Loan } from './orm/loan.ts'
+import type { Sql, SqlValue } from './sql/sql.ts'
+import type { Deadline } from './transaction/deadline.ts'
+import type { PreparedEnd, PreparedEngine } from './transaction/prepared.ts'
+import type { StatementPromise } from './transaction/statement-promise.ts'
+import type { Row } from './transaction/transaction.ts'
 
 /**
  * The interface of a database adapter. It covers only the behavior specific to a database and its driver.

@@ -18,7 +18,9 @@ export {
   migrate,
   printMigrations,
   type TableSet,
-} from './migration-runner.ts'
+} from './migrations/migration-runner.ts'
+export { type CompiledSql, compileSql, Sql, type SqlValue, sql } from './sql/sql.ts'
+export type { Store, TransactionOptions } from './store.ts'
 export type {
   EndOptions,
   PreparedEnd,
@@ -27,9 +29,7 @@ export type {
   PreparedTransactions,
   PreparedWork,
   PrepareOptions,
-} from './prepared.ts'
-export { type CompiledSql, compileSql, Sql, type SqlValue, sql } from './sql.ts'
-export type { Store, TransactionOptions } from './store.ts'
+} from './transaction/prepared.ts'
 export type {
   AnyTransaction,
   Flush,
@@ -42,6 +42,6 @@ export type {
   Transaction,
   TransactionBase,
   Where,
-} from './transaction.ts'
-export { type PruneWitnessesOptions, pruneWitnesses } from './witness.ts'
-export { storeTables } from './witness-tables.ts'
+} from './transaction/transaction.ts'
+export { type PruneWitnessesOptions, pruneWitnesses } from './transaction/witness.ts'
+export { storeTables } from './transaction/witness-tables.ts'

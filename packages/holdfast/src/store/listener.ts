@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
-import { backoffMs } from '../core/backoff.ts'
-import type { Clock } from '../core/clock.ts'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors/errors.ts'
+import { backoffMs } from '../core/time/backoff.ts'
+import type { Clock } from '../core/time/clock.ts'
 import type { Store } from './store.ts'
 
 /** The methods of a connected `pg` client that the listener uses. The listener closes the client. */

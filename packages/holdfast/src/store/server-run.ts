@@ -1,4 +1,4 @@
-import { sql } from './sql.ts'
+import { sql } from './sql/sql.ts'
 import type { Store } from './store.ts'
 
 /** Returns a number that changes when the server restarts or another server takes over. */

@@ -1,15 +1,15 @@
-import type { Clock } from '../core/clock.ts'
-import type { HoldfastError } from '../core/errors.ts'
+import type { HoldfastError } from '../core/errors/errors.ts'
+import type { Clock } from '../core/time/clock.ts'
 import type { Dialect, Isolation } from './dialect.ts'
-import type { PreparedTransactions } from './prepared.ts'
-import type { Sql, SqlValue } from './sql.ts'
+import type { Sql, SqlValue } from './sql/sql.ts'
+import type { PreparedTransactions } from './transaction/prepared.ts'
 import type {
   JoinedTransaction,
   OwnTransaction,
   Row,
   SyncTransaction,
   TransactionBase,
-} from './transaction.ts'
+} from './transaction/transaction.ts'
 
 export interface TransactionOptions {
   /** The minimum isolation level. PostgreSQL normally defaults to read committed. SQLite is serializable. */

@@ -1,16 +1,7 @@
 import { setMaxListeners } from 'node:events'
 import * as v from 'valibot'
-import type {
-  Broker,
-  Delivery,
-  Message,
-  Publisher,
-  PublishResult,
-  SubscribeOptions,
-  Subscription,
-} from '../broker/index.ts'
-import { checkArguments, hasMethods, isObject } from '../core/arguments.ts'
-import { type Clock, systemClock } from '../core/clock.ts'
+import { type Clock, systemClock } from '../core/time/clock.ts'
+import { checkArguments, hasMethods, isObject } from '../core/validation/arguments.ts'
 import {
   clock,
   durationMs,
@@ -19,7 +10,16 @@ import {
   oneOf,
   resolveOptions,
   valueThat,
-} from '../core/option-schemas.ts'
+} from '../core/validation/option-schemas.ts'
+import type {
+  Broker,
+  Delivery,
+  Message,
+  Publisher,
+  PublishResult,
+  SubscribeOptions,
+  Subscription,
+} from '../messaging/broker/index.ts'
 import { seededRandom, seedOption } from './seeded-random.ts'
 
 export interface FaultyBrokerOptions {

@@ -2,10 +2,10 @@
 import { writeFileSync } from 'node:fs'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { tempFolder } from '../support/files.ts'
-import { freshDatabase } from '../support/postgres.ts'
-import { openSqlite } from '../support/sqlite.ts'
-import { freshStore } from '../support/stores.ts'
+import { tempFolder } from '../../../../test/support/files.ts'
+import { freshDatabase } from '../../../../test/support/postgres.ts'
+import { openSqlite } from '../../../../test/support/sqlite.ts'
+import { freshStore } from '../../../../test/support/stores.ts'
 import { holdfast } from './run.ts'
 
 const folder = tempFolder('cli')

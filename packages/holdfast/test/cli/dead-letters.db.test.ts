@@ -2,13 +2,13 @@
 
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { tempFolder } from '../../../../test/support/files.ts'
+import { freshDatabase } from '../../../../test/support/postgres.ts'
 import { loadSqlite } from '../../src/cli/sqlite-driver.ts'
-import { putDeadLetter } from '../../src/outbox/insert-dead-letter.ts'
+import { putDeadLetter } from '../../src/messaging/dead-letters/insert-dead-letter.ts'
 import { type Store, sql } from '../../src/store/index.ts'
 import { postgres } from '../../src/store/postgres/index.ts'
 import { sqlite } from '../../src/store/sqlite/index.ts'
-import { tempFolder } from '../support/files.ts'
-import { freshDatabase } from '../support/postgres.ts'
 import { holdfast, type Outcome } from './run.ts'
 
 const HOUR_MS = 3_600_000

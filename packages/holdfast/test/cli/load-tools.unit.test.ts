@@ -1,10 +1,8 @@
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
-import { dirname, join, relative } from 'node:path'
 import { afterAll, expect, it, vi } from 'vitest'
+import { tempFolder } from '../../../../test/support/files.ts'
+import { toolCommands } from '../../../devtools/src/cli/index.ts'
 import { TOOL_SUMMARIES } from '../../src/cli/load-tools.ts'
-import { toolCommands } from '../../src/cli/tool-commands.ts'
-import { tempFolder } from '../support/files.ts'
 import { holdfast } from './run.ts'
 
 const folder = tempFolder('load-tools')
@@ -59,15 +57,3 @@ it.each(['holdfast-devtools-parser', './holdfast-devtools/cli.js'])(
     expect(code).toBe(2)
   },
 )
-
-it('has no static import that leads from the command line to the tools', () => {
-  const src = join(import.meta.dirname, '../../src')
-  const reached = new Set([join(src, 'cli/main.ts')])
-  for (const file of reached) {
-    for (const [, path = ''] of readFileSync(file, 'utf8').matchAll(/ from '(\.[^']*\.ts)'$/gm))
-      reached.add(join(dirname(file), path))
-  }
-  const files = [...reached].map((file) => relative(src, file))
-  expect(files).toContain(join('cli', 'commands', 'migrate.ts'))
-  expect(files.filter((file) => /\b(race|hunt|history)\b|^cli.check|tool-commands/.test(file))).toEqual([])
-})

@@ -11,14 +11,14 @@ import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import { afterAll, describe, expect, it } from 'vitest'
-import { tempFolder } from '../support/files.ts'
-import { freePorts } from '../support/ports.ts'
-import { describeWith, etcdServer, redisServer, zookeeperServer } from '../support/servers.ts'
-import { until } from '../support/wait.ts'
+import { tempFolder } from '../../../../test/support/files.ts'
+import { freePorts } from '../../../../test/support/ports.ts'
+import { describeWith, etcdServer, redisServer, zookeeperServer } from '../../../../test/support/servers.ts'
+import { until } from '../../../../test/support/wait.ts'
 import { runHoldfast } from './process.ts'
 
-const root = fileURLToPath(new URL('../..', import.meta.url))
-const { dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
+const root = fileURLToPath(new URL('../../../..', import.meta.url))
+const { dependencies } = JSON.parse(readFileSync(join(root, 'packages/holdfast/package.json'), 'utf8')) as {
   readonly dependencies: Readonly<Record<string, string>>
 }
 const folder = tempFolder('cli-locks')
@@ -95,8 +95,8 @@ describeWith(await zookeeperServer(), 'locks in ZooKeeper', (url) => {
 describe('with an unreachable server or a missing driver', () => {
   const installed = join(folder.path, 'bare/node_modules/holdfast')
   mkdirSync(installed, { recursive: true })
-  cpSync(join(root, 'dist'), join(installed, 'dist'), { recursive: true })
-  cpSync(join(root, 'package.json'), join(installed, 'package.json'))
+  cpSync(join(root, 'packages/holdfast/dist'), join(installed, 'dist'), { recursive: true })
+  cpSync(join(root, 'packages/holdfast/package.json'), join(installed, 'package.json'))
   // Copy the dependencies of the package, but not the drivers.
   for (const name of Object.keys(dependencies))
     cpSync(join(root, 'node_modules', name), join(folder.path, 'bare/node_modules', name), {

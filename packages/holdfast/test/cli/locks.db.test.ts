@@ -1,7 +1,7 @@
 import { createLocks, storeLocks } from 'holdfast/lock'
 import { describe, expect, it } from 'vitest'
-import { stores } from '../inbox/stores.ts'
-import { until } from '../support/wait.ts'
+import { until } from '../../../../test/support/wait.ts'
+import { stores } from '../messaging/inbox/stores.ts'
 import { holdfast } from './run.ts'
 
 describe.each(stores)('locks on $name', ({ name, open }) => {

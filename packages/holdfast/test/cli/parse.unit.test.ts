@@ -5,7 +5,7 @@ import { commandSections } from '../../src/cli/commands.ts'
 import { describeCommandError } from '../../src/cli/describe-error.ts'
 import { importToolCommands } from '../../src/cli/load-tools.ts'
 import { selectCommand } from '../../src/cli/select-command.ts'
-import { printAge } from '../../src/core/print-age.ts'
+import { printAge } from '../../src/core/text/print-age.ts'
 import { commands } from './all-commands.ts'
 import { holdfast } from './run.ts'
 

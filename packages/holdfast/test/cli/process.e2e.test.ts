@@ -1,12 +1,12 @@
 /** Runs the command line as a process, to test pipes, streams and driver loading. Requires a build. */
+
 import { cpSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { tempFolder } from '../support/files.ts'
+import { linkPackages, root } from '../../../../test/support/checkout.ts'
+import { tempFolder } from '../../../../test/support/files.ts'
 import { main, type ProcessOptions, runHoldfast } from './process.ts'
 
-const root = fileURLToPath(new URL('../..', import.meta.url))
 const folder = tempFolder('cli-process')
 const store = `sqlite:${folder.file('shop.db')}`
 afterAll(folder.remove)
@@ -44,7 +44,7 @@ it('uses no colour in a pipe', async () => {
 it.each(['module', 'commonjs'])('reads the sagas of a TypeScript module of a "%s" package', async (type) => {
   const cwd = folder.file(`sagas-${type}`)
   mkdirSync(join(cwd, 'node_modules'), { recursive: true })
-  symlinkSync(root, join(cwd, 'node_modules/holdfast'))
+  linkPackages(cwd)
   symlinkSync(join(root, 'node_modules/tsx'), join(cwd, 'node_modules/tsx'))
   writeFileSync(join(cwd, 'package.json'), JSON.stringify({ type }))
   writeFileSync(
@@ -67,8 +67,8 @@ describe('without installed drivers', () => {
   const cwd = join(folder.path, 'bare')
   beforeAll(() => {
     mkdirSync(installed, { recursive: true })
-    cpSync(join(root, 'dist'), join(installed, 'dist'), { recursive: true })
-    cpSync(join(root, 'package.json'), join(installed, 'package.json'))
+    cpSync(join(root, 'packages/holdfast/dist'), join(installed, 'dist'), { recursive: true })
+    cpSync(join(root, 'packages/holdfast/package.json'), join(installed, 'package.json'))
     for (const dependency of ['commander', 'croner', 'get-east-asian-width', 'string-width', 'valibot'])
       cpSync(join(root, 'node_modules', dependency), join(cwd, 'node_modules', dependency), {
         recursive: true,

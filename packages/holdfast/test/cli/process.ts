@@ -3,7 +3,10 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 /** The path of the compiled `holdfast` command. */
-export const main = join(fileURLToPath(new URL('../..', import.meta.url)), 'dist/cli/main.js')
+export const main = join(
+  fileURLToPath(new URL('../../../..', import.meta.url)),
+  'packages/holdfast/dist/cli/main.js',
+)
 
 export interface Ended {
   readonly code: number | null

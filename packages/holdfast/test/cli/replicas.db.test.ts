@@ -1,6 +1,6 @@
 import { collection, createReplica } from 'holdfast/replica'
 import { describe, expect, it } from 'vitest'
-import { stores } from '../inbox/stores.ts'
+import { stores } from '../messaging/inbox/stores.ts'
 import { holdfast } from './run.ts'
 
 describe.each(stores)('replicas on $name', ({ name, open }) => {

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
+import type { Status } from '../../src/admin/api/queries/status.ts'
+import { isSimilar, judgeTopics } from '../../src/admin/api/queries/unattended.ts'
 import { exceededLimits } from '../../src/cli/commands/status.ts'
 import { ratesBetween } from '../../src/cli/status/measure-rates.ts'
 import { printStatus } from '../../src/cli/status/print-status.ts'
-import type { Status } from '../../src/operations/status.ts'
-import { isSimilar, judgeTopics } from '../../src/operations/unattended.ts'
 
 const quiet: Status = {
   outboxes: [],

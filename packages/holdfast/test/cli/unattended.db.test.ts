@@ -3,8 +3,8 @@ import { createInbox } from 'holdfast/inbox'
 import { createOutbox, deadLetters } from 'holdfast/outbox'
 import { storeQueue } from 'holdfast/store-queue'
 import { describe, expect, it } from 'vitest'
-import { freshStore, type StoreKind, storeKinds } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+import { freshStore, type StoreKind, storeKinds } from '../../../../test/support/stores.ts'
+import { until } from '../../../../test/support/wait.ts'
 import { holdfast } from './run.ts'
 
 const TIMEOUT_MS = 60_000

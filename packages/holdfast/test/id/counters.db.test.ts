@@ -7,8 +7,8 @@ import {
   storeCounter,
 } from 'holdfast/id'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { stores } from '../inbox/stores.ts'
-import { until } from '../support/wait.ts'
+import { until } from '../../../../test/support/wait.ts'
+import { stores } from '../messaging/inbox/stores.ts'
 
 const permutation = feistel('public')
 

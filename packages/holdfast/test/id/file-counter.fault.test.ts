@@ -19,9 +19,9 @@ import { Worker } from 'node:worker_threads'
 import { feistel, fileCounter, inspectFileCounter, type PermutedIds, permutedIds } from 'holdfast/id'
 import { failpoints } from 'holdfast/testing'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { type TempFolder, tempFolder } from '../support/files.ts'
-import { startFixture } from '../support/process.ts'
-import { until } from '../support/wait.ts'
+import { type TempFolder, tempFolder } from '../../../../test/support/files.ts'
+import { startFixture } from '../../../../test/support/process.ts'
+import { until } from '../../../../test/support/wait.ts'
 
 type Line = { id?: string; refused?: string }
 const fixture = new URL('./id-process.ts', import.meta.url)
@@ -224,7 +224,7 @@ describe('the state file', () => {
     if (!root) chmodSync(folder.path, 0o555)
     const script = `${root ? mount : ''} ${command}`
     const args = ['sh', '-c', script, 'sh', folder.path, fileURLToPath(fixture), argument]
-    const cwd = fileURLToPath(new URL('../..', import.meta.url))
+    const cwd = fileURLToPath(new URL('../../../..', import.meta.url))
     const [file, ...rest] = root ? ['unshare', '-m', ...args] : args
     const { stdout, stderr } = spawnSync(file as string, rest, { encoding: 'utf8', cwd })
     if (!root) chmodSync(folder.path, 0o755)

@@ -1,8 +1,8 @@
 import { silentLog } from 'holdfast'
 import { multiplicative, permutedIds, storeCounter } from 'holdfast/id'
 import { describe, expect, it, vi } from 'vitest'
-import { keepStore } from '../support/go-back.ts'
-import { freshStore, storeKinds } from '../support/stores.ts'
+import { keepStore } from '../../../../test/support/go-back.ts'
+import { freshStore, storeKinds } from '../../../../test/support/stores.ts'
 
 const options = { instance: 1, permutation: multiplicative('public'), blockSize: 2, prefetch: false }
 

@@ -185,11 +185,11 @@ describe('a generator', () => {
   })
 })
 
-const vectors = fileURLToPath(new URL('../../../shared/vectors/permid64.json', import.meta.url))
+const vectors = fileURLToPath(new URL('../../../../../shared/vectors/permid64.json', import.meta.url))
 /** An optional file with more test vectors. Without it, the test uses `OWN`. */
 const known = [
   vectors,
-  fileURLToPath(new URL('../../../../shared/vectors/permid64.json', import.meta.url)),
+  fileURLToPath(new URL('../../../../../../shared/vectors/permid64.json', import.meta.url)),
 ].find(existsSync)
 describe('compatibility with permid64', () => {
   it('matches all available test vectors', () => {

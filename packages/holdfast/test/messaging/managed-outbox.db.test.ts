@@ -4,9 +4,9 @@ import { createOutbox, deadLetters } from 'holdfast/outbox'
 import { memoryBroker } from 'holdfast/testing'
 import { describe, expect, expectTypeOf, it, vi } from 'vitest'
 import { z } from 'zod'
-import { store as standIn } from '../arguments/stubs.ts'
-import { freshStore, storeKinds } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+import { store as standIn } from '../../../../test/arguments/stubs.ts'
+import { freshStore, storeKinds } from '../../../../test/support/stores.ts'
+import { until } from '../../../../test/support/wait.ts'
 
 const topics = defineTopics({
   placed: { schema: z.object({ id: z.string(), count: z.number().default(1) }), attemptsMax: 2 },

@@ -1,8 +1,8 @@
 /** All tables use names and keys that every supported or planned database accepts. */
 import { recordEffect } from 'holdfast/effects'
 import { expect, it } from 'vitest'
-import { EFFECT_KEY_MAX } from '../../src/effects/effect-key.ts'
-import { freshStore } from '../support/stores.ts'
+import { freshStore } from '../../../../test/support/stores.ts'
+import { EFFECT_KEY_MAX } from '../../src/primitives/idempotency/effect-key.ts'
 
 /** Reserved words of MariaDB 12, MySQL 9 and PostgreSQL 18 that could name a column. */
 const RESERVED = new Set(

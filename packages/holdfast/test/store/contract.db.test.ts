@@ -2,10 +2,10 @@ import { postgres } from 'holdfast/postgres'
 import { sqlite } from 'holdfast/sqlite'
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { describeStoreContract } from '../contracts/store.ts'
-import { tempFolder } from '../support/files.ts'
-import { freshPool } from '../support/postgres.ts'
-import { openSqlite, sqliteDrivers } from '../support/sqlite.ts'
+import { describeStoreContract } from '../../../../test/contracts/store.ts'
+import { tempFolder } from '../../../../test/support/files.ts'
+import { freshPool } from '../../../../test/support/postgres.ts'
+import { openSqlite, sqliteDrivers } from '../../../../test/support/sqlite.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

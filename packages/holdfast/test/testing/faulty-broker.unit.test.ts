@@ -7,7 +7,7 @@ import {
   testMessage,
 } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
-import { until } from '../support/wait.ts'
+import { until } from '../../../../test/support/wait.ts'
 
 const messages = Array.from({ length: 60 }, (_, i) =>
   testMessage({ id: `m${i}`, topic: 't', key: `k${i % 3}` }),

@@ -1,7 +1,5 @@
+import { canonical, checkArguments, type EntriesOf, flag, resolveOptions } from 'holdfast/internal'
 import * as v from 'valibot'
-import { checkArguments } from '../../core/arguments.ts'
-import { canonical } from '../../core/canonical.ts'
-import { type EntriesOf, flag, resolveOptions } from '../../core/option-schemas.ts'
 import { AnomalyExamples } from '../anomaly-examples.ts'
 import { malformedEvent, placeOfEvent, unknownOperation } from '../errors.ts'
 import { areEvents, type HistoryEvent, isClient } from '../event.ts'

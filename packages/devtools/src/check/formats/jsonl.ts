@@ -1,4 +1,4 @@
-import { checkArguments, isText } from '../../core/arguments.ts'
+import { checkArguments, isText } from 'holdfast/internal'
 import { malformedHistory } from '../errors.ts'
 import { type HistoryEvent, isClient } from '../event.ts'
 import { NO_PROCESS } from '../transactions/formats/from-operations.ts'

@@ -1,7 +1,13 @@
+import {
+  canonical,
+  checkArguments,
+  type EntriesOf,
+  flag,
+  isList,
+  resolveOptions,
+  text,
+} from 'holdfast/internal'
 import * as v from 'valibot'
-import { checkArguments, isList } from '../../core/arguments.ts'
-import { canonical } from '../../core/canonical.ts'
-import { type EntriesOf, flag, resolveOptions, text } from '../../core/option-schemas.ts'
 import { malformedHistory, unknownOperation } from '../errors.ts'
 import { formatHistoryValue } from '../format-value.ts'
 import { configurationsMaxOption, expiredOption, modelOption } from '../options.ts'

@@ -1,5 +1,4 @@
-import { canonical } from '../../core/canonical.ts'
-import { plural } from '../../core/plural.ts'
+import { canonical, plural } from 'holdfast/internal'
 import { formatHistoryValue } from '../format-value.ts'
 import type { Anomaly, InvolvedOperation, LongestPrefix } from '../verdict.ts'
 import { endOfLongestPrefix } from './longest-prefix.ts'

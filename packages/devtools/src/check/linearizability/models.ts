@@ -1,4 +1,4 @@
-import { canonical } from '../../core/canonical.ts'
+import { canonical } from 'holdfast/internal'
 import { formatHistoryValue } from '../format-value.ts'
 import type { Model, ModelOperation } from './model.ts'
 

@@ -1,4 +1,4 @@
-import { canonical } from '../../core/canonical.ts'
+import { canonical } from 'holdfast/internal'
 import type { Model } from './model.ts'
 import type { Operation } from './operation.ts'
 

@@ -1,7 +1,5 @@
+import { canonical, checkArguments, flag, resolveOptions } from 'holdfast/internal'
 import * as v from 'valibot'
-import { checkArguments } from '../../core/arguments.ts'
-import { canonical } from '../../core/canonical.ts'
-import { flag, resolveOptions } from '../../core/option-schemas.ts'
 import { malformedEvent, placeOfEvent } from '../errors.ts'
 import { areEvents, type HistoryEvent, isClient } from '../event.ts'
 import { formatHistoryValue } from '../format-value.ts'

@@ -1,4 +1,4 @@
-import { canonical } from '../../core/canonical.ts'
+import { canonical } from 'holdfast/internal'
 import type { Model, ModelOperation } from './model.ts'
 
 /** The result of `step` if the operation's result is impossible in the given state. */

@@ -1,5 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
-import { canonical } from '../../core/canonical.ts'
+import { canonical } from 'holdfast/internal'
 import type { Model, ModelOperation } from './model.ts'
 import type { Operation } from './operation.ts'
 

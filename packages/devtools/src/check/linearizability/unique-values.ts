@@ -1,5 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
-import { canonical } from '../../core/canonical.ts'
+import { canonical } from 'holdfast/internal'
 
 /** Maps values to ids. Small integers, which most histories use, are stored in an array for speed. */
 export class ValueIds {

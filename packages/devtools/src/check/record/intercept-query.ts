@@ -1,4 +1,4 @@
-import { PIPELINED_CONTROL, type PipelinedControl } from '../../core/pipelined-control.ts'
+import { PIPELINED_CONTROL, type PipelinedControl } from 'holdfast/internal'
 import { type StatementKind, statementKindOf } from './statement-kind.ts'
 
 /** The fields of a pg result that the recorder uses. */

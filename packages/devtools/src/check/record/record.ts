@@ -1,6 +1,5 @@
+import { checkArguments, hasMethods, isName, isObject, resolveOptions, valueThat } from 'holdfast/internal'
 import * as v from 'valibot'
-import { checkArguments, hasMethods, isName, isObject } from '../../core/arguments.ts'
-import { resolveOptions, valueThat } from '../../core/option-schemas.ts'
 import type { HistoryEvent } from '../event.ts'
 import {
   describeQuery,

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../core/errors.ts'
+import { HoldfastError } from 'holdfast/internal'
 import type { RecordedResult } from './intercept-query.ts'
 import type { RecordedPool, RecordOptions } from './record.ts'
 

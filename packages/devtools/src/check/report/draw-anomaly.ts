@@ -1,4 +1,4 @@
-import { checkArguments, show } from '../../core/arguments.ts'
+import { checkArguments, show } from 'holdfast/internal'
 import type { Anomaly } from '../verdict.ts'
 import { drawCycle } from './draw-cycle.ts'
 import { drawTimeline } from './draw-timeline.ts'

@@ -1,5 +1,5 @@
+import { cut, escapeText } from '../../html/svg-text.ts'
 import type { Anomaly, ExplainedStep, InvolvedOperation } from '../verdict.ts'
-import { cut, escapeText } from './svg-text.ts'
 
 const COLUMN = 300
 const BOX = 190

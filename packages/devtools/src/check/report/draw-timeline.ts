@@ -1,5 +1,5 @@
+import { cut, escapeText } from '../../html/svg-text.ts'
 import type { Anomaly, InvolvedOperation } from '../verdict.ts'
-import { cut, escapeText } from './svg-text.ts'
 
 const ROW = 46
 const STEP = 34

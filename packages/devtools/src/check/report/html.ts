@@ -1,11 +1,10 @@
+import { type Check, checkArguments, resolveOptions, show, text } from 'holdfast/internal'
 import * as v from 'valibot'
-import { type Check, checkArguments, show } from '../../core/arguments.ts'
-import { resolveOptions, text } from '../../core/option-schemas.ts'
+import { factsList, htmlPage } from '../../html/html-page.ts'
+import { escapeText } from '../../html/svg-text.ts'
 import type { Anomaly, Verdict } from '../verdict.ts'
 import { drawAnomaly } from './draw-anomaly.ts'
 import { WIDE } from './draw-timeline.ts'
-import { factsList, htmlPage } from './html-page.ts'
-import { escapeText } from './svg-text.ts'
 
 const COLOURS = { valid: '#15803d', invalid: '#b91c1c', unknown: '#a16207' } as const
 const MEANING = {

@@ -1,6 +1,5 @@
+import { checkArguments, type EntriesOf, flag, oneOf, resolveOptions, show } from 'holdfast/internal'
 import * as v from 'valibot'
-import { checkArguments, show } from '../../core/arguments.ts'
-import { type EntriesOf, flag, oneOf, resolveOptions } from '../../core/option-schemas.ts'
 import { expiredOption, totalOption } from '../options.ts'
 import type { Anomaly, ExplainedStep, InvolvedOperation, Verdict } from '../verdict.ts'
 import { type BankOptions, checkBank } from './bank.ts'

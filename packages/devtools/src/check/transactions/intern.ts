@@ -1,4 +1,4 @@
-import { canonical } from '../../core/canonical.ts'
+import { canonical } from 'holdfast/internal'
 
 /** A key or value in a history. Objects are compared by content. */
 export type Datum = string | number | bigint | boolean | object

@@ -1,4 +1,4 @@
-import { checkArguments, isText } from '../../core/arguments.ts'
+import { checkArguments, isText } from 'holdfast/internal'
 
 /** Isolation and consistency levels, weakest first. `docs/explanation/anomalies.md` defines them. */
 export const LEVELS = [

@@ -1,15 +1,23 @@
 import { statSync } from 'node:fs'
 import { basename } from 'node:path'
-import { MODELS } from '../../history/check-history.ts'
-import { FORMATS } from '../../history/formats/detect.ts'
-import { type Format, htmlReport, type Level, type ModelName, type Verdict } from '../../history/index.ts'
-import { LEVELS, levelNamed } from '../../history/transactions/levels.ts'
-import { type CheckJob, STANDARD_INPUT } from '../check/job.ts'
-import { runSupervisedCheck } from '../check/supervise.ts'
-import { CliError, usageError } from '../cli-error.ts'
-import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
-import { alignColumns } from '../text-table.ts'
+import {
+  alignColumns,
+  CliError,
+  type Command,
+  EXIT,
+  hasFlag,
+  type Invocation,
+  type Report,
+  textValue,
+  usageError,
+} from 'holdfast/internal/cli'
+import { MODELS } from '../../check/check-history.ts'
+import { FORMATS } from '../../check/formats/detect.ts'
+import { type Format, htmlReport, type Level, type ModelName, type Verdict } from '../../check/index.ts'
+import { LEVELS, levelNamed } from '../../check/transactions/levels.ts'
 import { writePage } from '../write-page.ts'
+import { type CheckJob, STANDARD_INPUT } from './job.ts'
+import { runSupervisedCheck } from './supervise.ts'
 
 const MEMORY_DEFAULT_MB = 4096
 const MEMORY_MIN_MB = 64

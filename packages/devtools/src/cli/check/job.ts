@@ -1,4 +1,4 @@
-import type { CheckHistoryOptions, ModelName, Verdict } from '../../history/index.ts'
+import type { CheckHistoryOptions, ModelName, Verdict } from '../../check/index.ts'
 
 /** The file name that means "read from standard input". */
 export const STANDARD_INPUT = '-'

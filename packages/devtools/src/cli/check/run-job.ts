@@ -1,9 +1,8 @@
 import { closeSync, openSync, readFileSync, readSync, statSync } from 'node:fs'
 import { gunzipSync } from 'node:zlib'
-import { isHoldfastError } from '../../core/errors.ts'
-import { checkHistory, type HistorySource, type Model } from '../../history/index.ts'
-import { usageError } from '../cli-error.ts'
-import { importModule } from '../import-module.ts'
+import { isHoldfastError } from 'holdfast/internal'
+import { importModule, usageError } from 'holdfast/internal/cli'
+import { checkHistory, type HistorySource, type Model } from '../../check/index.ts'
 import { type CheckJob, type CheckJobResult, STANDARD_INPUT } from './job.ts'
 
 const CHUNK_BYTES = 1 << 20

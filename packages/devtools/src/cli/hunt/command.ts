@@ -1,4 +1,5 @@
-import { plural } from '../../core/plural.ts'
+import { plural } from 'holdfast/internal'
+import { type Command, EXIT, hasFlag, textValue, usageError, wholeNumber } from 'holdfast/internal/cli'
 import type { CachedPairResult } from '../../hunt/cache.ts'
 import { Confirmation, type ConfirmPairOptions } from '../../hunt/confirm.ts'
 import { predict } from '../../hunt/predict.ts'
@@ -11,11 +12,8 @@ import {
   raceLines,
   summaryLines,
 } from '../../hunt/report.ts'
-import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, hasFlag, textValue } from '../command.ts'
-import { type HuntSession, withProject } from '../hunt/with-project.ts'
-import { wholeNumber } from '../whole-number.ts'
 import { writePage } from '../write-page.ts'
+import { type HuntSession, withProject } from './with-project.ts'
 
 export const huntCommand: Command = {
   name: 'hunt',

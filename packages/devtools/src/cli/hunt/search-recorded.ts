@@ -1,10 +1,9 @@
 import { dirname, resolve } from 'node:path'
-import { HoldfastError } from '../../core/errors.ts'
+import { HoldfastError } from 'holdfast/internal'
+import { type Invocation, importModule, textValue } from 'holdfast/internal/cli'
 import { withHost } from '../../hunt/host.ts'
 import type { RecordedRace } from '../../hunt/race-file.ts'
 import type { RaceOptions, RaceReport } from '../../race/index.ts'
-import { type Invocation, textValue } from '../command.ts'
-import { importModule } from '../import-module.ts'
 import { withProject } from './with-project.ts'
 
 const START_MS = 300_000

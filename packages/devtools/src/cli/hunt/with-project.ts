@@ -1,10 +1,8 @@
 import { constants } from 'node:os'
-import { join } from 'node:path'
+import { CliError, type Invocation, textValue, usageError } from 'holdfast/internal/cli'
 import { HuntCache } from '../../hunt/cache.ts'
 import { Databases } from '../../hunt/databases.ts'
 import type { Project } from '../../hunt/launch.ts'
-import { CliError, usageError } from '../cli-error.ts'
-import { type Invocation, textValue } from '../command.ts'
 import { asSearchFailure } from '../race/exit-guard.ts'
 import { EXIT_SIGNALS } from '../race/exit-signals.ts'
 import { databaseNotEmptyError } from '../race/guard-database.ts'
@@ -55,7 +53,7 @@ export async function withProject<T>(
     }
   }
   const { root } = base
-  const server = await prepareDatabase(join(root, 'package.json'), invocation, { survivesSignals: true })
+  const server = await prepareDatabase(invocation, { survivesSignals: true })
   for (const name of EXIT_SIGNALS) process.on(name, onSignal)
   try {
     await server.start?.()

@@ -1,10 +1,14 @@
 /** Keeps the user's test code from setting the exit code of `holdfast race`. */
-import { toInspectable } from '../../core/thrown.ts'
-import { CliError } from '../cli-error.ts'
-import { EXIT, hasFlag, type Invocation } from '../command.ts'
-import { describeCommandError } from '../describe-error.ts'
-import { framesOf } from '../frames.ts'
-import { printCommandError } from '../print-error.ts'
+import { toInspectable } from 'holdfast/internal'
+import {
+  CliError,
+  describeCommandError,
+  EXIT,
+  framesOf,
+  hasFlag,
+  type Invocation,
+  printCommandError,
+} from 'holdfast/internal/cli'
 
 type Exit = (code?: number | string | null) => never
 let exit: Exit = process.exit

@@ -1,10 +1,10 @@
 /** Formats the results of `holdfast race` as text, GitHub annotations and JUnit XML. */
 import { readFileSync } from 'node:fs'
 import { relative } from 'node:path'
-import { oneLine, printable } from '../../core/printable.ts'
-import { escapeText } from '../../history/report/svg-text.ts'
-import { headline } from '../../race/difference-text.ts'
+import { oneLine, printable } from 'holdfast/internal'
+import { escapeText } from '../../html/svg-text.ts'
 import { type RaceReport, renderReport } from '../../race/index.ts'
+import { headline } from '../../race/report/difference-text.ts'
 
 /** A race test that could not be run, or a file that could not be loaded. */
 export interface SearchFailure {

@@ -1,10 +1,9 @@
 /** Keeps race tests from running on the wrong database, because their setup code deletes rows. */
+
+import { CliError, EXIT, type Invocation, storeAddress, textValue } from 'holdfast/internal/cli'
 import type { Race } from '../../race/index.ts'
-import type { RawClient } from '../../race/intercept-pg.ts'
-import { openControl } from '../../race/pg-control-connection.ts'
-import { CliError } from '../cli-error.ts'
-import { EXIT, type Invocation, textValue } from '../command.ts'
-import { storeAddress } from '../open-store.ts'
+import type { RawClient } from '../../race/postgres/intercept-pg.ts'
+import { openControl } from '../../race/postgres/pg-control-connection.ts'
 import { findRacePool, type RacePool } from './race-pool.ts'
 
 /** The server and database of a `pg` client. These fields are set before the client connects. */

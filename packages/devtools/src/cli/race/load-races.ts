@@ -1,9 +1,8 @@
+import { importModule, usageError } from 'holdfast/internal/cli'
 import { exportedRaces } from '../../race/exported-races.ts'
 import type { Race } from '../../race/index.ts'
-import { installVirtualGlobals } from '../../race/virtual-globals.ts'
-import { watchLoading } from '../../race/watchdog.ts'
-import { usageError } from '../cli-error.ts'
-import { importModule } from '../import-module.ts'
+import { installVirtualGlobals } from '../../race/sandbox/virtual-globals.ts'
+import { watchLoading } from '../../race/scheduler/watchdog.ts'
 
 /**
  * Imports a file and returns its race tests.
@@ -16,7 +15,7 @@ export async function loadRaces(path: string, spinMs?: number): Promise<Race[]> 
   const races = exportedRaces(await watchLoading(path, () => importModule(path), spinMs))
   if (races.length === 0) {
     throw usageError(
-      `${path} does not export a race: its default export must be race(…) from holdfast/race, or an array of races`,
+      `${path} does not export a race: its default export must be race(…) from holdfast-devtools, or an array of races`,
     )
   }
   return [...races]

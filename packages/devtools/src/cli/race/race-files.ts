@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { usageError } from '../cli-error.ts'
+import { usageError } from 'holdfast/internal/cli'
 
 const RACE_FILE = /\.races?\.[cm]?[jt]s$/
 /** Folders that do not contain the user's source files. */

@@ -1,6 +1,5 @@
+import { poolOfStore, type Store } from 'holdfast/internal'
 import type { Race } from '../../race/index.ts'
-import { poolOfStore } from '../../store/pool-of.ts'
-import type { Store } from '../../store/store.ts'
 
 interface RaceClient {
   readonly port?: unknown

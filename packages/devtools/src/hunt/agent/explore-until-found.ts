@@ -1,10 +1,10 @@
-import { differenceOf } from '../../race/difference.ts'
-import { Explorer } from '../../race/explorer.ts'
-import { openPgBackend } from '../../race/pg-backend.ts'
+import { differenceOf } from '../../race/oracle/difference.ts'
+import { openPgBackend } from '../../race/postgres/pg-backend.ts'
 import type { Race, ResolvedOptions } from '../../race/race.ts'
 import type { Exploration } from '../../race/remedy/try-remedies.ts'
-import { ScheduleRunner } from '../../race/schedule-runner.ts'
-import type { UnitResult, WorkUnit } from '../../race/work-unit.ts'
+import { Explorer } from '../../race/search/explorer.ts'
+import { ScheduleRunner } from '../../race/search/schedule-runner.ts'
+import type { UnitResult, WorkUnit } from '../../race/search/work-unit.ts'
 
 /**
  * Searches until a race changes the stored rows or the thrown errors. Stopping early leaves time for other

@@ -2,8 +2,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { isUtf8 } from 'node:buffer'
 import { fileURLToPath } from 'node:url'
-import { PIPELINED_CONTROL } from '../../core/pipelined-control.ts'
-import { withoutComments } from '../../race/statement-writes.ts'
+import { isUsersFile, PIPELINED_CONTROL } from 'holdfast/internal'
+import { withoutComments } from '../../sql/statement-writes.ts'
 import { issuedBy } from '../credentials.ts'
 import { type CallEnd, type CallStart, databaseName, type HttpRequest } from '../model.ts'
 import { hooks, OPERATION } from '../operation.ts'
@@ -26,7 +26,6 @@ const DATABASES_MAX = 3
 const ASSET = /^[^?]*\.(m?js|css|map|png|jpe?g|gif|svg|ico|webp|woff2?)(\?|$)/
 /** Transport headers, which are not recorded because they do not apply to a repeated request. */
 const TRANSPORT = /^(:.*|connection|keep-alive|content-length|transfer-encoding|accept-encoding|expect)$/
-const OWN_FOLDER = fileURLToPath(new URL('../..', import.meta.url))
 
 export function startRecorder(agent: Agent): void {
   const { channel, settings } = agent
@@ -162,9 +161,7 @@ function normalizedKey(value: unknown): string {
 }
 
 function callingFiles(): string[] {
-  return stackFiles().filter(
-    (name) => name.startsWith('/') && !name.includes('/node_modules/') && !name.startsWith(OWN_FOLDER),
-  )
+  return stackFiles().filter((name) => name.startsWith('/') && isUsersFile(name))
 }
 
 function stackFiles(): string[] {

@@ -8,7 +8,7 @@
  * not reset.
  */
 
-import { plural } from '../core/plural.ts'
+import { plural } from 'holdfast/internal'
 import { isMarked } from './generated-value-names.ts'
 import {
   type Noise,

@@ -1,9 +1,9 @@
 /** Compares repeated runs of the serial orders, to learn which values vary with time or randomness. */
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from 'holdfast/internal'
+import type { ComparisonBaseline } from '../search/work-unit.ts'
 import { describeDifference, findLeftoverState, learnNoise } from './learn-noise.ts'
 import { Noise, outcomeOf, type Snapshot } from './noise.ts'
 import { sameOutcome } from './outcome.ts'
-import type { ComparisonBaseline } from './work-unit.ts'
 
 /**
  * Two runs of one serial order, with different random numbers. The first order starts with an extra run,

@@ -1,15 +1,15 @@
 /** Patches `pg` so that a task's queries and pool checkouts become steps. Other callers are not scheduled. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { PIPELINED_CONTROL, type PipelinedControl } from '../core/pipelined-control.ts'
-import { hasSqlState } from './refusal.ts'
+import { PIPELINED_CONTROL, type PipelinedControl } from 'holdfast/internal'
+import { commitsItself, withoutComments } from '../../sql/statement-writes.ts'
+import { hasSqlState } from '../oracle/refusal.ts'
 import {
   bypassesOuterTransaction,
   outerTransactionClient,
   toSavepointCommand,
-} from './remedy/one-transaction.ts'
-import type { StatementRewriter, TaskStatement } from './remedy/statement-rewriters.ts'
-import { commitsItself, withoutComments } from './statement-writes.ts'
-import { currentTask, type DriverClient, outsideTask, type Step, type Task } from './task.ts'
+} from '../remedy/one-transaction.ts'
+import type { StatementRewriter, TaskStatement } from '../remedy/statement-rewriters.ts'
+import { currentTask, type DriverClient, outsideTask, type Step, type Task } from '../scheduler/task.ts'
 import { transactionStatus, watchTransactionStatus } from './transaction-status.ts'
 import { type Ordering, sortUnordered } from './unordered-rows.ts'
 

@@ -15,11 +15,11 @@
  * After an error, however, the reply arrives before the locks are released: see `PgLockWaitDetector.failed`.
  */
 
-import { deadlockError, type LockWaitDetector, noReplyError, settledWithin } from './backend.ts'
+import { deadlockError, type LockWaitDetector, noReplyError, settledWithin } from '../backend.ts'
+import { eventLoopTurn, realNow } from '../sandbox/virtual-globals.ts'
+import { type DriverClient, type Op, outsideTask, type Task } from '../scheduler/task.ts'
 import type { RawClient } from './intercept-pg.ts'
-import { type DriverClient, type Op, outsideTask, type Task } from './task.ts'
 import { transactionStatus } from './transaction-status.ts'
-import { eventLoopTurn, realNow } from './virtual-globals.ts'
 
 interface PgLockWaitOptions {
   readonly control: RawClient

@@ -1,6 +1,7 @@
 /** Reads from PostgreSQL's catalog which side effects a statement on each table can have. */
+
+import { CLOCK_TEXTS, PURE_FUNCTIONS } from '../../sql/sql-words.ts'
 import type { RawClient } from './intercept-pg.ts'
-import { CLOCK_TEXTS, PURE_FUNCTIONS } from './sql-words.ts'
 
 export interface Relation {
   /** A write may lock or change these objects: the table, its sequences and tables linked by foreign keys. */

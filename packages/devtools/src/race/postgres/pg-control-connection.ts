@@ -1,8 +1,6 @@
-import { HoldfastError } from '../core/errors.ts'
-import type { Store } from '../store/index.ts'
-import { poolOfStore } from '../store/pool-of.ts'
+import { HoldfastError, poolOfStore, type Store } from 'holdfast/internal'
+import { RACE_STALL_MS, type Race } from '../race.ts'
 import type { PoolLike, RawClient } from './intercept-pg.ts'
-import { RACE_STALL_MS, type Race } from './race.ts'
 
 /**
  * Returns the race's `pg` pool.

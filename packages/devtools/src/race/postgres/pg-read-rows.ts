@@ -1,8 +1,8 @@
 /** Reads the rows of all PostgreSQL tables after a run, for comparison with other runs. */
 
+import type { SnapshotRow, Tables } from '../oracle/outcome.ts'
+import { parseExactly } from '../oracle/value-tree.ts'
 import type { RawClient } from './intercept-pg.ts'
-import type { SnapshotRow, Tables } from './outcome.ts'
-import { parseExactly } from './value-tree.ts'
 
 /**
  * Tables with more rows than this are too slow to read after each run. The search reads only their changed

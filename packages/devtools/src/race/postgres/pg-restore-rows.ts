@@ -5,7 +5,7 @@
  * Changes are detected with `xmin`, the id of the transaction that wrote a row: a row is new if that
  * transaction is more recent than the last restore.
  */
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from 'holdfast/internal'
 import type { RawClient } from './intercept-pg.ts'
 
 interface SavedTable {

@@ -7,10 +7,10 @@
  * original values, so that `setup` always creates the same ids.
  */
 
-import { mark } from './generated-value-names.ts'
+import { mark } from '../oracle/generated-value-names.ts'
+import { mapLeaves } from '../oracle/value-tree.ts'
+import { wallClock } from '../sandbox/virtual-globals.ts'
 import type { RawClient } from './intercept-pg.ts'
-import { mapLeaves } from './value-tree.ts'
-import { wallClock } from './virtual-globals.ts'
 
 /** The start of the first range. It is below 2^31, because most ids are stored as `int`. */
 const FIRST = 1_100_000_000

@@ -2,7 +2,7 @@
  * Tracks the transaction status of each connection. The server reports this status after each statement, but
  * only recent `pg` versions expose it.
  */
-import type { DriverClient } from './task.ts'
+import type { DriverClient } from '../scheduler/task.ts'
 
 const statuses = new WeakMap<DriverClient, string>()
 

@@ -2,8 +2,8 @@
  * Sorts the results of queries without ORDER BY, so that a schedule always has the same outcome. PostgreSQL
  * usually returns such rows in their physical order, which depends on the updates of all earlier schedules.
  */
-import { maskLiterals } from './sql-text.ts'
-import { wallClock } from './virtual-globals.ts'
+import { maskLiterals } from '../../sql/sql-text.ts'
+import { wallClock } from '../sandbox/virtual-globals.ts'
 
 export interface Ordering {
   /** The views with an ORDER BY, as lowercase names without the schema. */

@@ -4,7 +4,7 @@
  * All statements use the first connection that the task takes from any pool. The task's own transactions
  * become savepoints, so ORMs and HTTP handlers keep working.
  */
-import { currentTask, type Task } from '../task.ts'
+import { currentTask, type Task } from '../scheduler/task.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the driver's pool and client are passed through
 type Any = any

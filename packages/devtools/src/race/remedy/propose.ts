@@ -1,5 +1,3 @@
-import { accessOf, type RowAccess } from '../anomaly.ts'
-import type { RaceFinding } from '../report.ts'
 import {
   bareColumn,
   checkedKey,
@@ -9,8 +7,10 @@ import {
   insertTarget,
   numberedColumn,
   whyNotPlain,
-} from '../sql-text.ts'
-import type { Step } from '../task.ts'
+} from '../../sql/sql-text.ts'
+import { accessOf, type RowAccess } from '../report/anomaly.ts'
+import type { RaceFinding } from '../report/report.ts'
+import type { Step } from '../scheduler/task.ts'
 import type { RemedyName } from './remedy.ts'
 import {
   CheckedVersions,

@@ -1,4 +1,3 @@
-import { accessOf } from '../anomaly.ts'
 import {
   bareColumn,
   comparableText,
@@ -7,8 +6,9 @@ import {
   forUpdate,
   withColumn,
   withCondition,
-} from '../sql-text.ts'
-import type { Task } from '../task.ts'
+} from '../../sql/sql-text.ts'
+import { accessOf } from '../report/anomaly.ts'
+import type { Task } from '../scheduler/task.ts'
 
 export interface TaskStatement {
   readonly text: string

@@ -1,5 +1,5 @@
-import { accessOf } from '../anomaly.ts'
-import type { Step } from '../task.ts'
+import { accessOf } from '../report/anomaly.ts'
+import type { Step } from '../scheduler/task.ts'
 
 /** How a task used transactions in one schedule. */
 export interface TransactionUsage {

@@ -5,10 +5,10 @@
  * the report, but never decides whether a schedule is a race.
  */
 
-import { checkArguments, isList, show } from '../core/arguments.ts'
-import type { WaitEdge } from './scheduler.ts'
-import { conditionOf, numberedColumn } from './sql-text.ts'
-import type { Step } from './task.ts'
+import { checkArguments, isList, show } from 'holdfast/internal'
+import { conditionOf, numberedColumn } from '../../sql/sql-text.ts'
+import type { WaitEdge } from '../scheduler/scheduler.ts'
+import type { Step } from '../scheduler/task.ts'
 import { valueText } from './value-text.ts'
 
 export type RaceAnomaly =

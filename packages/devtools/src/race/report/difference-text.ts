@@ -1,9 +1,8 @@
 /** Describes a finding in plain sentences that include the actual values. */
 
-import { plural } from '../core/plural.ts'
-import { oneLine } from '../core/printable.ts'
-import { cut } from '../history/report/svg-text.ts'
-import type { OutcomeChange } from './difference.ts'
+import { oneLine, plural } from 'holdfast/internal'
+import { cut } from '../../html/svg-text.ts'
+import type { OutcomeChange } from '../oracle/difference.ts'
 import type { RaceFinding } from './report.ts'
 
 /** Marks the summary row of a large table, as in `account (unchanged)`. */

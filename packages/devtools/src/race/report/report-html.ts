@@ -1,11 +1,18 @@
+import {
+  checkArguments,
+  type EntriesOf,
+  isList,
+  isObject,
+  oneLine,
+  resolveOptions,
+  text,
+} from 'holdfast/internal'
 import * as v from 'valibot'
-import { checkArguments, isList, isObject } from '../core/arguments.ts'
-import { type EntriesOf, resolveOptions, text } from '../core/option-schemas.ts'
-import { oneLine } from '../core/printable.ts'
-import { factsList, htmlPage } from '../history/report/html-page.ts'
-import { escapeText } from '../history/report/svg-text.ts'
+import { factsList, htmlPage } from '../../html/html-page.ts'
+import { escapeText } from '../../html/svg-text.ts'
+import { remedyText } from '../remedy/remedy.ts'
+import type { Step } from '../scheduler/task.ts'
 import { changeText, headline } from './difference-text.ts'
-import { remedyText } from './remedy/remedy.ts'
 import type { RaceFinding, RaceReport } from './report.ts'
 import { isReport } from './report.ts'
 import {
@@ -18,7 +25,6 @@ import {
   statementText,
   waitText,
 } from './report-text.ts'
-import type { Step } from './task.ts'
 
 export interface RaceHtmlOptions {
   /** The title of the page, such as the name of the race file. */

@@ -1,9 +1,16 @@
+import {
+  checkArguments,
+  count,
+  type EntriesOf,
+  flag,
+  oneLine,
+  plural,
+  resolveOptions,
+  text,
+} from 'holdfast/internal'
 import * as v from 'valibot'
-import { checkArguments } from '../core/arguments.ts'
-import { count, type EntriesOf, flag, resolveOptions, text } from '../core/option-schemas.ts'
-import { plural } from '../core/plural.ts'
-import { oneLine } from '../core/printable.ts'
-import { cut } from '../history/report/svg-text.ts'
+import { cut } from '../../html/svg-text.ts'
+import type { Step } from '../scheduler/task.ts'
 import { changeText, headline, missingSerialError } from './difference-text.ts'
 import { isReport, type RaceFinding, type RaceReport } from './report.ts'
 import {
@@ -19,7 +26,6 @@ import {
   statementText,
   waitText,
 } from './report-text.ts'
-import type { Step } from './task.ts'
 
 export interface RenderOptions {
   /** The width of the terminal in columns. Default 100. */

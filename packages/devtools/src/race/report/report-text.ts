@@ -1,10 +1,9 @@
 /** The wording that the terminal report and the HTML report share. */
 
-import { plural } from '../core/plural.ts'
-import { oneLine } from '../core/printable.ts'
-import { remedyText } from './remedy/remedy.ts'
+import { oneLine, plural } from 'holdfast/internal'
+import { remedyText } from '../remedy/remedy.ts'
+import type { Step } from '../scheduler/task.ts'
 import type { RaceFinding, RaceReport } from './report.ts'
-import type { Step } from './task.ts'
 import { valueText } from './value-text.ts'
 
 /** Formats a statement on one line, with its parameters and any BEGIN or COMMIT that was sent with it. */

@@ -1,4 +1,4 @@
-import { toPlainValue } from './plain-value.ts'
+import { toPlainValue } from '../oracle/plain-value.ts'
 
 /** Formats a parameter or column value for a report: strings in single quotes, other values as JSON. */
 export function valueText(value: unknown): string {

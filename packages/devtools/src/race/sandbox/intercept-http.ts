@@ -7,8 +7,8 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { ClientRequest, IncomingMessage, ServerResponse } from 'node:http'
 import { createRequire, syncBuiltinESMExports } from 'node:module'
 import { Server as NetServer } from 'node:net'
-import { captureCallSite } from './call-site.ts'
-import { currentTask, type Task } from './task.ts'
+import { captureCallSite } from '../scheduler/call-site.ts'
+import { currentTask, type Task } from '../scheduler/task.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the patches wrap built-in functions with many overloads
 type Any = any

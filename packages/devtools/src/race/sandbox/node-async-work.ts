@@ -3,9 +3,9 @@
  * hashing, child processes, DNS lookups and network connections.
  */
 import { AsyncResource, createHook } from 'node:async_hooks'
-import { captureCallSite } from './call-site.ts'
+import { captureCallSite } from '../scheduler/call-site.ts'
+import { currentTask, type Task } from '../scheduler/task.ts'
 import { isControlledRequest, listensHere } from './intercept-http.ts'
-import { currentTask, type Task } from './task.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: async hooks receive resources of many types
 type Any = any

@@ -4,9 +4,9 @@
  * reply, and the report names the server as untested.
  */
 import { Socket } from 'node:net'
-import { captureCallSite } from './call-site.ts'
+import { captureCallSite } from '../scheduler/call-site.ts'
+import { currentTask, type Task } from '../scheduler/task.ts'
 import { listensHere } from './intercept-http.ts'
-import { currentTask, type Task } from './task.ts'
 import { realNow } from './virtual-globals.ts'
 
 /** How long to wait for a reply. Some servers, such as metrics collectors, never send one. */

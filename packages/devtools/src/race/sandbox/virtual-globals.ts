@@ -1,7 +1,7 @@
 /** Replaces timers, clocks and random numbers inside tasks, so that runs are fast and repeatable. */
 import { syncBuiltinESMExports } from 'node:module'
+import { currentTask } from '../scheduler/task.ts'
 import { watchNodeAsyncWork } from './node-async-work.ts'
-import { currentTask } from './task.ts'
 import { virtualRandom } from './virtual-random.ts'
 import { virtualTimers } from './virtual-timers.ts'
 

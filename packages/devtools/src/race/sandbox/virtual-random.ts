@@ -1,6 +1,6 @@
 /** Provides each task with seeded random numbers, so that a schedule behaves the same in every run. */
 import { createRequire } from 'node:module'
-import { currentTask } from './task.ts'
+import { currentTask } from '../scheduler/task.ts'
 import type { Replace } from './virtual-globals.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the patches wrap built-in functions with many overloads

@@ -1,7 +1,7 @@
 /** Turns the timers of a task into steps of the schedule. No real time passes while a task sleeps. */
 import { createRequire } from 'node:module'
 import { promisify } from 'node:util'
-import { currentTask, type Op, type Task } from './task.ts'
+import { currentTask, type Op, type Task } from '../scheduler/task.ts'
 import type { Replace } from './virtual-globals.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the patches wrap built-in functions with many overloads

@@ -1,4 +1,4 @@
-import { usersFrames } from '../core/users-frames.ts'
+import { usersFrames } from 'holdfast/internal'
 
 /**
  * The number of stack frames to capture. Node's default of 10 is too low, because frames from the driver and

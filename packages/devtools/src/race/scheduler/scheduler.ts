@@ -39,14 +39,13 @@
  * tasks. If no idle task continues, it records a deadlock and fails the statement that was blocked last.
  */
 
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { messageOf, toInspectable } from '../core/thrown.ts'
-import { deadlockError, type LockWaitDetector } from './backend.ts'
+import { HoldfastError, isHoldfastError, messageOf, toInspectable } from 'holdfast/internal'
+import { writesOrCommits } from '../../sql/statement-writes.ts'
+import { deadlockError, type LockWaitDetector } from '../backend.ts'
+import { isDatabaseRefusal } from '../oracle/refusal.ts'
+import { eventLoopTurn, realNow } from '../sandbox/virtual-globals.ts'
 import { callSiteText } from './call-site.ts'
-import { isDatabaseRefusal } from './refusal.ts'
-import { writesOrCommits } from './statement-writes.ts'
 import { type DriverClient, type Op, outsideTask, type Step, stepOf, Task } from './task.ts'
-import { eventLoopTurn, realNow } from './virtual-globals.ts'
 import { setRunningTask } from './watchdog.ts'
 
 /**

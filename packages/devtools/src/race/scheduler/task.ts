@@ -1,7 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
-import type { PipelinedControl } from '../core/pipelined-control.ts'
-import { toInspectable } from '../core/thrown.ts'
-import type { NodeAsyncWork } from './node-async-work.ts'
+import { type PipelinedControl, toInspectable } from 'holdfast/internal'
+import type { NodeAsyncWork } from '../sandbox/node-async-work.ts'
 
 /** Identifies the task that is running. It is set when a task starts and restored in driver callbacks. */
 export const currentTask = new AsyncLocalStorage<Task>()

@@ -5,7 +5,7 @@
 
 import { url as debuggedAt } from 'node:inspector'
 import { Worker } from 'node:worker_threads'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from 'holdfast/internal'
 import { BEATS, LIMIT_MS, TASK, type WatchdogTexts, type WatchedRaces } from './watchdog-protocol.ts'
 
 /** The default for `spinMs`: long enough for real computations and short enough for a CI job. */

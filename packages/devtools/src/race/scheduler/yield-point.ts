@@ -1,4 +1,4 @@
-import { checkArguments, isText } from '../core/arguments.ts'
+import { checkArguments, isText } from 'holdfast/internal'
 import { currentTask } from './task.ts'
 
 /**

@@ -1,5 +1,5 @@
 /** All findings of one search, one for each kind of difference. */
-import type { RaceFinding } from './report.ts'
+import type { RaceFinding } from '../report/report.ts'
 
 /** How many more schedules to run after finding wrong rows or errors. They may reveal related findings. */
 const FURTHER_RUNS = 16

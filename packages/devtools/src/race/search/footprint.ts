@@ -3,10 +3,10 @@
  * steps whose footprints do not conflict can be swapped without changing the outcome. The search uses this to
  * postpone equivalent schedules. See docs/design/0016-sleep-sets.md.
  */
-import { classifyStatement, type StatementEffect } from './classify-statement.ts'
-import type { Relations } from './pg-catalog.ts'
-import type { Transition } from './scheduler.ts'
-import type { DriverClient, Op } from './task.ts'
+import { classifyStatement, type StatementEffect } from '../../sql/classify-statement.ts'
+import type { Relations } from '../postgres/pg-catalog.ts'
+import type { Transition } from '../scheduler/scheduler.ts'
+import type { DriverClient, Op } from '../scheduler/task.ts'
 
 /** A step with the footprint `everything` conflicts with all other steps. */
 export type Footprint = 'everything' | Touched

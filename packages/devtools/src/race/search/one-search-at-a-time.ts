@@ -3,10 +3,10 @@
  * its process, and its `setup` changes rows that another search would read.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { HoldfastError } from '../core/errors.ts'
-import type { RawClient } from './intercept-pg.ts'
-import { currentTask } from './task.ts'
-import { realNow } from './virtual-globals.ts'
+import { HoldfastError } from 'holdfast/internal'
+import type { RawClient } from '../postgres/intercept-pg.ts'
+import { realNow } from '../sandbox/virtual-globals.ts'
+import { currentTask } from '../scheduler/task.ts'
 
 /** `globalThis[LAST]` resolves when all queued searches have ended. All copies of this package share it. */
 const LAST = Symbol.for('holdfast.race.last')

@@ -14,10 +14,10 @@
  * @see Godefroid 1996, Partial-Order Methods for the Verification of Concurrent Systems, chapter 5
  */
 
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from 'holdfast/internal'
+import type { Choose, Run } from '../scheduler/scheduler.ts'
 import { type Footprint, independent } from './footprint.ts'
 import { preemptions } from './schedule-encoding.ts'
-import type { Choose, Run } from './scheduler.ts'
 
 /** The first choices of a schedule. The rest of the schedule runs without preemption. */
 export interface Prefix {

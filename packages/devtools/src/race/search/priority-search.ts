@@ -1,5 +1,5 @@
 /** Probabilistic concurrency testing (PCT): random schedules with a known chance of finding simple races. */
-import type { Choose } from './scheduler.ts'
+import type { Choose } from '../scheduler/scheduler.ts'
 
 /**
  * The probability that the search missed a race of a given depth. A race has depth n if it needs n conditions

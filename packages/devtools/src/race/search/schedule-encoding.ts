@@ -1,5 +1,4 @@
-import { checkArguments, isCount, isList, isText } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
+import { checkArguments, HoldfastError, isCount, isList, isText } from 'holdfast/internal'
 
 /**
  * Encodes a schedule as a string. Each letter is a task, in the order of `tasks`, followed by its number of

@@ -1,12 +1,13 @@
 /** A work unit describes one schedule to run. */
+
+import type { NoiseData, Snapshot } from '../oracle/noise.ts'
+import type { RunOutcome } from '../oracle/outcome.ts'
+import type { JudgedFinding } from '../report/report.ts'
+import { seeded } from '../scheduler/random.ts'
+import type { Choose } from '../scheduler/scheduler.ts'
 import type { Footprint } from './footprint.ts'
-import type { NoiseData, Snapshot } from './noise.ts'
-import type { RunOutcome } from './outcome.ts'
 import { follow, randomWalk, serially, withoutPreemption } from './preemption-search.ts'
 import { byPriority } from './priority-search.ts'
-import { seeded } from './random.ts'
-import type { JudgedFinding } from './report.ts'
-import type { Choose } from './scheduler.ts'
 import type { StepStatement } from './suggest-preemptions.ts'
 
 export type WorkUnit =

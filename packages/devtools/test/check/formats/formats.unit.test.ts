@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import { detectFormat } from '../../../src/history/formats/detect.ts'
-import { parseEdn } from '../../../src/history/formats/edn.ts'
-import { parseEdnHistory } from '../../../src/history/formats/edn-history.ts'
-import { parseJsonLines } from '../../../src/history/formats/jsonl.ts'
-import { parsePorcupine } from '../../../src/history/formats/porcupine.ts'
+import { detectFormat } from '../../../src/check/formats/detect.ts'
+import { parseEdn } from '../../../src/check/formats/edn.ts'
+import { parseEdnHistory } from '../../../src/check/formats/edn-history.ts'
+import { parseJsonLines } from '../../../src/check/formats/jsonl.ts'
+import { parsePorcupine } from '../../../src/check/formats/porcupine.ts'
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text)
 

@@ -1,11 +1,11 @@
 /** Fuzz test: a corrupted history must produce a verdict or a HoldfastError, never another exception. */
 import { expect, it } from 'vitest'
-import { isHoldfastError } from '../../../src/core/errors.ts'
-import { MODELS } from '../../../src/history/check-history.ts'
-import { checkHistory } from '../../../src/history/index.ts'
-import { LEVELS } from '../../../src/history/transactions/levels.ts'
-import { seededRandom } from '../../../src/testing/seeded-random.ts'
-import { casesOf, SEED } from '../../support/random-cases.ts'
+import { casesOf, SEED } from '../../../../../test/support/random-cases.ts'
+import { isHoldfastError } from '../../../../holdfast/src/core/errors/errors.ts'
+import { seededRandom } from '../../../../holdfast/src/testing/seeded-random.ts'
+import { MODELS } from '../../../src/check/check-history.ts'
+import { checkHistory } from '../../../src/check/index.ts'
+import { LEVELS } from '../../../src/check/transactions/levels.ts'
 
 const event = (process: number, type: string, f: string, value?: unknown, key?: string): string =>
   JSON.stringify({ process, type, f, value, key })

@@ -1,6 +1,6 @@
 /** Malformed histories must be rejected with a line number, and similar values must not be confused. */
 import { describe, expect, it } from 'vitest'
-import { type CheckHistoryOptions, checkHistory } from '../../../src/history/index.ts'
+import { type CheckHistoryOptions, checkHistory } from '../../../src/check/index.ts'
 
 type Model = CheckHistoryOptions['model']
 const encoder = new TextEncoder()

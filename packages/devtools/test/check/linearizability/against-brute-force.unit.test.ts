@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import type { HistoryEvent } from '../../../src/history/event.ts'
-import { checkLinearizable } from '../../../src/history/linearizability/check.ts'
-import { type LinearizableModel, linearizableModel } from '../../../src/history/linearizability/models.ts'
-import { type Operation, pairOperations } from '../../../src/history/linearizability/operation.ts'
-import { casesOf, SEED } from '../../support/random-cases.ts'
+import { casesOf, SEED } from '../../../../../test/support/random-cases.ts'
+import type { HistoryEvent } from '../../../src/check/event.ts'
+import { checkLinearizable } from '../../../src/check/linearizability/check.ts'
+import { type LinearizableModel, linearizableModel } from '../../../src/check/linearizability/models.ts'
+import { type Operation, pairOperations } from '../../../src/check/linearizability/operation.ts'
 import { linearizableByForce } from './brute-force.ts'
 
 /** A random operation with its result. If `info` is true, its response is lost. */

@@ -1,11 +1,11 @@
 /** Compares the fast checks with the general search, on correct and mutated random histories. */
 import { describe, expect, it } from 'vitest'
-import type { HistoryEvent } from '../../../src/history/event.ts'
-import { checkLinearizable } from '../../../src/history/linearizability/check.ts'
-import type { LinearizableModel } from '../../../src/history/linearizability/models.ts'
-import { pairOperations } from '../../../src/history/linearizability/operation.ts'
-import { seeded } from '../../../src/race/random.ts'
-import { casesOf, SEED } from '../../support/random-cases.ts'
+import { casesOf, SEED } from '../../../../../test/support/random-cases.ts'
+import type { HistoryEvent } from '../../../src/check/event.ts'
+import { checkLinearizable } from '../../../src/check/linearizability/check.ts'
+import type { LinearizableModel } from '../../../src/check/linearizability/models.ts'
+import { pairOperations } from '../../../src/check/linearizability/operation.ts'
+import { seeded } from '../../../src/race/scheduler/random.ts'
 import { mutate, objects, simulate } from './simulated.ts'
 
 const runs = casesOf(30)

@@ -1,5 +1,5 @@
-import type { Model } from '../../../src/history/linearizability/model.ts'
-import type { Operation } from '../../../src/history/linearizability/operation.ts'
+import type { Model } from '../../../src/check/linearizability/model.ts'
+import type { Operation } from '../../../src/check/linearizability/operation.ts'
 
 /** Tries every order, without pruning or caching. It is practical only for a few operations. */
 export function linearizableByForce(operations: readonly Operation[], model: Model): boolean {

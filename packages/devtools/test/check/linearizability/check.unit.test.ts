@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import { checkLinearizable } from '../../../src/history/linearizability/check.ts'
-import type { Model } from '../../../src/history/linearizability/model.ts'
-import type { LinearizableModel } from '../../../src/history/linearizability/models.ts'
-import { register } from '../../../src/history/linearizability/models.ts'
-import { looksIndependent, pairOperations } from '../../../src/history/linearizability/operation.ts'
+import { checkLinearizable } from '../../../src/check/linearizability/check.ts'
+import type { Model } from '../../../src/check/linearizability/model.ts'
+import type { LinearizableModel } from '../../../src/check/linearizability/models.ts'
+import { register } from '../../../src/check/linearizability/models.ts'
+import { looksIndependent, pairOperations } from '../../../src/check/linearizability/operation.ts'
 import { history } from './notation.ts'
 
 type Row = readonly [title: string, model: LinearizableModel, verdict: 'valid' | 'invalid', line: string]

@@ -1,4 +1,4 @@
-import type { HistoryEvent } from '../../../src/history/event.ts'
+import type { HistoryEvent } from '../../../src/check/event.ts'
 
 /**
  * Parses a one-line history. `0>write:1` is an invocation by process 0, and `0>write@x:1` adds the key x.

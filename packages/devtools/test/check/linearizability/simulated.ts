@@ -1,4 +1,4 @@
-import type { HistoryEvent } from '../../../src/history/event.ts'
+import type { HistoryEvent } from '../../../src/check/event.ts'
 
 /** A correct server for one object. */
 export interface Simulated {

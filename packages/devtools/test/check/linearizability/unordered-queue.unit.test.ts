@@ -1,10 +1,10 @@
 /** Tests the model `unordered-queue` with examples and against a brute-force search. */
 import { expect, it } from 'vitest'
-import type { HistoryEvent } from '../../../src/history/event.ts'
-import { checkLinearizable } from '../../../src/history/linearizability/check.ts'
-import { type Operation, pairOperations } from '../../../src/history/linearizability/operation.ts'
-import { seeded } from '../../../src/race/random.ts'
-import { casesOf, SEED } from '../../support/random-cases.ts'
+import { casesOf, SEED } from '../../../../../test/support/random-cases.ts'
+import type { HistoryEvent } from '../../../src/check/event.ts'
+import { checkLinearizable } from '../../../src/check/linearizability/check.ts'
+import { type Operation, pairOperations } from '../../../src/check/linearizability/operation.ts'
+import { seeded } from '../../../src/race/scheduler/random.ts'
 import { history } from './notation.ts'
 
 const model = 'unordered-queue'

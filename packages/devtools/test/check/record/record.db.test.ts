@@ -1,11 +1,11 @@
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { checkHistory, record } from '../../../src/history/index.ts'
-import { statementKindOf } from '../../../src/history/record/statement-kind.ts'
-import { createOutbox } from '../../../src/outbox/index.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
-import { allTables, migrate } from '../../../src/tables/index.ts'
-import { freshDatabase } from '../../support/postgres.ts'
+import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import { allTables, migrate } from '../../../../holdfast/src/admin/tables/index.ts'
+import { createOutbox } from '../../../../holdfast/src/messaging/outbox/index.ts'
+import { postgres } from '../../../../holdfast/src/store/postgres/index.ts'
+import { checkHistory, record } from '../../../src/check/index.ts'
+import { statementKindOf } from '../../../src/check/record/statement-kind.ts'
 
 let pool: pg.Pool
 let drop: () => Promise<void>

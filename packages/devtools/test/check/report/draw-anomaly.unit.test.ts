@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
-import { checkTransactions, parseText } from '../../../src/history/index.ts'
-import { drawAnomaly } from '../../../src/history/report/draw-anomaly.ts'
+import { checkTransactions, parseText } from '../../../src/check/index.ts'
+import { drawAnomaly } from '../../../src/check/report/draw-anomaly.ts'
 
 it('draws an anomaly as a self-contained SVG', () => {
   const h = parseText('r <x> nil\nw <y> 1\n=\nr <y> nil\nw <x> 1')

@@ -1,15 +1,15 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { checkIsolationLevel } from '../../../src/history/transactions/check-isolation-level.ts'
+import { casesOf, SEED } from '../../../../../test/support/random-cases.ts'
+import { checkIsolationLevel } from '../../../src/check/transactions/check-isolation-level.ts'
 import {
   type Definition,
   FAIL,
   INFO,
   OK,
   TransactionHistoryBuilder,
-} from '../../../src/history/transactions/history.ts'
-import { LEVEL_RULES, type Level } from '../../../src/history/transactions/levels.ts'
-import { casesOf, SEED } from '../../support/random-cases.ts'
+} from '../../../src/check/transactions/history.ts'
+import { LEVEL_RULES, type Level } from '../../../src/check/transactions/levels.ts'
 import {
   axiomatic,
   type SmallOp,

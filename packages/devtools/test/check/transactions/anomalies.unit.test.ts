@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { checkIsolationLevel } from '../../../src/history/transactions/check-isolation-level.ts'
-import { checkTransactions } from '../../../src/history/transactions/check-transactions.ts'
-import { LEVELS, type Level } from '../../../src/history/transactions/levels.ts'
+import { checkIsolationLevel } from '../../../src/check/transactions/check-isolation-level.ts'
+import { checkTransactions } from '../../../src/check/transactions/check-transactions.ts'
+import { LEVELS, type Level } from '../../../src/check/transactions/levels.ts'
 import { history } from './notation.ts'
 
 const types = (lines: readonly string[], level: Level): string[] => [

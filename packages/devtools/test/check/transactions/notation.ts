@@ -5,7 +5,7 @@ import {
   OK,
   type TransactionHistory,
   TransactionHistoryBuilder,
-} from '../../../src/history/transactions/history.ts'
+} from '../../../src/check/transactions/history.ts'
 
 /**
  * Parses one transaction per line, such as `A: w x 1, r y nil`. The name before the colon is the session.

@@ -1,16 +1,16 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { type Alternatives, chooseAcyclic } from '../../../src/history/transactions/acyclic-solver.ts'
-import { checkIsolationLevel } from '../../../src/history/transactions/check-isolation-level.ts'
-import { Edges, outgoing, topologicalOrder } from '../../../src/history/transactions/graph.ts'
+import { casesOf, SEED } from '../../../../../test/support/random-cases.ts'
+import { seededRandom } from '../../../../holdfast/src/testing/seeded-random.ts'
+import { type Alternatives, chooseAcyclic } from '../../../src/check/transactions/acyclic-solver.ts'
+import { checkIsolationLevel } from '../../../src/check/transactions/check-isolation-level.ts'
+import { Edges, outgoing, topologicalOrder } from '../../../src/check/transactions/graph.ts'
 import {
   OK,
   type TransactionHistory,
   TransactionHistoryBuilder,
-} from '../../../src/history/transactions/history.ts'
-import { smallestCore } from '../../../src/history/transactions/smallest-core.ts'
-import { seededRandom } from '../../../src/testing/seeded-random.ts'
-import { casesOf, SEED } from '../../support/random-cases.ts'
+} from '../../../src/check/transactions/history.ts'
+import { smallestCore } from '../../../src/check/transactions/smallest-core.ts'
 
 describe('choosing between alternatives', () => {
   const NODES = 7

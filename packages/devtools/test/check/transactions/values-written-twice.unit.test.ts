@@ -1,9 +1,9 @@
 /** If several transactions write the same value, the verdict may be `unknown`, but it must never be wrong. */
 import { describe, expect, it } from 'vitest'
-import { checkTransactions } from '../../../src/history/transactions/check-transactions.ts'
-import { FAIL, INFO, OK, TransactionHistoryBuilder } from '../../../src/history/transactions/history.ts'
-import { seededRandom } from '../../../src/testing/seeded-random.ts'
-import { casesOf, SEED } from '../../support/random-cases.ts'
+import { casesOf, SEED } from '../../../../../test/support/random-cases.ts'
+import { seededRandom } from '../../../../holdfast/src/testing/seeded-random.ts'
+import { checkTransactions } from '../../../src/check/transactions/check-transactions.ts'
+import { FAIL, INFO, OK, TransactionHistoryBuilder } from '../../../src/check/transactions/history.ts'
 
 interface Operation {
   readonly f: 'r' | 'w' | 'append' | 'list'

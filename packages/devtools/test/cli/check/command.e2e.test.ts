@@ -4,9 +4,9 @@ import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { gzipSync } from 'node:zlib'
 import { afterAll, expect, it } from 'vitest'
-import { tempFolder } from '../support/files.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
 
-const main = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+const main = fileURLToPath(new URL('../../../../holdfast/dist/cli/main.js', import.meta.url))
 const folder = tempFolder('cli-check')
 afterAll(folder.remove)
 
@@ -16,8 +16,8 @@ interface Ended {
   readonly err: string
 }
 
-const built = fileURLToPath(new URL('../../dist/cli/run-cli.js', import.meta.url))
-const { runCli }: typeof import('../../src/cli/run-cli.ts') = await import(built)
+const built = fileURLToPath(new URL('../../../../holdfast/dist/cli/run-cli.js', import.meta.url))
+const { runCli }: typeof import('../../../../holdfast/src/cli/run-cli.ts') = await import(built)
 const home = process.cwd()
 process.chdir(folder.path)
 afterAll(() => process.chdir(home))
@@ -192,7 +192,10 @@ it.each([
 
 it('loads a TypeScript model, and exits with 64 if the module does not export a model', async () => {
   // Simulate a project that has tsx installed.
-  symlinkSync(fileURLToPath(new URL('../../node_modules', import.meta.url)), folder.file('node_modules'))
+  symlinkSync(
+    fileURLToPath(new URL('../../../../../node_modules', import.meta.url)),
+    folder.file('node_modules'),
+  )
   const model = file('any.ts', 'export default { init: (): number => 0, step: (state: number) => state }')
   expect((await checkInput('', good, '--model', model)).code).toBe(0)
   const none = file('none.ts', 'export default { init: () => 0 }')

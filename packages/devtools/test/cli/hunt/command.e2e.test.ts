@@ -4,17 +4,16 @@ import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSyn
 import { createServer } from 'node:http'
 import { type AddressInfo, createServer as createTcpServer } from 'node:net'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { expect, it, onTestFinished } from 'vitest'
-import { readBlocks } from '../docs/blocks.ts'
-import { tempFolder } from '../support/files.ts'
-import { freshPool } from '../support/postgres.ts'
+import { readBlocks } from '../../../../../test/docs/blocks.ts'
+import { linkPackages, root } from '../../../../../test/support/checkout.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
 
-const root = fileURLToPath(new URL('../..', import.meta.url))
 const BANK = `create table account as select 100 as balance; create table poll as select 0 as count`
 
 /** A user's project with its own database. */
-async function project(sources = 'test/hunt/fixtures') {
+async function project(sources = 'packages/devtools/test/cli/hunt/fixtures') {
   const { pool, url, drop } = await freshPool()
   const folder = tempFolder('hunt')
   onTestFinished(async () => {
@@ -23,14 +22,18 @@ async function project(sources = 'test/hunt/fixtures') {
   })
   cpSync(join(root, sources), folder.path, { recursive: true })
   mkdirSync(folder.file('node_modules'))
-  symlinkSync(root, folder.file('node_modules/holdfast'))
+  linkPackages(folder.path)
   for (const name of ['pg', 'express', 'fastify', 'libsql', 'typeorm', 'vitest'])
     symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
   function start(line: string, env: Record<string, string> = {}) {
-    const child = spawn(process.execPath, [join(root, 'dist/cli/main.js'), ...line.split(' ')], {
-      cwd: folder.path,
-      env: { PATH: process.env.PATH, DATABASE_URL: url, ...env },
-    })
+    const child = spawn(
+      process.execPath,
+      [join(root, 'packages/holdfast/dist/cli/main.js'), ...line.split(' ')],
+      {
+        cwd: folder.path,
+        env: { PATH: process.env.PATH, DATABASE_URL: url, ...env },
+      },
+    )
     const output = { out: '', err: '' }
     child.stdout.on('data', (chunk) => (output.out += chunk))
     child.stderr.on('data', (chunk) => (output.err += chunk))
@@ -259,7 +262,7 @@ it.each([
   writeFileSync(
     folder.file('other.cjs'),
     `const pool = new (require('pg').Pool)({ allowExitOnIdle: true })
-     import('holdfast/hunt').then(({ hunt }) => hunt.operation('buy', async () => { ${code} }))`,
+     import('holdfast-devtools').then(({ hunt }) => hunt.operation('buy', async () => { ${code} }))`,
   )
   expect(await run('hunt -- node other.cjs')).toMatchObject({
     code: 2,

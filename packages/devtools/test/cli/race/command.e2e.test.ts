@@ -1,14 +1,16 @@
 /** Tests `holdfast race FILE` end to end: loading TypeScript, reporting a race and replaying it. */
+
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { EXIT } from '../../src/cli/command.ts'
-import { raceCommand } from '../../src/cli/commands/race.ts'
-import type { RaceReport } from '../../src/race/index.ts'
-import { type TempFolder, tempFolder } from '../support/files.ts'
-import { type FreshDatabase, freshDatabase } from '../support/postgres.ts'
+import { linkPackages, root } from '../../../../../test/support/checkout.ts'
+import { type TempFolder, tempFolder } from '../../../../../test/support/files.ts'
+import { type FreshDatabase, freshDatabase } from '../../../../../test/support/postgres.ts'
+import { EXIT } from '../../../../holdfast/src/cli/command.ts'
+import { raceCommand } from '../../../src/cli/race/command.ts'
+import type { RaceReport } from '../../../src/race/index.ts'
 
 let db: FreshDatabase
 let folder: TempFolder
@@ -24,7 +26,7 @@ afterAll(async () => {
 const io = { out: () => {}, err: () => {}, colour: false, env: {} }
 
 function file(name: string, select: string): string {
-  const entry = fileURLToPath(import.meta.resolve('../../src/race/index.ts'))
+  const entry = fileURLToPath(import.meta.resolve('../../../src/race/index.ts'))
   const driver = fileURLToPath(import.meta.resolve('pg'))
   const path = folder.file(name)
   writeFileSync(
@@ -113,8 +115,7 @@ it('reports a usage error if the file does not export a race', async () => {
   await expect(run(path)).rejects.toMatchObject({ exitCode: 64 })
 })
 
-const root = fileURLToPath(new URL('../..', import.meta.url))
-const main = join(root, 'dist/cli/main.js')
+const main = join(root, 'packages/holdfast/dist/cli/main.js')
 
 const strips = Boolean((process.features as { typescript?: unknown }).typescript)
 
@@ -131,7 +132,7 @@ function runInProject({
   expect(existsSync(main), 'dist is built: npm run build').toBe(true)
   const user = folder.file([type, ...packages, withdraw.length].join('-'))
   mkdirSync(join(user, 'node_modules'), { recursive: true })
-  symlinkSync(root, join(user, 'node_modules/holdfast'))
+  linkPackages(user)
   for (const name of packages) symlinkSync(join(root, 'node_modules', name), join(user, 'node_modules', name))
   writeFileSync(join(user, 'package.json'), JSON.stringify({ type }))
   writeFileSync(
@@ -146,7 +147,7 @@ function runInProject({
   )
   writeFileSync(
     join(user, 'withdraw.race.ts'),
-    `import { race } from 'holdfast/race'
+    `import { race } from 'holdfast-devtools'
      import { pool, withdraw } from './withdraw.ts'
      export default race('two withdrawals', {
        store: pool,

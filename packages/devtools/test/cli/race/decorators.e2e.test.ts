@@ -1,16 +1,16 @@
 /**
  * Files with decorators must be compiled by TypeScript, because TypeORM and NestJS need decorator metadata.
  */
+
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { tempFolder } from '../support/files.ts'
-import { type FreshDatabase, freshDatabase } from '../support/postgres.ts'
+import { linkPackages, root } from '../../../../../test/support/checkout.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { type FreshDatabase, freshDatabase } from '../../../../../test/support/postgres.ts'
 
-const root = fileURLToPath(new URL('../..', import.meta.url))
-const main = join(root, 'dist/cli/main.js')
+const main = join(root, 'packages/holdfast/dist/cli/main.js')
 
 let db: FreshDatabase
 beforeAll(async () => {
@@ -33,7 +33,7 @@ const MEMBER = `
 
 const RACE = `
   import 'reflect-metadata'
-  import { race } from 'holdfast/race'
+  import { race } from 'holdfast-devtools'
   import pg from 'pg'
   import { DataSource } from 'typeorm'
   import { Member } from './member'
@@ -56,7 +56,7 @@ const RACE = `
 it.each(['module', 'commonjs'])('searches a race with TypeORM entities in a "%s" package', (type) => {
   using folder = tempFolder('race-decorators')
   mkdirSync(folder.file('node_modules'))
-  symlinkSync(root, folder.file('node_modules/holdfast'))
+  linkPackages(folder.path)
   for (const name of ['pg', 'tsx', 'typeorm', 'typescript', 'reflect-metadata'])
     symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
   writeFileSync(folder.file('package.json'), JSON.stringify({ type }))

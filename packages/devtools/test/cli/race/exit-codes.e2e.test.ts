@@ -1,27 +1,27 @@
 /**
  * For any race file, exit code 1 must mean "race found" and exit code 0 must mean "no race found".
  */
+
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { runHoldfast } from '../cli/process.ts'
-import { type TempFolder, tempFolder } from '../support/files.ts'
-import { freshDatabase } from '../support/postgres.ts'
+import { linkPackages, root } from '../../../../../test/support/checkout.ts'
+import { type TempFolder, tempFolder } from '../../../../../test/support/files.ts'
+import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import { runHoldfast } from '../../../../holdfast/test/cli/process.ts'
 
-const root = fileURLToPath(new URL('../..', import.meta.url))
 let folder: TempFolder
 beforeAll(() => {
   folder = tempFolder('endings')
   mkdirSync(folder.file('node_modules'))
-  symlinkSync(root, folder.file('node_modules/holdfast'))
+  linkPackages(folder.path)
   symlinkSync(join(root, 'node_modules/pg'), folder.file('node_modules/pg'))
 })
 afterAll(() => folder.remove())
 
 /** Returns a race file whose tasks read and write one row. Alice runs `between` after her read. */
 const withdraw = (between: string, rest = '') => `
-  import { race } from 'holdfast/race'
+  import { race } from 'holdfast-devtools'
   import pg from 'pg'
   const pool = new pg.Pool()
   const setup = (on) => on.query('create table if not exists account (balance int); delete from account; insert into account values (100)')
@@ -68,7 +68,7 @@ const endings: Record<string, Ending> = {
   },
   'a module that throws undefined': { file: 'throw undefined', code: 2, error: 'MODULE_UNREADABLE' },
   'a race of one task': {
-    file: "import { race } from 'holdfast/race'\nexport default race('one', { store: {}, tasks: { a() {} } })",
+    file: "import { race } from 'holdfast-devtools'\nexport default race('one', { store: {}, tasks: { a() {} } })",
     code: 2,
     error: 'MODULE_UNREADABLE',
     says: /tasks must be two to five functions, got 1\n {4}at file:.*\.mjs:2/,

@@ -2,10 +2,10 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest'
-import { raceCommand } from '../../src/cli/commands/race.ts'
-import type { RaceReport } from '../../src/race/index.ts'
-import { type TempFolder, tempFolder } from '../support/files.ts'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
+import { type TempFolder, tempFolder } from '../../../../../test/support/files.ts'
+import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { raceCommand } from '../../../src/cli/race/command.ts'
+import type { RaceReport } from '../../../src/race/index.ts'
 
 let db: FreshPool
 let folder: TempFolder
@@ -29,7 +29,7 @@ afterAll(async () => {
 beforeEach(() => db.pool.query('truncate account, visit'))
 
 const TWO = `
-  import { race } from ${JSON.stringify(fileURLToPath(import.meta.resolve('../../src/race/index.ts')))}
+  import { race } from ${JSON.stringify(fileURLToPath(import.meta.resolve('../../../src/race/index.ts')))}
   import pg from ${JSON.stringify(fileURLToPath(import.meta.resolve('pg')))}
   const pool = new pg.Pool({ connectionString: process.env.RACE_FILES_URL })
   const setup = (db) => db.query('delete from account; insert into account values (100)')

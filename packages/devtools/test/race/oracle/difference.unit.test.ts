@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { differenceOf, type OutcomeChange } from '../../src/race/difference.ts'
-import { changeText } from '../../src/race/difference-text.ts'
-import type { RunOutcome } from '../../src/race/outcome.ts'
+import { differenceOf, type OutcomeChange } from '../../../src/race/oracle/difference.ts'
+import type { RunOutcome } from '../../../src/race/oracle/outcome.ts'
+import { changeText } from '../../../src/race/report/difference-text.ts'
 
 const outcome = (
   rows: readonly (readonly [string, object])[],

@@ -2,13 +2,13 @@
  * Tests the detection of noise: random or time-dependent values that differ between runs of the same order.
  */
 import { describe, expect, it } from 'vitest'
-import { learnDurations } from '../../src/race/detect-durations.ts'
-import { mark } from '../../src/race/generated-value-names.ts'
-import { learnNoise } from '../../src/race/learn-noise.ts'
-import { Noise, outcomeOf, type Snapshot } from '../../src/race/noise.ts'
-import type { SnapshotRow } from '../../src/race/outcome.ts'
-import { learnSerialRuns } from '../../src/race/serial-runs.ts'
-import { distanceText } from '../../src/race/timestamps.ts'
+import { learnDurations } from '../../../src/race/oracle/detect-durations.ts'
+import { mark } from '../../../src/race/oracle/generated-value-names.ts'
+import { learnNoise } from '../../../src/race/oracle/learn-noise.ts'
+import { Noise, outcomeOf, type Snapshot } from '../../../src/race/oracle/noise.ts'
+import type { SnapshotRow } from '../../../src/race/oracle/outcome.ts'
+import { learnSerialRuns } from '../../../src/race/oracle/serial-runs.ts'
+import { distanceText } from '../../../src/race/oracle/timestamps.ts'
 
 const NOON = Date.parse('2026-05-04T12:00:00Z')
 const DAY = 86_400_000

@@ -1,9 +1,9 @@
 /** If a race has no `setup`, the search restores the original rows. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { explore, race } from '../../src/race/index.ts'
-import { openControl } from '../../src/race/pg-control-connection.ts'
-import { PgRowRestorer } from '../../src/race/pg-restore-rows.ts'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
+import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { explore, race } from '../../../src/race/index.ts'
+import { openControl } from '../../../src/race/postgres/pg-control-connection.ts'
+import { PgRowRestorer } from '../../../src/race/postgres/pg-restore-rows.ts'
 
 describe('on PostgreSQL', () => {
   let db: FreshPool

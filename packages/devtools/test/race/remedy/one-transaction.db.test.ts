@@ -1,8 +1,8 @@
 import type pg from 'pg'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { inOneTransaction, outerTransactionClient } from '../../src/race/remedy/one-transaction.ts'
-import { currentTask, Task } from '../../src/race/task.ts'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
+import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { inOneTransaction, outerTransactionClient } from '../../../src/race/remedy/one-transaction.ts'
+import { currentTask, Task } from '../../../src/race/scheduler/task.ts'
 
 let db: FreshPool
 const held = new Set<pg.PoolClient>()

@@ -4,6 +4,7 @@ import { sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
 import {
   explore,
   type RaceDefinition,
@@ -13,8 +14,7 @@ import {
   race,
   raceHtml,
   renderReport,
-} from '../../src/race/index.ts'
-import { type FreshPool, freshPool, inTransaction } from '../support/postgres.ts'
+} from '../../../src/race/index.ts'
 
 let db: FreshPool
 beforeAll(async () => {

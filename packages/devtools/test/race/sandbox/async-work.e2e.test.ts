@@ -23,15 +23,15 @@ import { MessageChannel } from 'node:worker_threads'
 import { gunzipSync, gzip, gzipSync } from 'node:zlib'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { deferred } from '../../src/core/deferred.ts'
+import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
+import { deferred } from '../../../../holdfast/src/core/time/deferred.ts'
 import {
   explore,
   type RaceDatabase,
   type RaceDefinition,
   type RaceOptions,
   race,
-} from '../../src/race/index.ts'
-import { type FreshPool, freshPool, inTransaction } from '../support/postgres.ts'
+} from '../../../src/race/index.ts'
 
 let db: FreshPool
 beforeAll(async () => {

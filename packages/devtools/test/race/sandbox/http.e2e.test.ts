@@ -9,8 +9,8 @@ import fastify from 'fastify'
 import { Hono } from 'hono'
 import type pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { explore, race } from '../../src/race/index.ts'
-import { type FreshPool, freshPool, inTransaction } from '../support/postgres.ts'
+import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
+import { explore, race } from '../../../src/race/index.ts'
 
 let db: FreshPool
 let pool: pg.Pool

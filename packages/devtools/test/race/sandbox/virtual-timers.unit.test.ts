@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
-import { currentTask, Task } from '../../src/race/task.ts'
-import { installVirtualGlobals } from '../../src/race/virtual-globals.ts'
+import { installVirtualGlobals } from '../../../src/race/sandbox/virtual-globals.ts'
+import { currentTask, Task } from '../../../src/race/scheduler/task.ts'
 
 type Start = (note: () => void, task: Task) => unknown
 

@@ -1,7 +1,7 @@
 /** If a search finds several differences, it reports the most serious first and fits on one screen. */
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { explore, race, renderReport } from '../../src/race/index.ts'
-import { type FreshPool, freshPool, inTransaction } from '../support/postgres.ts'
+import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
+import { explore, race, renderReport } from '../../../src/race/index.ts'
 
 let db: FreshPool
 beforeAll(async () => {

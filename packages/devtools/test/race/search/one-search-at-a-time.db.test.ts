@@ -1,9 +1,9 @@
 /** Tests concurrent searches, in one process and in several processes. */
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { assertSerializable, explore, race } from '../../src/race/index.ts'
-import { claimDatabase } from '../../src/race/one-search-at-a-time.ts'
-import { openControl } from '../../src/race/pg-control-connection.ts'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
+import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { assertSerializable, explore, race } from '../../../src/race/index.ts'
+import { openControl } from '../../../src/race/postgres/pg-control-connection.ts'
+import { claimDatabase } from '../../../src/race/search/one-search-at-a-time.ts'
 
 let db: FreshPool
 beforeAll(async () => {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { byPriority, PrioritySearch } from '../../src/race/priority-search.ts'
-import { seeded, seedOf } from '../../src/race/random.ts'
-import type { Choose } from '../../src/race/scheduler.ts'
+import { seeded, seedOf } from '../../../src/race/scheduler/random.ts'
+import type { Choose } from '../../../src/race/scheduler/scheduler.ts'
+import { byPriority, PrioritySearch } from '../../../src/race/search/priority-search.ts'
 
 const TASKS = 2
 const STEPS = 4

@@ -2,8 +2,8 @@
  * A replay must reproduce a schedule, including waits and deadlocks, or name the step at which it diverges.
  */
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { explore, type RaceDefinition, type RaceOptions, race } from '../../src/race/index.ts'
-import { type FreshPool, freshPool, inTransaction } from '../support/postgres.ts'
+import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
+import { explore, type RaceDefinition, type RaceOptions, race } from '../../../src/race/index.ts'
 
 let db: FreshPool
 beforeAll(async () => {

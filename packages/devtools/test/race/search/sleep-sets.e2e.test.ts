@@ -1,16 +1,16 @@
 /** Skipping equivalent schedules must not change the set of outcomes. */
 import type pg from 'pg'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { diagnose } from '../../src/race/anomaly.ts'
-import { classifyStatement } from '../../src/race/classify-statement.ts'
-import { Execution } from '../../src/race/execution.ts'
-import { explore, type RaceDatabase, type RaceDefinition, race } from '../../src/race/index.ts'
-import { Noise, outcomeOf } from '../../src/race/noise.ts'
-import { openPgBackend } from '../../src/race/pg-backend.ts'
-import { type Relations, readRelations } from '../../src/race/pg-catalog.ts'
-import { follow, PreemptionSearch } from '../../src/race/preemption-search.ts'
-import { seeded } from '../../src/race/random.ts'
-import { type FreshPool, freshPool, inTransaction } from '../support/postgres.ts'
+import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
+import { explore, type RaceDatabase, type RaceDefinition, race } from '../../../src/race/index.ts'
+import { Noise, outcomeOf } from '../../../src/race/oracle/noise.ts'
+import { openPgBackend } from '../../../src/race/postgres/pg-backend.ts'
+import { type Relations, readRelations } from '../../../src/race/postgres/pg-catalog.ts'
+import { diagnose } from '../../../src/race/report/anomaly.ts'
+import { seeded } from '../../../src/race/scheduler/random.ts'
+import { Execution } from '../../../src/race/search/execution.ts'
+import { follow, PreemptionSearch } from '../../../src/race/search/preemption-search.ts'
+import { classifyStatement } from '../../../src/sql/classify-statement.ts'
 
 let db: FreshPool
 beforeAll(async () => {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { suggestPreemptions } from '../../src/race/suggest-preemptions.ts'
+import { suggestPreemptions } from '../../../src/race/search/suggest-preemptions.ts'
 
 const task = (name: string, ...texts: (readonly [string, ...unknown[]])[]) =>
   texts.map(([text, ...values]) => ({ task: name, text, values }))

@@ -1,7 +1,7 @@
 /** Validates requests, which may come from a browser. Invalid input throws CONFIG_INVALID. */
 
 import * as v from 'valibot'
-import { checkArguments } from '../core/arguments.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
 import {
   count,
   durationMs,
@@ -10,8 +10,9 @@ import {
   resolveOptions,
   storedName,
   valueThat,
-} from '../core/option-schemas.ts'
-import { encodeSagaValue } from '../saga/value.ts'
+} from '../../core/validation/option-schemas.ts'
+import { encodeSagaValue } from '../../workflows/saga/journal/value.ts'
+import { isReply } from './actions/named-sagas.ts'
 import type {
   ActionName,
   ActionRequest,
@@ -20,8 +21,7 @@ import type {
   MessageQuery,
   SagaSelection,
 } from './model.ts'
-import { isReply } from './named-sagas.ts'
-import type { PageRequest, ScanPosition } from './scan.ts'
+import type { PageRequest, ScanPosition } from './paging/scan.ts'
 
 const name = storedName(1_000)
 const field = v.optional(name)

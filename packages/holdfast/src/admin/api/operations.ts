@@ -1,12 +1,10 @@
 import * as v from 'valibot'
-import { checkArguments } from '../core/arguments.ts'
-import { resolveOptions } from '../core/option-schemas.ts'
-import { isStore } from '../store/arguments.ts'
-import type { Store } from '../store/index.ts'
-import { actOnBatch, planAction } from './actions.ts'
-import { listAudit } from './audit.ts'
-import { groupLetters, listLetters, showLetter } from './dead-letters.ts'
-import { find } from './find.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { resolveOptions } from '../../core/validation/option-schemas.ts'
+import { isStore } from '../../store/arguments.ts'
+import type { Store } from '../../store/index.ts'
+import { actOnBatch, planAction } from './actions/actions.ts'
+import { listAudit } from './actions/audit.ts'
 import {
   CONFLICTS,
   LETTERS,
@@ -19,16 +17,18 @@ import {
   parseTextInput,
   SAGAS,
 } from './input.ts'
-import { readLocksAndLeases } from './locks.ts'
-import { listMessages, PART_OF, showMessage } from './messages.ts'
 import type { Operations } from './model.ts'
-import { readDelivery, readNow } from './now.ts'
 import { type OperationsOptions, operationsEntries } from './options.ts'
-import { type BoundedReader, createContext } from './reader.ts'
-import { pageConflicts, readConflict, readReplica } from './replicas.ts'
-import { readSagaStory } from './saga-story.ts'
-import { groupSagas, readSagaPage } from './sagas.ts'
-import { readTransactions } from './two-phase.ts'
+import { type BoundedReader, createContext } from './paging/reader.ts'
+import { groupLetters, listLetters, showLetter } from './queries/dead-letters.ts'
+import { find } from './queries/find.ts'
+import { readLocksAndLeases } from './queries/locks.ts'
+import { listMessages, PART_OF, showMessage } from './queries/messages.ts'
+import { readDelivery, readNow } from './queries/now.ts'
+import { pageConflicts, readConflict, readReplica } from './queries/replicas.ts'
+import { readSagaStory } from './queries/saga-story.ts'
+import { groupSagas, readSagaPage } from './queries/sagas.ts'
+import { readTransactions } from './queries/two-phase.ts'
 
 /** Returns the queries and actions for operators. The object has no state and does not need to be closed. */
 export function createOperations(store: Store, options: OperationsOptions = {}): Operations {

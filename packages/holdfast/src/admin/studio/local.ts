@@ -5,7 +5,7 @@
  */
 import { createHash, randomBytes } from 'node:crypto'
 import type { IncomingMessage, RequestListener } from 'node:http'
-import type { Store } from '../store/store.ts'
+import type { Store } from '../../store/store.ts'
 import { toExchange } from './exchange.ts'
 import type { StudioOptions } from './options.ts'
 import { SESSION_HEADER } from './protocol.ts'

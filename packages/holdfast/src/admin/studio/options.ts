@@ -1,7 +1,7 @@
 import * as v from 'valibot'
-import type { Logger } from '../core/log.ts'
-import { type EntriesOf, flag, functionOf, log, valueThat } from '../core/option-schemas.ts'
-import { type OperationsOptions, operationsEntries } from '../operations/options.ts'
+import type { Logger } from '../../core/diagnostics/log.ts'
+import { type EntriesOf, flag, functionOf, log, valueThat } from '../../core/validation/option-schemas.ts'
+import { type OperationsOptions, operationsEntries } from '../api/options.ts'
 import type { StudioAction } from './protocol.ts'
 
 type AuthorizeResult = string | false | null | undefined

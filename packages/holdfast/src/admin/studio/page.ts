@@ -50,7 +50,7 @@ function buildPage() {
 
 /** Reads a file of the built browser app. The relative path is valid from both `src` and `dist`. */
 function readBundle(name: string): string {
-  return readFileSync(new URL(`../../dist/studio/${name}`, import.meta.url), 'utf8')
+  return readFileSync(new URL(`../../../dist/admin/studio/${name}`, import.meta.url), 'utf8')
 }
 
 function hashOf(text: string): string {

@@ -2,7 +2,7 @@
  * The contract between the server and the browser app. All requests go to the address of the page:
  * `GET ?read=NAME&input=JSON`, `POST ?do=plan` and `POST ?do=act`.
  */
-import type { ActionName, Operations } from '../operations/model.ts'
+import type { ActionName, Operations } from '../api/model.ts'
 
 export const READS = [
   'now',

@@ -1,5 +1,5 @@
-import { isHoldfastError } from '../core/errors.ts'
-import type { Log } from '../core/log.ts'
+import type { Log } from '../../core/diagnostics/log.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
 
 export interface StudioReply {
   readonly status: number

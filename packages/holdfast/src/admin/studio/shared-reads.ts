@@ -1,5 +1,5 @@
-import type { Clock } from '../core/clock.ts'
-import { PrioritySemaphore } from '../store/priority-semaphore.ts'
+import type { Clock } from '../../core/time/clock.ts'
+import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import { hasCappedCount, LARGE_FRESH_MS } from './protocol.ts'
 import { HttpRefusal, type StudioReply } from './reply.ts'
 

@@ -2,28 +2,29 @@
  * Lists the tables that each part of Holdfast needs. Each part defines them in its own `tables.ts`.
  *
  * To add a column:
- * 1. Open the part's `tables.ts`, for example `src/outbox/tables.ts`.
+ * 1. Open the part's `tables.ts`, for example `src/messaging/outbox/tables.ts`.
  * 2. Append an entry to `migrations`, with the next `revision` and an `alter table` statement for each
  *    database. Never edit an existing entry.
  * 3. Keep the previous `readableFrom` if older code still works. Otherwise set it to the new revision.
- * 4. Run `npm test -- test/tables`, and commit the SQL files that the test records.
+ * 4. Run `npm test -- test/admin/tables`, and commit the SQL files that the test records.
  * 5. Update the documentation, as listed in docs/contributing/migrations.md.
  */
-import { queueTables } from '../broker/store-queue/tables.ts'
-import { checkArguments, isList, show } from '../core/arguments.ts'
-import { effectTables } from '../effects/tables.ts'
-import { fenceTables } from '../fence/tables.ts'
-import { idTables } from '../id/tables.ts'
-import { inboxTables } from '../inbox/tables.ts'
-import { leaseTables } from '../lease/tables.ts'
-import { lockTables } from '../lock/store/tables.ts'
-import { deadLetterTables, outboxTables } from '../outbox/tables.ts'
-import { replicaTables } from '../replica/tables.ts'
-import { sagaTables } from '../saga/tables.ts'
-import { auditTables } from '../store/audit-tables.ts'
-import { type TableSet, withNeeded } from '../store/migration-runner.ts'
-import { storeTables } from '../store/witness-tables.ts'
-import { twoPhaseTables } from '../two-phase/tables.ts'
+
+import { lockTables } from '../../concurrency/lock/store/tables.ts'
+import { checkArguments, isList, show } from '../../core/validation/arguments.ts'
+import { idTables } from '../../id/tables.ts'
+import { queueTables } from '../../messaging/broker/store-queue/tables.ts'
+import { inboxTables } from '../../messaging/inbox/tables.ts'
+import { deadLetterTables, outboxTables } from '../../messaging/outbox/tables.ts'
+import { fenceTables } from '../../primitives/fence/tables.ts'
+import { effectTables } from '../../primitives/idempotency/tables.ts'
+import { leaseTables } from '../../primitives/lease/tables.ts'
+import { replicaTables } from '../../replication/replica/tables.ts'
+import { auditTables } from '../../store/migrations/audit-tables.ts'
+import { type TableSet, withNeeded } from '../../store/migrations/migration-runner.ts'
+import { storeTables } from '../../store/transaction/witness-tables.ts'
+import { sagaTables } from '../../workflows/saga/journal/tables.ts'
+import { twoPhaseTables } from '../../workflows/two-phase/tables.ts'
 
 /** All of Holdfast's tables, in creation order. Install them with `migrate(store, allTables)`. */
 export const allTables: readonly TableSet[] = [
@@ -82,7 +83,7 @@ export function tablesFor(parts: readonly PartName[]): TableSet[] {
   return allTables.filter((set) => parts.some((part) => withNeeded(TABLES_OF[part]).includes(set)))
 }
 
-export { diffMigrations, migrate, type TableSet } from '../store/migration-runner.ts'
+export { diffMigrations, migrate, type TableSet } from '../../store/migrations/migration-runner.ts'
 export {
   auditTables,
   deadLetterTables,

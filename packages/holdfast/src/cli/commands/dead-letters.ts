@@ -1,13 +1,13 @@
-import { printAge } from '../../core/print-age.ts'
-import { actOnAll } from '../../operations/actions.ts'
-import { listLetters, listWholeLetters } from '../../operations/dead-letters.ts'
-import { exactReader } from '../../operations/reader.ts'
+import { actOnAll } from '../../admin/api/actions/actions.ts'
+import { exactReader } from '../../admin/api/paging/reader.ts'
+import { listLetters, listWholeLetters } from '../../admin/api/queries/dead-letters.ts'
+import { printAge } from '../../core/text/print-age.ts'
 import {
   checkDeadLetterFilter,
   type DeadLetter,
   type DeadLetterFilter,
   deadLetters,
-} from '../../outbox/dead-letters.ts'
+} from '../../messaging/dead-letters/dead-letters.ts'
 import type { Store } from '../../store/index.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'

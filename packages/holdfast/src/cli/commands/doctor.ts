@@ -1,5 +1,5 @@
-import { readUnattended } from '../../operations/unattended.ts'
-import { allTables } from '../../tables/index.ts'
+import { readUnattended } from '../../admin/api/queries/unattended.ts'
+import { allTables } from '../../admin/tables/index.ts'
 import { parseAge } from '../age.ts'
 import { type Command, EXIT, hasFlag, type Invocation, textValue } from '../command.ts'
 import { judgeClock, measureClock } from '../doctor/clock-difference.ts'

@@ -1,5 +1,5 @@
-import { deleteFence, findFence, listFences } from '../../fence/stored-fences.ts'
-import { audited } from '../../operations/audit.ts'
+import { audited } from '../../admin/api/actions/audit.ts'
+import { deleteFence, findFence, listFences } from '../../primitives/fence/stored-fences.ts'
 import { actorOf } from '../actor.ts'
 import { CliError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag } from '../command.ts'

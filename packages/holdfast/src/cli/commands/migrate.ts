@@ -1,6 +1,3 @@
-import { HoldfastError } from '../../core/errors.ts'
-import { type MigrationStep, migrate, printMigrations, type Store } from '../../store/index.ts'
-import { planMigration } from '../../store/migration-runner.ts'
 import {
   allTables,
   diffMigrations,
@@ -8,7 +5,10 @@ import {
   partNames,
   type TableSet,
   tablesFor,
-} from '../../tables/index.ts'
+} from '../../admin/tables/index.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { type MigrationStep, migrate, printMigrations, type Store } from '../../store/index.ts'
+import { planMigration } from '../../store/migrations/migration-runner.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Report, textValue } from '../command.ts'
 import { STORE_OPTIONS, unconnectedStore, withStore } from '../open-store.ts'

@@ -1,4 +1,4 @@
-import { printAge } from '../../core/print-age.ts'
+import { printAge } from '../../core/text/print-age.ts'
 import {
   type Conflict,
   type ConflictDecision,
@@ -7,7 +7,7 @@ import {
   type ReplicaStatus,
   readReplicaStatus,
   showConflict,
-} from '../../replica/index.ts'
+} from '../../replication/replica/index.ts'
 import { CliError } from '../cli-error.ts'
 import { type Command, EXIT, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'

@@ -1,22 +1,22 @@
-import { isHoldfastError } from '../../core/errors.ts'
-import { printAge } from '../../core/print-age.ts'
-import { audited } from '../../operations/audit.ts'
+import { audited } from '../../admin/api/actions/audit.ts'
 import {
   type BranchWithDecision,
   findPreparedBranches,
   listLogs,
   previewRecovery,
   readLog,
-} from '../../operations/two-phase.ts'
+} from '../../admin/api/queries/two-phase.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { printAge } from '../../core/text/print-age.ts'
 import type { Store } from '../../store/index.ts'
-import type { DecisionFilter } from '../../two-phase/decision-log.ts'
+import type { DecisionFilter } from '../../workflows/two-phase/decision-log.ts'
 import {
   createTwoPhase,
   type DecisionRow,
   type RecoveryReport,
   type TwoPhase,
-} from '../../two-phase/index.ts'
-import { IN_DOUBT_MS } from '../../two-phase/options.ts'
+} from '../../workflows/two-phase/index.ts'
+import { IN_DOUBT_MS } from '../../workflows/two-phase/options.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { CliError } from '../cli-error.ts'

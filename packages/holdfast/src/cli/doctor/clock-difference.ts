@@ -1,4 +1,4 @@
-import { printAge } from '../../core/print-age.ts'
+import { printAge } from '../../core/text/print-age.ts'
 import { type Store, sql } from '../../store/index.ts'
 import { type DoctorFinding, ok, warning } from './finding.ts'
 

@@ -1,6 +1,6 @@
-import { CLOCK_TOLERANCE_MS } from '../../core/clock-tolerance.ts'
-import { isHoldfastError } from '../../core/errors.ts'
-import { printAge } from '../../core/print-age.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { printAge } from '../../core/text/print-age.ts'
+import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
 import { type Store, sql } from '../../store/index.ts'
 import { type DoctorFinding, note, ok, warning } from './finding.ts'
 

@@ -1,5 +1,5 @@
 /** Evaluates the settings and state of a PostgreSQL server. Each check is a function without I/O. */
-import { printAge } from '../../core/print-age.ts'
+import { printAge } from '../../core/text/print-age.ts'
 import { type DoctorFinding, note, ok, problem, warning } from './finding.ts'
 import type { PostgresFacts, TableFacts } from './postgres-facts.ts'
 

@@ -1,6 +1,6 @@
-import { printAge } from '../../core/print-age.ts'
-import { readInFlight, readUnsettled, type SagasInFlight } from '../../saga/in-flight.ts'
+import { printAge } from '../../core/text/print-age.ts'
 import type { Store } from '../../store/index.ts'
+import { readInFlight, readUnsettled, type SagasInFlight } from '../../workflows/saga/admin/in-flight.ts'
 import { type DoctorFinding, ok, warning } from './finding.ts'
 
 type SagaFacts = SagasInFlight & { readonly unsettled?: readonly string[] }

@@ -1,4 +1,4 @@
-import { usersFrames } from '../core/users-frames.ts'
+import { usersFrames } from '../../core/diagnostics/users-frames.ts'
 
 /** Returns the stack frames of an error that are in the user's own files. */
 export function framesOf(error: unknown): string[] {

@@ -3,11 +3,11 @@ import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { registerTsx } from '../core/register-tsx.ts'
-import { messageOf, toInspectable } from '../core/thrown.ts'
-import { CliError, usageError } from './cli-error.ts'
-import { EXIT } from './command.ts'
+import { messageOf, toInspectable } from '../../core/errors/thrown.ts'
+import { CliError, usageError } from '../cli-error.ts'
+import { EXIT } from '../command.ts'
 import { framesOf } from './frames.ts'
+import { registerTsx } from './register-tsx.ts'
 
 /** @throws CliError if the file is missing, throws while loading, or uses TypeScript that cannot be run */
 export async function importModule(file: string): Promise<Record<string, unknown>> {

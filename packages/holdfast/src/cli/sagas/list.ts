@@ -1,5 +1,5 @@
-import { printAge } from '../../core/print-age.ts'
-import type { SagaInfo } from '../../saga/operations.ts'
+import { printAge } from '../../core/text/print-age.ts'
+import type { SagaInfo } from '../../workflows/saga/admin/operations.ts'
 import { alignColumns } from '../text-table.ts'
 import { truncateToLine } from './one-line.ts'
 

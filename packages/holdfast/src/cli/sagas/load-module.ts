@@ -1,6 +1,6 @@
-import type { AnySaga } from '../../saga/runner-options.ts'
+import type { AnySaga } from '../../workflows/saga/runner/runner-options.ts'
 import { usageError } from '../cli-error.ts'
-import { importModule } from '../import-module.ts'
+import { importModule } from '../loader/import-module.ts'
 
 /** Returns the sagas that a user's module exports. Throws if it cannot be imported or has no sagas. */
 export async function loadSagas(path: string): Promise<AnySaga[]> {

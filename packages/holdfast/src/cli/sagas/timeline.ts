@@ -1,6 +1,6 @@
-import { printAge } from '../../core/print-age.ts'
-import type { SagaDetails } from '../../saga/operations.ts'
-import { type CallRow, STAGE } from '../../saga/rows.ts'
+import { printAge } from '../../core/text/print-age.ts'
+import type { SagaDetails } from '../../workflows/saga/admin/operations.ts'
+import { type CallRow, STAGE } from '../../workflows/saga/journal/rows.ts'
 import { alignColumns } from '../text-table.ts'
 import { truncateToLine } from './one-line.ts'
 

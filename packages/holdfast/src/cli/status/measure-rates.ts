@@ -1,4 +1,4 @@
-import { backlogRows } from '../../outbox/publish-statements.ts'
+import { backlogRows } from '../../messaging/outbox/publish-statements.ts'
 import { compileSql, type Sql, type Store, sql } from '../../store/index.ts'
 
 export interface Rates {

@@ -12,11 +12,11 @@
  * it immediately, the next leader would start while the old work still runs.
  */
 import * as v from 'valibot'
-import { aborted } from '../core/abort.ts'
-import { checkArguments, hasMethods, isFunction } from '../core/arguments.ts'
-import { asApplicationWork, asOwnWork } from '../core/channels.ts'
-import { isHoldfastError, isPermanent } from '../core/errors.ts'
-import type { Log, Logger } from '../core/log.ts'
+import { asApplicationWork, asOwnWork } from '../../core/diagnostics/channels.ts'
+import type { Log, Logger } from '../../core/diagnostics/log.ts'
+import { isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
+import { aborted } from '../../core/time/abort.ts'
+import { checkArguments, hasMethods, isFunction } from '../../core/validation/arguments.ts'
 import {
   abortSignal,
   durationMs,
@@ -25,9 +25,9 @@ import {
   log,
   resolveOptions,
   storedName,
-} from '../core/option-schemas.ts'
-import type { FencedLock } from '../fence/fence.ts'
-import { type Background, BackgroundPart, type Life } from '../worker/background.ts'
+} from '../../core/validation/option-schemas.ts'
+import type { FencedLock } from '../../primitives/fence/fence.ts'
+import { type Background, BackgroundPart, type Life } from '../../primitives/worker/background.ts'
 import type { ExclusiveLock } from './held-lock.ts'
 import type { Locks } from './locks.ts'
 import { LOCK_OBSERVER, type LockObserver } from './observer.ts'

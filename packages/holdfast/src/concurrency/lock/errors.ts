@@ -1,4 +1,4 @@
-import { HoldfastError, isPermanent } from '../core/errors.ts'
+import { HoldfastError, isPermanent } from '../../core/errors/errors.ts'
 import type { LockEngine } from './engine.ts'
 
 /** Returns the error to report if a retry cannot fix `error`. Returns undefined if a retry may succeed. */

@@ -1,4 +1,4 @@
-import type { FencedLock } from '../fence/fence.ts'
+import type { FencedLock } from '../../primitives/fence/fence.ts'
 import type { LockMode } from './engine.ts'
 
 /** A lock that is held, and renewed until it is released. `await using lock = …` releases it. */

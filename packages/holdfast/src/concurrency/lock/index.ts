@@ -1,4 +1,4 @@
-export type { ListenClient, OpenListenClient } from '../store/listener.ts'
+export type { ListenClient, OpenListenClient } from '../../store/listener.ts'
 export {
   type CampaignOptions,
   type Candidate,

@@ -1,8 +1,16 @@
 import * as v from 'valibot'
-import { type Check, checkArguments, hasMethods, isCount, isName, show } from '../core/arguments.ts'
-import { asOwnWork, channels } from '../core/channels.ts'
-import { type ErrorDetails, HoldfastError, isHoldfastError } from '../core/errors.ts'
-import type { Log, Logger } from '../core/log.ts'
+import { asOwnWork, channels } from '../../core/diagnostics/channels.ts'
+import type { Log, Logger } from '../../core/diagnostics/log.ts'
+import { type ErrorDetails, HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { within } from '../../core/time/timer.ts'
+import {
+  type Check,
+  checkArguments,
+  hasMethods,
+  isCount,
+  isName,
+  show,
+} from '../../core/validation/arguments.ts'
 import {
   abortSignal,
   count,
@@ -11,12 +19,11 @@ import {
   log,
   resolveOptions,
   storedName,
-} from '../core/option-schemas.ts'
-import { within } from '../core/timer.ts'
-import { uniqueOwner } from '../lease/owner.ts'
-import { Tenures } from '../lease/tenure.ts'
-import { isStore } from '../store/arguments.ts'
-import type { Store } from '../store/store.ts'
+} from '../../core/validation/option-schemas.ts'
+import { uniqueOwner } from '../../primitives/lease/owner.ts'
+import { Tenures } from '../../primitives/lease/tenure.ts'
+import { isStore } from '../../store/arguments.ts'
+import type { Store } from '../../store/store.ts'
 import { type LockWaitOptions, requestLock } from './acquire.ts'
 import type { LockEngine, LockInfo, LockRequest } from './engine.ts'
 import { nonRetryableError } from './errors.ts'

@@ -22,12 +22,13 @@
  * can refuse that write. The base class `Tenure`, which leases use too, implements the deadline and the
  * signal.
  */
-import { backoffMs } from '../core/backoff.ts'
-import { asOwnWork } from '../core/channels.ts'
-import { HoldfastError } from '../core/errors.ts'
-import type { Log } from '../core/log.ts'
-import { within } from '../core/timer.ts'
-import { Tenure, type Tenures } from '../lease/tenure.ts'
+
+import { asOwnWork } from '../../core/diagnostics/channels.ts'
+import type { Log } from '../../core/diagnostics/log.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { backoffMs } from '../../core/time/backoff.ts'
+import { within } from '../../core/time/timer.ts'
+import { Tenure, type Tenures } from '../../primitives/lease/tenure.ts'
 import type { Grant, LockEngine, LockMode, LockRequest } from './engine.ts'
 import { nonRetryableError } from './errors.ts'
 import type { HeldLock } from './held-lock.ts'

@@ -1,6 +1,6 @@
-import { backoffMs } from '../core/backoff.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { within } from '../core/timer.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { backoffMs } from '../../core/time/backoff.ts'
+import { within } from '../../core/time/timer.ts'
 import type { LockEngine, LockRequest } from './engine.ts'
 import { nonRetryableError } from './errors.ts'
 

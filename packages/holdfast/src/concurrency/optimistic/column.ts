@@ -2,10 +2,10 @@
  * The SQL for a version column. The Python package must compute the same versions, because Python and
  * TypeScript services can update the same table.
  */
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { compileSql, type Sql, sql } from '../store/sql.ts'
-import { query, type Steps } from '../store/steps.ts'
-import type { Transaction } from '../store/transaction.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { compileSql, type Sql, sql } from '../../store/sql/sql.ts'
+import { query, type Steps } from '../../store/transaction/steps.ts'
+import type { Transaction } from '../../store/transaction/transaction.ts'
 
 export interface VersionColumn {
   /** The table's name, with or without a schema: `orders` or `shop.orders`. */

@@ -1,5 +1,5 @@
-import { type Check, checkArguments, show } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { type Check, checkArguments, show } from '../../core/validation/arguments.ts'
 import type { Version } from './version.ts'
 
 /** A parsed `If-Match` or `If-None-Match` header. */

@@ -1,14 +1,20 @@
 import { isDeepStrictEqual } from 'node:util'
 import * as v from 'valibot'
-import { checkArguments, isFunction, isObject } from '../core/arguments.ts'
-import { type Backoff, backoffMs } from '../core/backoff.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { abortSignal, count, type EntriesOf, functionOf, resolveOptions } from '../core/option-schemas.ts'
-import { isStore } from '../store/arguments.ts'
-import { callIn } from '../store/call-in.ts'
-import type { SqlValue } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { AnyTransaction, Row, Transaction } from '../store/transaction.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { type Backoff, backoffMs } from '../../core/time/backoff.ts'
+import { checkArguments, isFunction, isObject } from '../../core/validation/arguments.ts'
+import {
+  abortSignal,
+  count,
+  type EntriesOf,
+  functionOf,
+  resolveOptions,
+} from '../../core/validation/option-schemas.ts'
+import { isStore } from '../../store/arguments.ts'
+import { callIn } from '../../store/orm/call-in.ts'
+import type { SqlValue } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import type { AnyTransaction, Row, Transaction } from '../../store/transaction/transaction.ts'
 import {
   type Changes,
   checkRow,

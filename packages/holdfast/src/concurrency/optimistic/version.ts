@@ -7,15 +7,15 @@
  */
 
 import * as v from 'valibot'
-import { checkArguments, isName, isObject } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { type EntriesOf, oneOf, resolveOptions, storedName } from '../core/option-schemas.ts'
-import { stepsIn } from '../store/call-in.ts'
-import { type Sql, type SqlValue, sql } from '../store/sql.ts'
-import { query, type Steps } from '../store/steps.ts'
-import type { AnyTransaction, Row, Transaction } from '../store/transaction.ts'
-import { equalTo } from '../store/where.ts'
-import { writeChecked } from '../store/write-checked.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
+import { type EntriesOf, oneOf, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
+import { stepsIn } from '../../store/orm/call-in.ts'
+import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
+import { equalTo } from '../../store/sql/where.ts'
+import { query, type Steps } from '../../store/transaction/steps.ts'
+import type { AnyTransaction, Row, Transaction } from '../../store/transaction/transaction.ts'
+import { writeChecked } from '../../store/transaction/write-checked.ts'
 import { invalidColumn, queryColumn, tableOf, type VersionColumn, versionSql, versionText } from './column.ts'
 
 /** A row's version: a `bigint` for a counter column, or the database's text for a timestamp column. */

@@ -1,6 +1,6 @@
-import { isHoldfastError, remedyOf } from './errors.ts'
-import { printable, printableLine } from './printable.ts'
-import { isError, reasonOf, toInspectable } from './thrown.ts'
+import { isHoldfastError, remedyOf } from '../errors/errors.ts'
+import { isError, reasonOf, toInspectable } from '../errors/thrown.ts'
+import { printable, printableLine } from '../text/printable.ts'
 
 export type LogFields = Readonly<Record<string, unknown>>
 

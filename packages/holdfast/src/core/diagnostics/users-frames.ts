@@ -8,7 +8,10 @@ interface UsersFrame {
   readonly line: number
 }
 
-const PACKAGE_ROOT = fileURLToPath(new URL('..', import.meta.url))
+/** The code of both packages. They are outside node_modules if an application links to a checkout. */
+const OWN_FOLDERS = ['../..', '../../../../devtools/src/', '../../../../devtools/dist/'].map((path) =>
+  fileURLToPath(new URL(path, import.meta.url)),
+)
 const ABSOLUTE = String.raw`(?:file://|/|[A-Za-z]:[\\/])`
 const ABSOLUTE_PATH = new RegExp(`^${ABSOLUTE}`)
 /** A frame is `at PLACE` or `at NAME (PLACE)`. Paths may contain parentheses, so the last character decides. */
@@ -25,9 +28,13 @@ export function usersFrames(error: unknown): UsersFrame[] {
     sites?.map(frameOfSite) ?? (typeof stack === 'string' ? stack.split('\n').map(frameOfText) : [])
   return frames.flatMap((frame) => {
     const file = pathOf(frame.file)
-    if (file === undefined || file.startsWith(PACKAGE_ROOT) || /[\\/]node_modules[\\/]/.test(file)) return []
-    return [{ ...frame, file }]
+    return file !== undefined && isUsersFile(file) ? [{ ...frame, file }] : []
   })
+}
+
+/** Returns whether an absolute path belongs neither to Holdfast nor to another dependency. */
+export function isUsersFile(path: string): boolean {
+  return !/[\\/]node_modules[\\/]/.test(path) && !OWN_FOLDERS.some((folder) => path.startsWith(folder))
 }
 
 /**

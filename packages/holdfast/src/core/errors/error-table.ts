@@ -801,7 +801,7 @@ const testingErrors = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-/** The codes in each section of `docs/reference/errors.md`. `npm run errors-page` updates that page. */
+/** The codes in each section of `docs/reference/errors.md`. `npm run docs` updates that page. */
 export const ERROR_SECTIONS = {
   General: generalErrors,
   Race: raceErrors,

@@ -6,7 +6,7 @@
  * a list. One shared timer fires after `LAZY_DELAY_MS`, and only the alarms that are still active get a real
  * timer.
  */
-import { asOwnWork } from './channels.ts'
+import { asOwnWork } from '../diagnostics/channels.ts'
 
 /** Timeouts shorter than this get their timer immediately, because a delay would be noticeable. */
 const LONG_MS = 1_000

@@ -1,5 +1,5 @@
 /** Checks for the positional arguments of public functions. For options, see `option-schemas.ts`. */
-import { HoldfastError } from './errors.ts'
+import { HoldfastError } from '../errors/errors.ts'
 
 /** The result of a check: `true`, or a message that describes the problem. */
 export type Check = true | string

@@ -1,4 +1,4 @@
-import { HoldfastError } from './errors.ts'
+import { HoldfastError } from '../errors/errors.ts'
 
 /**
  * Encodes a payload as JSON text, and rejects values that JSON would lose or change.

@@ -10,10 +10,10 @@
  * ```
  */
 import * as v from 'valibot'
+import { consoleLog, type Logger, toLog } from '../diagnostics/log.ts'
+import { HoldfastError } from '../errors/errors.ts'
+import type { Clock } from '../time/clock.ts'
 import { show } from './arguments.ts'
-import type { Clock } from './clock.ts'
-import { HoldfastError } from './errors.ts'
-import { consoleLog, type Logger, toLog } from './log.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the entries have different types
 type AnySchema = v.GenericSchema<any, any>

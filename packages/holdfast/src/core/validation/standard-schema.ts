@@ -1,4 +1,4 @@
-import { HoldfastError, type PayloadIssue } from './errors.ts'
+import { HoldfastError, type PayloadIssue } from '../errors/errors.ts'
 
 /**
  * Version 1 of the Standard Schema interface, which zod, valibot and arktype implement. It is copied here, as

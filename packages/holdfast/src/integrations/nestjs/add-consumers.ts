@@ -1,6 +1,6 @@
 import type { ModulesContainer } from '@nestjs/core'
-import { checkArguments } from '../core/arguments.ts'
-import type { ManagedOutbox } from '../managed/managed-outbox.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import type { ManagedOutbox } from '../../messaging/managed-outbox.ts'
 import { type ConsumerTuning, declarationsOf } from './consume.ts'
 
 /**

@@ -1,7 +1,7 @@
-import { checkArguments, isName, isObject } from '../core/arguments.ts'
-import type { TopicName, Topics } from '../core/topics.ts'
-import type { HandlerContext, ReceivedMessage, ReceivedPayloadOf } from '../inbox/index.ts'
-import type { ManagedConsumerOptions } from '../managed/managed-outbox.ts'
+import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
+import type { HandlerContext, ReceivedMessage, ReceivedPayloadOf } from '../../messaging/inbox/index.ts'
+import type { ManagedConsumerOptions } from '../../messaging/managed-outbox.ts'
+import type { TopicName, Topics } from '../../messaging/topics.ts'
 
 export type MessageOf<T extends Topics, Name extends TopicName<T>> = ReceivedMessage<
   ReceivedPayloadOf<T, Name>

@@ -1,4 +1,4 @@
-import type { BackgroundGroup, GroupHealth } from '../worker/group.ts'
+import type { BackgroundGroup, GroupHealth } from '../../primitives/worker/group.ts'
 
 /** The result format that `HealthCheckService.check` of `@nestjs/terminus` expects. */
 export type IndicatorResult = Record<string, GroupHealth & { readonly status: 'up' | 'down' }>

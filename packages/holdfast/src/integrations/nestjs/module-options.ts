@@ -1,6 +1,6 @@
 import type { FactoryProvider, ModuleMetadata } from '@nestjs/common'
 import * as v from 'valibot'
-import { isObject } from '../core/arguments.ts'
+import { isObject } from '../../core/validation/arguments.ts'
 import {
   durationMs,
   type EntriesOf,
@@ -8,9 +8,9 @@ import {
   functionOf,
   objectWith,
   valueThat,
-} from '../core/option-schemas.ts'
-import { type ManagedOutboxOptions, managedEntries } from '../managed/managed-outbox.ts'
-import type { Store } from '../store/index.ts'
+} from '../../core/validation/option-schemas.ts'
+import { type ManagedOutboxOptions, managedEntries } from '../../messaging/managed-outbox.ts'
+import type { Store } from '../../store/index.ts'
 import type { ConsumerTuning } from './consume.ts'
 
 /** Extends the options of `managedOutbox`. `log` defaults to the NestJS logger. */

@@ -12,9 +12,9 @@
  */
 import { type DynamicModule, Logger } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
-import { checkArguments } from '../core/arguments.ts'
-import { resolveOptions } from '../core/option-schemas.ts'
-import { managedOutbox } from '../managed/managed-outbox.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { resolveOptions } from '../../core/validation/option-schemas.ts'
+import { managedOutbox } from '../../messaging/managed-outbox.ts'
 import { addConsumers } from './add-consumers.ts'
 import { HoldfastHealthIndicator } from './health-indicator.ts'
 import {

@@ -1,7 +1,8 @@
 // biome-ignore-all lint/suspicious/noUnsafeDeclarationMerging: NestJS injects by class
-import type { Topics } from '../core/topics.ts'
-import type { ManagedOutbox } from '../managed/managed-outbox.ts'
-import type { Store } from '../store/index.ts'
+
+import type { ManagedOutbox } from '../../messaging/managed-outbox.ts'
+import type { Topics } from '../../messaging/topics.ts'
+import type { Store } from '../../store/index.ts'
 
 /** Injects the outbox: `constructor(private readonly outbox: HoldfastOutbox<typeof topics>)`. */
 // biome-ignore lint/correctness/noUnusedVariables: the interface uses T

@@ -1,8 +1,8 @@
 /** Attributes that spans and metrics share. @see https://opentelemetry.io/docs/specs/semconv/messaging/ */
 import type * as api from '@opentelemetry/api'
-import type { ChannelCalls } from '../core/channel-calls.ts'
-import { isHoldfastError } from '../core/errors.ts'
-import { isError, toInspectable } from '../core/thrown.ts'
+import type { ChannelCalls } from '../../core/diagnostics/channel-calls.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { isError, toInspectable } from '../../core/errors/thrown.ts'
 
 export type Api = typeof api
 

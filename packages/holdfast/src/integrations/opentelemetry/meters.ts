@@ -1,8 +1,8 @@
 import type { BatchObservableResult } from '@opentelemetry/api'
-import { type Observers, observe } from '../core/observe.ts'
-import { DURATION_BUCKETS, latenciesOf, lockOutcomeOf, WAIT_BUCKETS } from '../metrics/measures.ts'
-import { GAUGES, type Gauge } from '../metrics/sources.ts'
-import type { StoreGauges } from '../metrics/store-gauges.ts'
+import { type Observers, observe } from '../../core/diagnostics/observe.ts'
+import { DURATION_BUCKETS, latenciesOf, lockOutcomeOf, WAIT_BUCKETS } from '../prometheus/measures.ts'
+import { GAUGES, type Gauge } from '../prometheus/sources.ts'
+import type { StoreGauges } from '../prometheus/store-gauges.ts'
 import { type Api, errorType, messaging, processing, sendOutcome } from './conventions.ts'
 
 /** Records counters and histograms for traced calls. Returns a function that unsubscribes. */

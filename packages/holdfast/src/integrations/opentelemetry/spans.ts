@@ -5,11 +5,11 @@
  * callbacks leave that context. They continue the trace of their message, or start a new trace.
  */
 import type { Attributes, Context, Link, Span } from '@opentelemetry/api'
-import type { ChannelCalls, ContextChange, TracedMessage } from '../core/channel-calls.ts'
-import { AROUND, CONTEXT_CHANNEL } from '../core/channels.ts'
-import { type Observers, observe, subscribeSafely } from '../core/observe.ts'
-import { isError, messageOf, toInspectable } from '../core/thrown.ts'
-import { lockOutcomeOf } from '../metrics/measures.ts'
+import type { ChannelCalls, ContextChange, TracedMessage } from '../../core/diagnostics/channel-calls.ts'
+import { AROUND, CONTEXT_CHANNEL } from '../../core/diagnostics/channels.ts'
+import { type Observers, observe, subscribeSafely } from '../../core/diagnostics/observe.ts'
+import { isError, messageOf, toInspectable } from '../../core/errors/thrown.ts'
+import { lockOutcomeOf } from '../prometheus/measures.ts'
 import {
   type Api,
   type EndedOperation,

@@ -1,6 +1,6 @@
 /** Definitions shared by the Prometheus and OpenTelemetry adapters. */
-import type { ChannelCalls } from '../core/channel-calls.ts'
-import { systemClock } from '../core/clock.ts'
+import type { ChannelCalls } from '../../core/diagnostics/channel-calls.ts'
+import { systemClock } from '../../core/time/clock.ts'
 
 /** The upper bounds of the histogram buckets in seconds, from OpenTelemetry's conventions for messaging. */
 export const DURATION_BUCKETS = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10]

@@ -1,6 +1,6 @@
 /** Defines the store's gauges and the queries that read them. */
-import { type Sql, sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
 
 export interface Gauge {
   /** The OpenTelemetry name. The Prometheus name uses underscores and ends with the unit. */

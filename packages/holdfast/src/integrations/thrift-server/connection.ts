@@ -10,13 +10,13 @@
  * The memory of a connection is therefore limited to one request, one reply and the socket's buffer.
  */
 import type { Socket } from 'node:net'
-import { orAbort } from '../core/abort.ts'
-import { systemClock } from '../core/clock.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { type Alarm, after } from '../core/timer.ts'
-import { encodeThriftMessage, KIND } from '../thrift/binary.ts'
-import { Frames } from '../thrift/frames.ts'
-import { applicationException, PROTOCOL_ERROR } from '../thrift/idl.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { orAbort } from '../../core/time/abort.ts'
+import { systemClock } from '../../core/time/clock.ts'
+import { type Alarm, after } from '../../core/time/timer.ts'
+import { encodeThriftMessage, KIND } from '../../primitives/thrift/binary.ts'
+import { Frames } from '../../primitives/thrift/frames.ts'
+import { applicationException, PROTOCOL_ERROR } from '../../primitives/thrift/idl.ts'
 import { type Service, ThriftSession } from './session.ts'
 
 /**

@@ -1,5 +1,5 @@
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import type { Exceptions } from '../thrift/idl.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import type { Exceptions } from '../../primitives/thrift/idl.ts'
 
 /** The errors whose messages clients may see. Other messages can reveal hosts, tables or statements. */
 const SHOWN = new Map<string, keyof Exceptions>([

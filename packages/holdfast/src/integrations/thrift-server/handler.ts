@@ -1,4 +1,4 @@
-import type { Method } from '../thrift/idl.ts'
+import type { Method } from '../../primitives/thrift/idl.ts'
 
 export interface MethodHandler {
   readonly method: Method<unknown, unknown>

@@ -1,6 +1,7 @@
 import { isIPv4 } from 'node:net'
 import * as v from 'valibot'
-import { checkArguments } from '../core/arguments.ts'
+import type { LockEngine } from '../../concurrency/lock/index.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
 import {
   count,
   durationMs,
@@ -10,11 +11,10 @@ import {
   resolveOptions,
   storedName,
   valueThat,
-} from '../core/option-schemas.ts'
-import type { PermutedIds } from '../id/index.ts'
-import type { LockEngine } from '../lock/index.ts'
-import type { AnySaga } from '../saga/index.ts'
-import { pem, token } from '../thrift/secret-options.ts'
+} from '../../core/validation/option-schemas.ts'
+import type { PermutedIds } from '../../id/index.ts'
+import { pem, token } from '../../primitives/thrift/secret-options.ts'
+import type { AnySaga } from '../../workflows/saga/index.ts'
 
 const Options = v.object({
   /** The port to listen on. Pass 0 to get a free port. */

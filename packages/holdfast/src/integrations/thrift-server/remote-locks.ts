@@ -14,15 +14,15 @@
  * lock whose renewal had just been confirmed.
  */
 import { createHash, randomUUID } from 'node:crypto'
-import { throwIfAborted } from '../core/abort.ts'
-import { checkArguments, isCount, isName } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { within } from '../core/timer.ts'
-import { Wakeup } from '../core/wakeup.ts'
-import { nonRetryableError } from '../lock/errors.ts'
-import type { Grant, LockEngine, LockRequest } from '../lock/index.ts'
-import type { ThriftValueOf } from '../thrift/binary.ts'
-import type { acquireLock, WireLock } from '../thrift/idl.ts'
+import { nonRetryableError } from '../../concurrency/lock/errors.ts'
+import type { Grant, LockEngine, LockRequest } from '../../concurrency/lock/index.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { throwIfAborted } from '../../core/time/abort.ts'
+import { within } from '../../core/time/timer.ts'
+import { Wakeup } from '../../core/time/wakeup.ts'
+import { checkArguments, isCount, isName } from '../../core/validation/arguments.ts'
+import type { ThriftValueOf } from '../../primitives/thrift/binary.ts'
+import type { acquireLock, WireLock } from '../../primitives/thrift/idl.ts'
 import { DURATION_MAX_MS } from './options.ts'
 
 const VISIT_LIMIT_MS = 5_000

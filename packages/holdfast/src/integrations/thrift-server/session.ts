@@ -1,15 +1,15 @@
 import { createHash, timingSafeEqual } from 'node:crypto'
-import { systemClock } from '../core/clock.ts'
-import { HoldfastError } from '../core/errors.ts'
-import type { LogFields } from '../core/log.ts'
-import { within } from '../core/timer.ts'
+import type { LogFields } from '../../core/diagnostics/log.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { systemClock } from '../../core/time/clock.ts'
+import { within } from '../../core/time/timer.ts'
 import {
   decodeThriftMessage,
   encodeThriftMessage,
   type Header,
   KIND,
   malformedFrame,
-} from '../thrift/binary.ts'
+} from '../../primitives/thrift/binary.ts'
 import {
   applicationException,
   authenticate,
@@ -17,7 +17,7 @@ import {
   type Method,
   type Reply,
   UNKNOWN_METHOD,
-} from '../thrift/idl.ts'
+} from '../../primitives/thrift/idl.ts'
 import { exceptionOf } from './exceptions.ts'
 import type { MethodHandler } from './handler.ts'
 import { DURATION_MAX_MS, type Settings } from './options.ts'

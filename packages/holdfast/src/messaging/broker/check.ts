@@ -1,6 +1,6 @@
 import * as v from 'valibot'
-import { type Check, isName } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { type Check, isName } from '../../core/validation/arguments.ts'
 import {
   count,
   type EntriesOf,
@@ -8,7 +8,7 @@ import {
   resolveOptions,
   storedName,
   valueThat,
-} from '../core/option-schemas.ts'
+} from '../../core/validation/option-schemas.ts'
 import type { Message, SubscribeOptions } from './broker.ts'
 
 const TopicSchema = v.object({ topic: storedName() })

@@ -1,9 +1,9 @@
 import { setMaxListeners } from 'node:events'
-import { orAbort } from '../core/abort.ts'
-import type { Clock } from '../core/clock.ts'
-import { deferred } from '../core/deferred.ts'
-import type { Log } from '../core/log.ts'
-import { type Alarm, after, within } from '../core/timer.ts'
+import type { Log } from '../../core/diagnostics/log.ts'
+import { orAbort } from '../../core/time/abort.ts'
+import type { Clock } from '../../core/time/clock.ts'
+import { deferred } from '../../core/time/deferred.ts'
+import { type Alarm, after, within } from '../../core/time/timer.ts'
 import { brokerUnavailable } from './unavailable.ts'
 
 /** How long a call waits for a connection. The wait is short, so that a wrong address is reported quickly. */

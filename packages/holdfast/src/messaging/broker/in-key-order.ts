@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Message, PublishResult } from './broker.ts'
 
 interface InKeyOrderOptions {

@@ -1,5 +1,5 @@
 import { setMaxListeners } from 'node:events'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 
 /** Tracks a broker's subscriptions and running `publish` calls, so that `close` can shut them down. */
 export class BrokerLifecycle<S extends { close(): Promise<unknown> }> {

@@ -1,4 +1,4 @@
-import { checkArguments, isCount, isObject, isText } from '../core/arguments.ts'
+import { checkArguments, isCount, isObject, isText } from '../../core/validation/arguments.ts'
 import type { Message } from './broker.ts'
 
 /**

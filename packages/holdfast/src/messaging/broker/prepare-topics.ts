@@ -1,6 +1,6 @@
-import { orAbort } from '../core/abort.ts'
-import { isName } from '../core/arguments.ts'
-import { isPermanent } from '../core/errors.ts'
+import { isPermanent } from '../../core/errors/errors.ts'
+import { orAbort } from '../../core/time/abort.ts'
+import { isName } from '../../core/validation/arguments.ts'
 import type { Message, PublishResult } from './broker.ts'
 import { refused } from './refused.ts'
 

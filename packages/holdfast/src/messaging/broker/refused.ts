@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import type { PublishResult } from './broker.ts'
 
 /** Returns the result for a message that the broker can never accept, for example because it is too large. */

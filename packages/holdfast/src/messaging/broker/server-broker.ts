@@ -1,4 +1,4 @@
-import type { Clock } from '../core/clock.ts'
+import type { Clock } from '../../core/time/clock.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from './broker.ts'
 import { checkSubscription } from './check.ts'
 import type { BrokerConnection } from './connection.ts'

@@ -20,10 +20,10 @@
  * - The subscriber holds at most `prefetch` unsettled messages, however often connections break.
  * - `ServerConsumer.close` is called exactly once per consumer, even if `open` failed or never finished.
  */
-import { orAbort } from '../core/abort.ts'
-import type { Clock } from '../core/clock.ts'
-import { deferred } from '../core/deferred.ts'
-import { within } from '../core/timer.ts'
+import { orAbort } from '../../core/time/abort.ts'
+import type { Clock } from '../../core/time/clock.ts'
+import { deferred } from '../../core/time/deferred.ts'
+import { within } from '../../core/time/timer.ts'
 import type { Delivery, Message, SubscribeOptions, Subscription } from './broker.ts'
 import { ByteLimit } from './byte-limit.ts'
 import type { BrokerConnection } from './connection.ts'

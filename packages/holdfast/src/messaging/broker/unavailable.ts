@@ -1,4 +1,4 @@
-import { HoldfastError, isHoldfastError, isPermanent } from '../core/errors.ts'
+import { HoldfastError, isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
 
 /** Wraps `cause` in BROKER_UNAVAILABLE, unless it already has that code or is a permanent error. */
 export function brokerUnavailable(broker: string, cause: unknown): Error {

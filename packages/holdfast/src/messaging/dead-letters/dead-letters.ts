@@ -10,7 +10,7 @@
  */
 
 import * as v from 'valibot'
-import { checkArguments, isName, isObject } from '../core/arguments.ts'
+import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
 import {
   ageMs,
   count,
@@ -19,14 +19,14 @@ import {
   resolveOptions,
   storedName,
   valueThat,
-} from '../core/option-schemas.ts'
-import { isStore } from '../store/arguments.ts'
-import type { InsertColumn } from '../store/dialect.ts'
-import { type Sql, type SqlValue, sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { Transaction } from '../store/transaction.ts'
-import { outboxOf } from './tables.ts'
-import { wakeRelays } from './wake.ts'
+} from '../../core/validation/option-schemas.ts'
+import { isStore } from '../../store/arguments.ts'
+import type { InsertColumn } from '../../store/dialect.ts'
+import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import type { Transaction } from '../../store/transaction/transaction.ts'
+import { outboxOf } from '../outbox/tables.ts'
+import { wakeRelays } from '../outbox/wake.ts'
 
 /** A message that failed permanently. */
 export interface DeadLetter {

@@ -1,6 +1,5 @@
 import * as v from 'valibot'
-import type { Broker } from '../broker/index.ts'
-import type { Logger } from '../core/log.ts'
+import type { Logger } from '../../core/diagnostics/log.ts'
 import {
   abortSignal,
   count,
@@ -14,11 +13,12 @@ import {
   resolveOptions,
   storedName,
   valueThat,
-} from '../core/option-schemas.ts'
-import { EFFECT_KEY_MAX } from '../effects/effect-key.ts'
-import { OWNER_LABEL_MAX, uniqueOwner } from '../lease/owner.ts'
-import type { Isolation, OwnTransaction } from '../store/index.ts'
-import { isolation } from '../store/transaction-options.ts'
+} from '../../core/validation/option-schemas.ts'
+import { EFFECT_KEY_MAX } from '../../primitives/idempotency/effect-key.ts'
+import { OWNER_LABEL_MAX, uniqueOwner } from '../../primitives/lease/owner.ts'
+import type { Isolation, OwnTransaction } from '../../store/index.ts'
+import { isolation } from '../../store/transaction/transaction-options.ts'
+import type { Broker } from '../broker/index.ts'
 import type { ReceivedMessage } from './received-message.ts'
 import { type ConsumerRetry, consumerRetryOption } from './retry-policy.ts'
 

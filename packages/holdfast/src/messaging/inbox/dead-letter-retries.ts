@@ -12,13 +12,13 @@
  *    is restored.
  *
  * A dead letter of an outbox returns differently: `retry` moves it back to the end of the `outbox` table, and
- * the relay publishes it like a new message (outbox/dead-letters.ts).
+ * the relay publishes it like a new message (messaging/dead-letters/dead-letters.ts).
  */
 
+import type { Life } from '../../primitives/worker/background.ts'
+import { every } from '../../primitives/worker/every.ts'
+import type { Store } from '../../store/index.ts'
 import { partitionOfMessage } from '../broker/partition.ts'
-import type { Store } from '../store/index.ts'
-import type { Life } from '../worker/background.ts'
-import { every } from '../worker/every.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import {
   findRequested,

@@ -1,9 +1,9 @@
+import { recordEffect } from '../../primitives/idempotency/index.ts'
+import type { LeaseRef } from '../../primitives/lease/index.ts'
+import { type Store, sql, type Transaction } from '../../store/index.ts'
 import type { Message } from '../broker/index.ts'
 import { partitionOfMessage } from '../broker/partition.ts'
-import { recordEffect } from '../effects/index.ts'
-import type { LeaseRef } from '../lease/index.ts'
-import { describeError, patternOf, putDeadLetter } from '../outbox/insert-dead-letter.ts'
-import { type Store, sql, type Transaction } from '../store/index.ts'
+import { describeError, patternOf, putDeadLetter } from '../dead-letters/insert-dead-letter.ts'
 import { effectOf } from './handle.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow, PAGE_MAX } from './page.ts'
 

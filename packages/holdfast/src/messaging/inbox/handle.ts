@@ -1,11 +1,11 @@
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { recordEffects } from '../../primitives/idempotency/index.ts'
+import { recordOne } from '../../primitives/idempotency/record.ts'
+import type { LeaseRef } from '../../primitives/lease/index.ts'
+import type { Transaction } from '../../store/index.ts'
+import { runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 import type { Message } from '../broker/index.ts'
-import { failpoint } from '../core/failpoint.ts'
-import type { TopicOptions } from '../core/topics.ts'
-import { recordEffects } from '../effects/index.ts'
-import { recordOne } from '../effects/record.ts'
-import type { LeaseRef } from '../lease/index.ts'
-import type { Transaction } from '../store/index.ts'
-import { runSteps, type Steps, wait } from '../store/steps.ts'
+import type { TopicOptions } from '../topics.ts'
 import { type ReceivedMessage, receive } from './received-message.ts'
 
 /** The result of `inbox.handle`. */

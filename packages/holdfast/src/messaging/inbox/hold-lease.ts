@@ -1,6 +1,6 @@
-import { HoldfastError } from '../core/errors.ts'
-import type { LeaseEpoch } from '../effects/index.ts'
-import { sql, type Transaction } from '../store/index.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { LeaseEpoch } from '../../primitives/idempotency/index.ts'
+import { sql, type Transaction } from '../../store/index.ts'
 
 /**
  * Checks the lease and prevents a takeover until COMMIT. The check includes the owner, because epochs can

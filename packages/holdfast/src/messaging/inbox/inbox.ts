@@ -1,6 +1,5 @@
 import * as v from 'valibot'
-import type { Message } from '../broker/index.ts'
-import { checkArguments, isFunction, isObject } from '../core/arguments.ts'
+import { checkArguments, isFunction, isObject } from '../../core/validation/arguments.ts'
 import {
   count,
   durationMs,
@@ -8,14 +7,15 @@ import {
   resolveOptions,
   storedName,
   valueThat,
-} from '../core/option-schemas.ts'
-import { type Topics as InboxTopics, topicsOption } from '../core/topics.ts'
-import type { LeaseRef } from '../lease/index.ts'
-import { isStore } from '../store/arguments.ts'
-import { callIn } from '../store/call-in.ts'
-import type { OwnTransaction, Store } from '../store/index.ts'
-import { runSteps } from '../store/steps.ts'
-import type { AnyTransaction } from '../store/transaction.ts'
+} from '../../core/validation/option-schemas.ts'
+import type { LeaseRef } from '../../primitives/lease/index.ts'
+import { isStore } from '../../store/arguments.ts'
+import type { OwnTransaction, Store } from '../../store/index.ts'
+import { callIn } from '../../store/orm/call-in.ts'
+import { runSteps } from '../../store/transaction/steps.ts'
+import type { AnyTransaction } from '../../store/transaction/transaction.ts'
+import type { Message } from '../broker/index.ts'
+import { type Topics as InboxTopics, topicsOption } from '../topics.ts'
 import {
   type Consumer,
   type ConsumerFigures,

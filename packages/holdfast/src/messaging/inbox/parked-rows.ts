@@ -1,6 +1,7 @@
 /** The statements on `inbox_parked`. Only the holder of a partition writes its rows. See parking.ts. */
+
+import { type Sql, type SqlValue, sql, type Transaction } from '../../store/index.ts'
 import type { Message } from '../broker/index.ts'
-import { type Sql, type SqlValue, sql, type Transaction } from '../store/index.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow } from './page.ts'
 import type { Work } from './work.ts'
 

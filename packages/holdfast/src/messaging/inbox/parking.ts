@@ -23,13 +23,13 @@
  * from the rows.
  */
 import { setMaxListeners } from 'node:events'
+import { orAbort } from '../../core/time/abort.ts'
+import { deferred } from '../../core/time/deferred.ts'
+import { type Alarm, after } from '../../core/time/timer.ts'
+import type { LeaseEpoch } from '../../primitives/idempotency/index.ts'
+import type { Store, Transaction } from '../../store/index.ts'
+import type { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import type { Message } from '../broker/index.ts'
-import { orAbort } from '../core/abort.ts'
-import { deferred } from '../core/deferred.ts'
-import { type Alarm, after } from '../core/timer.ts'
-import type { LeaseEpoch } from '../effects/index.ts'
-import type { Store, Transaction } from '../store/index.ts'
-import type { PrioritySemaphore } from '../store/priority-semaphore.ts'
 import { holdLease } from './hold-lease.ts'
 import { PAGE_MAX } from './page.ts'
 import {

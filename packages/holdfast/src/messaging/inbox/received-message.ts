@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { isName } from '../../core/validation/arguments.ts'
+import { checkSchema, type SchemaOutput } from '../../core/validation/standard-schema.ts'
+import { type Steps, wait } from '../../store/transaction/steps.ts'
 import type { Message } from '../broker/index.ts'
-import { isName } from '../core/arguments.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { checkSchema, type SchemaOutput } from '../core/standard-schema.ts'
-import type { TopicOptions, Topics } from '../core/topics.ts'
-import { type Steps, wait } from '../store/steps.ts'
+import type { TopicOptions, Topics } from '../topics.ts'
 
 /**
  * A message as handlers receive it. The payload is parsed from JSON. If the topic has a schema, the payload

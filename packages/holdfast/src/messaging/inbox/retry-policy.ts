@@ -9,7 +9,7 @@
  * - Failures of the store do not count as attempts. They are retried without limit, with the same pauses.
  * - Later messages of the key wait for the retry, unless the topic has `onFailure: 'skip'`.
  */
-import { type MessageRetry, messageRetryOption } from '../worker/retry-option.ts'
+import { type MessageRetry, messageRetryOption } from '../../primitives/worker/retry-option.ts'
 
 export type ConsumerRetry = MessageRetry
 

@@ -1,5 +1,5 @@
+import type { Life } from '../../primitives/worker/background.ts'
 import type { Delivery, Message } from '../broker/index.ts'
-import type { Life } from '../worker/background.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { type Lane, Lanes } from './lanes.ts'
 import { toStorableMessage } from './received-message.ts'

@@ -1,5 +1,5 @@
-import { createTables } from '../store/create-tables.ts'
-import type { TableSet } from '../store/migration-runner.ts'
+import { createTables } from '../../store/migrations/create-tables.ts'
+import type { TableSet } from '../../store/migrations/migration-runner.ts'
 
 /**
  * The tables of the inbox:

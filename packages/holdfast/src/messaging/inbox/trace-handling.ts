@@ -1,5 +1,5 @@
-import type { ChannelCalls } from '../core/channel-calls.ts'
-import { channels } from '../core/channels.ts'
+import type { ChannelCalls } from '../../core/diagnostics/channel-calls.ts'
+import { channels } from '../../core/diagnostics/channels.ts'
 import type { Handled } from './handle.ts'
 
 /**

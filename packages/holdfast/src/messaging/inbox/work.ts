@@ -1,7 +1,7 @@
+import type { LeaseEpoch } from '../../primitives/idempotency/index.ts'
+import type { Activity } from '../../primitives/worker/background.ts'
+import type { Transaction } from '../../store/index.ts'
 import type { Delivery, Message } from '../broker/index.ts'
-import type { LeaseEpoch } from '../effects/index.ts'
-import type { Transaction } from '../store/index.ts'
-import type { Activity } from '../worker/background.ts'
 import type { Parking } from './parking.ts'
 
 /** A subscription to one partition, and the lease for that partition. */

@@ -5,12 +5,12 @@
  * a NOTIFY. An announcement can therefore be lost, so a listening relay still polls, but less often.
  */
 
-import { asOwnWork } from '../core/channels.ts'
-import { HoldfastError } from '../core/errors.ts'
-import type { Log } from '../core/log.ts'
-import type { Notify } from '../store/dialect.ts'
-import { channelOf, NotificationListener, type OpenListenClient } from '../store/listener.ts'
-import type { Store } from '../store/store.ts'
+import { asOwnWork } from '../../core/diagnostics/channels.ts'
+import type { Log } from '../../core/diagnostics/log.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { Notify } from '../../store/dialect.ts'
+import { channelOf, NotificationListener, type OpenListenClient } from '../../store/listener.ts'
+import type { Store } from '../../store/store.ts'
 
 export interface Announcements {
   readonly notify: Notify

@@ -1,4 +1,4 @@
-import { channels } from '../core/channels.ts'
+import { channels } from '../../core/diagnostics/channels.ts'
 import { encodeHeaders, type OutboundMessage, type OutboxRow, prepareMessage } from './message.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
 

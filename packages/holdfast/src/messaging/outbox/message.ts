@@ -1,10 +1,14 @@
 import { createHash, randomUUID } from 'node:crypto'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { type Check, isName, show } from '../../core/validation/arguments.ts'
+import { encodeJson } from '../../core/validation/json.ts'
+import {
+  checkSchema,
+  type SchemaInput,
+  type StandardSchemaV1,
+} from '../../core/validation/standard-schema.ts'
 import { partitionOf } from '../broker/partition.ts'
-import { type Check, isName, show } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { encodeJson } from '../core/json.ts'
-import { checkSchema, type SchemaInput, type StandardSchemaV1 } from '../core/standard-schema.ts'
-import type { Topics } from '../core/topics.ts'
+import type { Topics } from '../topics.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
 import { OUTBOX_PARTITIONS } from './tables.ts'
 

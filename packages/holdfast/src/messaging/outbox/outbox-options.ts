@@ -1,5 +1,5 @@
 import * as v from 'valibot'
-import type { Logger } from '../core/log.ts'
+import type { Logger } from '../../core/diagnostics/log.ts'
 import {
   count,
   type EntriesOf,
@@ -8,8 +8,8 @@ import {
   oneOf,
   resolveOptions,
   storedName,
-} from '../core/option-schemas.ts'
-import { type TopicOptions, type Topics, topicsOption } from '../core/topics.ts'
+} from '../../core/validation/option-schemas.ts'
+import { type TopicOptions, type Topics, topicsOption } from '../topics.ts'
 
 export interface OutboxOptions<T extends Topics = Topics> {
   readonly topics?: T | undefined

@@ -1,17 +1,21 @@
-import { checkArguments, isObject } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { failpoint } from '../core/failpoint.ts'
-import type { TopicName, Topics } from '../core/topics.ts'
-import { isStore } from '../store/arguments.ts'
-import { stepsIn, wakeAfter } from '../store/call-in.ts'
-import { JoinedScope } from '../store/joined-scope.ts'
-import type { Sql } from '../store/sql.ts'
-import { execute, query, runSteps, type Steps, wait } from '../store/steps.ts'
-import type { Store } from '../store/store.ts'
-import type { AnyTransaction, Flush, SyncTransaction, Transaction } from '../store/transaction.ts'
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments, isObject } from '../../core/validation/arguments.ts'
+import { isStore } from '../../store/arguments.ts'
+import { stepsIn, wakeAfter } from '../../store/orm/call-in.ts'
+import type { Sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { JoinedScope } from '../../store/transaction/joined-scope.ts'
+import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
+import type {
+  AnyTransaction,
+  Flush,
+  SyncTransaction,
+  Transaction,
+} from '../../store/transaction/transaction.ts'
+import type { TopicName, Topics } from '../topics.ts'
 import { type Announcements, announceCommit, createAnnouncements } from './announcements.ts'
 import { createRow } from './create-row.ts'
-import { addToRate, createOutboxTotals, type OutboxTotals, ratePerSecond } from './figures.ts'
 import { type OutboundMessage, type OutboxRow, type PayloadOf, prepareMessage } from './message.ts'
 import { type OutboxOptions, type ResolvedOutboxOptions, resolveOutboxOptions } from './outbox-options.ts'
 import {
@@ -22,8 +26,9 @@ import {
   insertOne,
   readBacklog,
 } from './publish-statements.ts'
-import { OutboxRelay, type Relay } from './relay.ts'
-import type { RelayOptions } from './relay-options.ts'
+import { addToRate, createOutboxTotals, type OutboxTotals, ratePerSecond } from './relay/figures.ts'
+import { OutboxRelay, type Relay } from './relay/relay.ts'
+import type { RelayOptions } from './relay/relay-options.ts'
 import { outboxSource } from './tables.ts'
 import { expectAtRelays, wakeRelays } from './wake.ts'
 

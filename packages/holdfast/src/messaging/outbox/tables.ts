@@ -13,9 +13,9 @@
  * 4. Update docs/reference/tables.md, and state in the changelog that users must run `holdfast migrate`.
  */
 
-import { auditTables } from '../store/audit-tables.ts'
-import { createTables } from '../store/create-tables.ts'
-import type { TableSet } from '../store/migration-runner.ts'
+import { auditTables } from '../../store/migrations/audit-tables.ts'
+import { createTables } from '../../store/migrations/create-tables.ts'
+import type { TableSet } from '../../store/migrations/migration-runner.ts'
 
 /**
  * The number of partitions in every outbox, which is also the maximum number of active relays. It is not an

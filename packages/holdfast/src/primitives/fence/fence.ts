@@ -1,12 +1,17 @@
 import * as v from 'valibot'
-import { checkArguments, isObject } from '../core/arguments.ts'
-import { channels } from '../core/channels.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { type EntriesOf, resolveOptions, storedName, storedToken } from '../core/option-schemas.ts'
-import { stepsIn } from '../store/call-in.ts'
-import { sql } from '../store/sql.ts'
-import { execute, query, runSteps, type Steps, wait } from '../store/steps.ts'
-import type { AnyTransaction, Transaction } from '../store/transaction.ts'
+import { channels } from '../../core/diagnostics/channels.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments, isObject } from '../../core/validation/arguments.ts'
+import {
+  type EntriesOf,
+  resolveOptions,
+  storedName,
+  storedToken,
+} from '../../core/validation/option-schemas.ts'
+import { stepsIn } from '../../store/orm/call-in.ts'
+import { sql } from '../../store/sql/sql.ts'
+import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
+import type { AnyTransaction, Transaction } from '../../store/transaction/transaction.ts'
 
 export interface FenceOptions {
   /** The name of the protected resource, such as `account/42`. All writers must use the same name. */

@@ -1,7 +1,7 @@
 import * as v from 'valibot'
-import { isName, isToken } from '../core/arguments.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { type EntriesOf, functionOf, resolveOptions } from '../core/option-schemas.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { isName, isToken } from '../../core/validation/arguments.ts'
+import { type EntriesOf, functionOf, resolveOptions } from '../../core/validation/option-schemas.ts'
 import { type FencedLock, toFenceOptions } from './fence.ts'
 
 export const FENCING_HEADER = 'Fencing-Token'

@@ -1,7 +1,7 @@
-import { checkArguments } from '../core/arguments.ts'
-import { isStore } from '../store/arguments.ts'
-import { compileSql, sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { isStore } from '../../store/arguments.ts'
+import { compileSql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
 
 /**
  * Returns statements that make the check of `fence` available in plain SQL. Run them once, with the role that

@@ -1,6 +1,6 @@
-import { auditTables } from '../store/audit-tables.ts'
-import { createTables } from '../store/create-tables.ts'
-import type { TableSet } from '../store/migration-runner.ts'
+import { auditTables } from '../../store/migrations/audit-tables.ts'
+import { createTables } from '../../store/migrations/create-tables.ts'
+import type { TableSet } from '../../store/migrations/migration-runner.ts'
 
 /** One row per fenced resource, with the highest accepted token and its holder. */
 export const fenceTables: TableSet = {

@@ -1,5 +1,5 @@
 import * as v from 'valibot'
-import { type EntriesOf, storedName, valueThat } from '../core/option-schemas.ts'
+import { type EntriesOf, storedName, valueThat } from '../../core/validation/option-schemas.ts'
 
 /** Identifies an effect by its consumer (`scope`), its operation (`id`) and an optional `phase`. */
 export interface EffectKey {

@@ -1,6 +1,6 @@
 import * as v from 'valibot'
-import { throwIfAborted } from '../core/abort.ts'
-import { checkArguments } from '../core/arguments.ts'
+import { throwIfAborted } from '../../core/time/abort.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
 import {
   abortSignal,
   ageMs,
@@ -8,11 +8,11 @@ import {
   type EntriesOf,
   resolveOptions,
   storedName,
-} from '../core/option-schemas.ts'
-import { isStore } from '../store/arguments.ts'
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { Transaction } from '../store/transaction.ts'
+} from '../../core/validation/option-schemas.ts'
+import { isStore } from '../../store/arguments.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import type { Transaction } from '../../store/transaction/transaction.ts'
 
 export interface PruneOptions {
   readonly scope: string

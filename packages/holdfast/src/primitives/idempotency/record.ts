@@ -1,11 +1,16 @@
 import * as v from 'valibot'
-import { HoldfastError } from '../core/errors.ts'
-import { type EntriesOf, resolveOptions, storedToken, valueThat } from '../core/option-schemas.ts'
-import { stepsIn } from '../store/call-in.ts'
-import { Sql, sql } from '../store/sql.ts'
-import { execute, query, type Steps } from '../store/steps.ts'
-import type { Store } from '../store/store.ts'
-import type { AnyTransaction, Transaction } from '../store/transaction.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import {
+  type EntriesOf,
+  resolveOptions,
+  storedToken,
+  valueThat,
+} from '../../core/validation/option-schemas.ts'
+import { stepsIn } from '../../store/orm/call-in.ts'
+import { Sql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { execute, query, type Steps } from '../../store/transaction/steps.ts'
+import type { AnyTransaction, Transaction } from '../../store/transaction/transaction.ts'
 import { type EffectKey, effectKeyEntries } from './effect-key.ts'
 
 export interface EffectOptions extends EffectKey {

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Lease, LeaseRef } from './lease.ts'
 import { Tenure, type Tenures } from './tenure.ts'
 

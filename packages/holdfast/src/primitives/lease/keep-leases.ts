@@ -1,7 +1,7 @@
 import * as v from 'valibot'
-import { checkArguments } from '../core/arguments.ts'
-import { asApplicationWork } from '../core/channels.ts'
-import type { Logger } from '../core/log.ts'
+import { asApplicationWork } from '../../core/diagnostics/channels.ts'
+import type { Logger } from '../../core/diagnostics/log.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
 import {
   abortSignal,
   durationMs,
@@ -12,9 +12,9 @@ import {
   resolveOptions,
   storedName,
   valueThat,
-} from '../core/option-schemas.ts'
-import { isStore } from '../store/arguments.ts'
-import type { Store } from '../store/store.ts'
+} from '../../core/validation/option-schemas.ts'
+import { isStore } from '../../store/arguments.ts'
+import type { Store } from '../../store/store.ts'
 import { type Background, background } from '../worker/background.ts'
 import { leaseTtlMs } from './acquire.ts'
 import type { HeldLease } from './held-lease.ts'

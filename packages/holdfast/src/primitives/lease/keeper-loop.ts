@@ -17,12 +17,12 @@
  * `onGained`.
  */
 
-import { aborted } from '../core/abort.ts'
-import { isPermanent } from '../core/errors.ts'
-import { failpoint } from '../core/failpoint.ts'
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { OwnTransaction } from '../store/transaction.ts'
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { isPermanent } from '../../core/errors/errors.ts'
+import { aborted } from '../../core/time/abort.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import type { OwnTransaction } from '../../store/transaction/transaction.ts'
 import type { Life } from '../worker/background.ts'
 import { acquireAll } from './acquire.ts'
 import { type HeldLease, KeptLease } from './held-lease.ts'

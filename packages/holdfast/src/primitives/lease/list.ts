@@ -1,9 +1,9 @@
 import * as v from 'valibot'
-import { checkArguments } from '../core/arguments.ts'
-import { abortSignal, count, resolveOptions, storedName } from '../core/option-schemas.ts'
-import { isStore } from '../store/arguments.ts'
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { abortSignal, count, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
+import { isStore } from '../../store/arguments.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
 import { readLeases } from './renew.ts'
 
 /** The stored state of a lease. */

@@ -1,5 +1,5 @@
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
 import type { LeaseRef } from './lease.ts'
 
 /**

@@ -1,10 +1,10 @@
 import * as v from 'valibot'
-import { type Check, checkArguments, show } from '../core/arguments.ts'
-import { abortSignal, durationMs, resolveOptions } from '../core/option-schemas.ts'
-import { isStore } from '../store/arguments.ts'
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { Transaction } from '../store/transaction.ts'
+import { type Check, checkArguments, show } from '../../core/validation/arguments.ts'
+import { abortSignal, durationMs, resolveOptions } from '../../core/validation/option-schemas.ts'
+import { isStore } from '../../store/arguments.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import type { Transaction } from '../../store/transaction/transaction.ts'
 import type { LeaseRef } from './lease.ts'
 
 type OwnedLease = LeaseRef & { readonly owner: string }

@@ -1,7 +1,7 @@
-import type { HeldLease } from '../lease/held-lease.ts'
-import { KeptLeases, type KeptLeasesOptions } from '../lease/keeper-loop.ts'
-import type { Store } from '../store/store.ts'
-import type { Life } from './background.ts'
+import type { Store } from '../../store/store.ts'
+import type { Life } from '../worker/background.ts'
+import type { HeldLease } from './held-lease.ts'
+import { KeptLeases, type KeptLeasesOptions } from './keeper-loop.ts'
 
 /** The work on one leased partition. It must stop on its own when `lease.signal` aborts. */
 export interface LeasedPart {

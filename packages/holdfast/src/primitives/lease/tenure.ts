@@ -9,8 +9,8 @@
  * a process that was paused can run other code before its timers fire. So `isHeld` reads the clock, and a
  * late renewal is ignored.
  */
-import type { Clock } from '../core/clock.ts'
-import { type Alarm, after } from '../core/timer.ts'
+import type { Clock } from '../../core/time/clock.ts'
+import { type Alarm, after } from '../../core/time/timer.ts'
 
 /**
  * A safety margin for two rounding errors. The server rounds its clock to milliseconds when it grants a

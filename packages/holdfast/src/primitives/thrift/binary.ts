@@ -6,7 +6,7 @@
  * @see https://github.com/apache/thrift/blob/master/doc/specs/thrift-binary-protocol.md
  */
 import { isUtf8 } from 'node:buffer'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 
 export interface Type<T> {
   readonly id: number

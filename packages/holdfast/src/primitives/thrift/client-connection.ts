@@ -1,6 +1,6 @@
 import { connect, isIP, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import { type Deferred, deferred } from '../core/deferred.ts'
+import { type Deferred, deferred } from '../../core/time/deferred.ts'
 import { decodeThriftMessage, encodeThriftMessage, KIND, malformedFrame } from './binary.ts'
 import { Frames } from './frames.ts'
 import { applicationException, type Method, type Reply, UNKNOWN_METHOD } from './idl.ts'

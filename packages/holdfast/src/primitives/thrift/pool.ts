@@ -1,6 +1,6 @@
 /** A process-wide pool of idle Thrift connections. They do not prevent the process from exiting. */
-import { systemClock } from '../core/clock.ts'
-import { type Alarm, after } from '../core/timer.ts'
+import { systemClock } from '../../core/time/clock.ts'
+import { type Alarm, after } from '../../core/time/timer.ts'
 import { ClientConnection, type ThriftAddress } from './client-connection.ts'
 
 /** Must be below 3 seconds, which is the default idle timeout of a thriftpy2 server. */

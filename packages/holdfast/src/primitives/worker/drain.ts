@@ -1,5 +1,5 @@
 import * as v from 'valibot'
-import { durationMs, resolveOptions } from '../core/option-schemas.ts'
+import { durationMs, resolveOptions } from '../../core/validation/option-schemas.ts'
 
 const StopOptions = v.object({ drainMs: v.optional(durationMs({ min: 0 })) })
 

@@ -1,4 +1,4 @@
-import { isPermanent } from '../core/errors.ts'
+import { isPermanent } from '../../core/errors/errors.ts'
 import { type Life, RETRY_BACKOFF } from './background.ts'
 
 interface EveryOptions {

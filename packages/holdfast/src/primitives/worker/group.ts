@@ -1,4 +1,4 @@
-import { checkArguments, hasMethods, isObject } from '../core/arguments.ts'
+import { checkArguments, hasMethods, isObject } from '../../core/validation/arguments.ts'
 import type { Background } from './background.ts'
 import type { Health, HealthState } from './health.ts'
 

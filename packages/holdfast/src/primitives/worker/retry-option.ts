@@ -1,6 +1,6 @@
 import * as v from 'valibot'
-import type { Backoff } from '../core/backoff.ts'
-import { count, durationMs, type EntriesOf, isAtMost } from '../core/option-schemas.ts'
+import type { Backoff } from '../../core/time/backoff.ts'
+import { count, durationMs, type EntriesOf, isAtMost } from '../../core/validation/option-schemas.ts'
 
 /** The `retry` option of relays and consumers. */
 export interface MessageRetry extends Backoff {

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import { readExactFields } from './decode.ts'
 import { checkSafeInteger, type Mergeable, withStateChecks } from './mergeable.ts'
 import { combineOrders } from './order.ts'

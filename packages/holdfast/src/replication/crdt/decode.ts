@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 
 /** Returns the error for an encoded state that is invalid at the JSON path `path`. */
 export function malformedState(

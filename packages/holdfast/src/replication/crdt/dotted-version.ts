@@ -1,4 +1,4 @@
-import { type Check, checkArguments, isObject, show } from '../core/arguments.ts'
+import { type Check, checkArguments, isObject, show } from '../../core/validation/arguments.ts'
 import type { CausalOrder } from './order.ts'
 import {
   checkVectors,

@@ -1,8 +1,14 @@
 import * as v from 'valibot'
-import { checkArguments, isObject, show } from '../core/arguments.ts'
-import { systemClock } from '../core/clock.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { clock, durationMs, resolveOptions, storedName, valueThat } from '../core/option-schemas.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { systemClock } from '../../core/time/clock.ts'
+import { checkArguments, isObject, show } from '../../core/validation/arguments.ts'
+import {
+  clock,
+  durationMs,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../../core/validation/option-schemas.ts'
 import { assertStamp, LOGICAL_MAX, type Stamp, WALL_MS_MAX } from './stamp.ts'
 
 const HybridClockOptions = v.object({

@@ -1,4 +1,4 @@
-import { canonicalJson } from '../core/json.ts'
+import { canonicalJson } from '../../core/validation/json.ts'
 import { readExactFields } from './decode.ts'
 import { type Mergeable, withStateChecks } from './mergeable.ts'
 import { assertStamp, compareStamps, decodeStamp, encodeStamp, type Stamp } from './stamp.ts'

@@ -11,7 +11,7 @@
  * Invariants: the context includes every live dot, and a dot is never used for two writes.
  * @see Almeida, Shoker, Baquero 2018, Delta State Replicated Data Types, section 7 (causal delta states)
  */
-import { isName } from '../core/arguments.ts'
+import { isName } from '../../core/validation/arguments.ts'
 import { malformedState, readTuples } from './decode.ts'
 import { type Dot, includesDot, type VersionVector } from './version-vector.ts'
 

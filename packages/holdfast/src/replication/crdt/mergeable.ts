@@ -1,8 +1,13 @@
 import * as v from 'valibot'
-import { type Check, checkArguments, hasMethods, show } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { canonicalJson } from '../core/json.ts'
-import { type EntriesOf, functionOf, resolveOptions, valueThat } from '../core/option-schemas.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { type Check, checkArguments, hasMethods, show } from '../../core/validation/arguments.ts'
+import { canonicalJson } from '../../core/validation/json.ts'
+import {
+  type EntriesOf,
+  functionOf,
+  resolveOptions,
+  valueThat,
+} from '../../core/validation/option-schemas.ts'
 import type { CausalOrder } from './order.ts'
 
 /**

@@ -1,5 +1,5 @@
-import { checkArguments, isFunction, isName } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments, isFunction, isName } from '../../core/validation/arguments.ts'
 import { malformedState, readExactFields, readPairs } from './decode.ts'
 import { decodeDots, encodeDots, type LiveDots, mergeDots, withLiveDot } from './live-dots.ts'
 import { isMergeableArgument, type Mergeable, withStateChecks } from './mergeable.ts'

@@ -1,4 +1,4 @@
-import { canonicalJson } from '../core/json.ts'
+import { canonicalJson } from '../../core/validation/json.ts'
 import { malformedState } from './decode.ts'
 import type { Mergeable } from './mergeable.ts'
 import { type ObservedRemoveMap, observedRemoveMap } from './observed-remove-map.ts'

@@ -1,4 +1,4 @@
-import { isName } from '../core/arguments.ts'
+import { isName } from '../../core/validation/arguments.ts'
 import { malformedState } from './decode.ts'
 import type { ReplicaId } from './version-vector.ts'
 

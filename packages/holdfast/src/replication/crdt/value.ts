@@ -1,4 +1,4 @@
-import { encodeJson } from '../core/json.ts'
+import { encodeJson } from '../../core/validation/json.ts'
 
 /** The maximum size of a value, encoded as JSON. */
 const VALUE_BYTES_MAX = 1_048_576

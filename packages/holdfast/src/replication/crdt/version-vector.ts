@@ -1,5 +1,12 @@
-import { type Check, checkArguments, isCount, isName, isObject, show } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import {
+  type Check,
+  checkArguments,
+  isCount,
+  isName,
+  isObject,
+  show,
+} from '../../core/validation/arguments.ts'
 import { malformedState, readPairs } from './decode.ts'
 import { type CausalOrder, orderOf } from './order.ts'
 

@@ -1,7 +1,7 @@
 import * as v from 'valibot'
-import { isSchema } from '../core/arguments.ts'
-import { count, type EntriesOf, flag, oneOf, valueThat } from '../core/option-schemas.ts'
-import type { StandardSchemaV1 } from '../core/standard-schema.ts'
+import { isSchema } from '../../core/validation/arguments.ts'
+import { count, type EntriesOf, flag, oneOf, valueThat } from '../../core/validation/option-schemas.ts'
+import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import { isMergeable, type MergePolicy } from './policy.ts'
 
 /** The options of one collection. Use the same options at every member, or their reads can differ. */

@@ -1,11 +1,11 @@
+import { HoldfastError } from '../../core/errors/errors.ts'
 import {
   compareVectors,
   decodeVector,
   encodeVector,
   mergeVectors,
   type VersionVector,
-} from '../causality/index.ts'
-import { HoldfastError } from '../core/errors.ts'
+} from '../crdt/index.ts'
 import { hashRecordId, type RecordId } from './record-state.ts'
 
 /**

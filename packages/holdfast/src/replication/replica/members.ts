@@ -1,10 +1,10 @@
 /** The SQL statements for the table `replica_member`. */
 
-import type { ReplicaId, VersionVector } from '../causality/index.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { Transaction } from '../store/transaction.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import type { Transaction } from '../../store/transaction/transaction.ts'
+import type { ReplicaId, VersionVector } from '../crdt/index.ts'
 
 /** The state of one peer. A field is null if the event has not happened or its time is unknown. */
 export interface PeerStatus {

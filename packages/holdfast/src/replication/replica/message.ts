@@ -1,6 +1,6 @@
-import { decodeStamp, encodeStamp, type ReplicaId, type Stamp } from '../causality/index.ts'
-import { isName } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { isName } from '../../core/validation/arguments.ts'
+import { decodeStamp, encodeStamp, type ReplicaId, type Stamp } from '../crdt/index.ts'
 import { type RecordId, type RecordState, recordState } from './record-state.ts'
 
 /** A message between members, sent on the topic of their replica set. A `pulse` is a heartbeat. */

@@ -1,6 +1,6 @@
-import { decodeVector, type ReplicaId, type VersionVector } from '../causality/index.ts'
-import { isName } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { isName } from '../../core/validation/arguments.ts'
+import { decodeVector, type ReplicaId, type VersionVector } from '../crdt/index.ts'
 import { decodeState } from './message.ts'
 import { BUCKETS, type RecordId, type RecordState } from './record-state.ts'
 

@@ -1,6 +1,6 @@
-import type { Mergeable, ReplicaId, Stamp } from '../causality/index.ts'
-import { compareStamps, decodeStamp } from '../causality/index.ts'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { Mergeable, ReplicaId, Stamp } from '../crdt/index.ts'
+import { compareStamps, decodeStamp } from '../crdt/index.ts'
 import type { RecordState } from './record-state.ts'
 
 /** One version of a record that no other write has replaced. */

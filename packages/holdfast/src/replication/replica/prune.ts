@@ -9,10 +9,11 @@
  * that still have the tombstone would discard the new write. The store therefore keeps the highest pruned
  * count of each member, its *floor*, and new writes use higher counts.
  */
-import { emptyVector, mergeVectors, type ReplicaId, type VersionVector } from '../causality/index.ts'
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { Transaction } from '../store/transaction.ts'
+
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import type { Transaction } from '../../store/transaction/transaction.ts'
+import { emptyVector, mergeVectors, type ReplicaId, type VersionVector } from '../crdt/index.ts'
 import { deleteFutureInstants, raiseFloors, readPeers } from './members.ts'
 import { decodeContextColumn } from './record-rows.ts'
 import type { ResolvedReplica } from './replica-options.ts'

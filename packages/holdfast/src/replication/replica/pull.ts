@@ -14,12 +14,13 @@
  * the pull started. Step 4 is therefore skipped if a record was refused. Merging is idempotent, so an
  * interrupted pull can simply be repeated. The peer's side is in serve-pull.ts.
  */
-import { compareVectors, type ReplicaId } from '../causality/index.ts'
-import { orAbort } from '../core/abort.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import type { Log } from '../core/log.ts'
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
+
+import type { Log } from '../../core/diagnostics/log.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { orAbort } from '../../core/time/abort.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { compareVectors, type ReplicaId } from '../crdt/index.ts'
 import { recordPeerTime } from './members.ts'
 import { type MergeSettings, mergeIncoming } from './merge-incoming.ts'
 import {

@@ -1,9 +1,10 @@
 /** The SQL statements for the table `replica_record`. */
-import { decodeVector, encodeVector, type VersionVector } from '../causality/index.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { Transaction } from '../store/transaction.ts'
+
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import type { Transaction } from '../../store/transaction/transaction.ts'
+import { decodeVector, encodeVector, type VersionVector } from '../crdt/index.ts'
 import { digestOf, isTombstone, type RecordId, type RecordState, recordState } from './record-state.ts'
 
 interface RecordRow {

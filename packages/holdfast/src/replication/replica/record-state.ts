@@ -1,14 +1,14 @@
 /**
  * The state of a replicated record, and the pure functions that write and merge it.
  *
- * Every record is a multi-value register (see causality/live-dots.ts), whatever its merge policy. Concurrent
+ * Every record is a multi-value register (see replication/crdt/live-dots.ts), whatever its merge policy. Concurrent
  * versions are all stored, and a deletion is a version too. The policy applies only to reads (policy.ts).
  *
  * If the policy were applied on arrival, one member could store f(f(a, b), c) and another f(f(c, b), a). They
  * would disagree forever unless f were commutative and associative. Storing a, b and c works for every f.
  */
 import { createHash } from 'node:crypto'
-import { nextStamp } from '../causality/hybrid-clock.ts'
+import { nextStamp } from '../crdt/hybrid-clock.ts'
 import {
   compareStamps,
   compareVectors,
@@ -21,8 +21,8 @@ import {
   type ReplicaId,
   type Stamp,
   type VersionVector,
-} from '../causality/index.ts'
-import { mergeDots } from '../causality/live-dots.ts'
+} from '../crdt/index.ts'
+import { mergeDots } from '../crdt/live-dots.ts'
 
 /** A value in its JSON form, or a deletion. `at` is an encoded stamp. */
 type StoredVersion =

@@ -1,9 +1,16 @@
 import * as v from 'valibot'
-import type { ReplicaId } from '../causality/index.ts'
-import { isObject, show } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
-import type { Log, Logger } from '../core/log.ts'
-import { count, durationMs, type EntriesOf, log, resolveOptions, storedName } from '../core/option-schemas.ts'
+import type { Log, Logger } from '../../core/diagnostics/log.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { isObject, show } from '../../core/validation/arguments.ts'
+import {
+  count,
+  durationMs,
+  type EntriesOf,
+  log,
+  resolveOptions,
+  storedName,
+} from '../../core/validation/option-schemas.ts'
+import type { ReplicaId } from '../crdt/index.ts'
 import { type Collection, CollectionOptions, type Collections, resolveCollection } from './collection.ts'
 
 export interface ReplicaOptions<C extends Collections> {

@@ -1,7 +1,5 @@
 import * as v from 'valibot'
-import type { Broker } from '../broker/index.ts'
-import type { ReplicaId } from '../causality/index.ts'
-import { checkArguments, hasMethods, isObject } from '../core/arguments.ts'
+import { checkArguments, hasMethods, isObject } from '../../core/validation/arguments.ts'
 import {
   abortSignal,
   ageMs,
@@ -12,7 +10,9 @@ import {
   objectWith,
   resolveOptions,
   valueThat,
-} from '../core/option-schemas.ts'
+} from '../../core/validation/option-schemas.ts'
+import type { Broker } from '../../messaging/broker/index.ts'
+import type { ReplicaId } from '../crdt/index.ts'
 import type { PeerLink } from './peer-link.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 

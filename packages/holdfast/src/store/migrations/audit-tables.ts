@@ -2,7 +2,7 @@ import { createTables } from './create-tables.ts'
 import type { TableSet } from './migration-runner.ts'
 
 /**
- * The audit log, with one row per operator action (see src/operations/audit.ts). Every capability that has
+ * The audit log, with one row per operator action (see src/admin/api/actions/audit.ts). Every capability that has
  * operator actions installs this table.
  */
 export const auditTables: TableSet = {

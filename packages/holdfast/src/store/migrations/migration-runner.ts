@@ -1,7 +1,7 @@
 /**
  * Runs migrations and checks which revision a database has.
  *
- * The migrations themselves are in the `tables.ts` of each capability, for example `src/outbox/tables.ts`. To
+ * The migrations themselves are in the `tables.ts` of each capability, for example `src/messaging/outbox/tables.ts`. To
  * add a column, append an entry to the `migrations` array there, and never edit an existing entry:
  *
  *     {
@@ -16,14 +16,22 @@
  * docs/contributing/migrations.md lists the tests and documentation to update.
  */
 import * as v from 'valibot'
-import { type Check, checkArguments, hasMethods, isCount, isList, isName, show } from '../core/arguments.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { abortSignal, resolveOptions } from '../core/option-schemas.ts'
-import { isStore, isTransaction } from './arguments.ts'
-import type { DialectName } from './dialect.ts'
-import { type Sql, sql } from './sql.ts'
-import type { Store } from './store.ts'
-import type { Transaction } from './transaction.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import {
+  type Check,
+  checkArguments,
+  hasMethods,
+  isCount,
+  isList,
+  isName,
+  show,
+} from '../../core/validation/arguments.ts'
+import { abortSignal, resolveOptions } from '../../core/validation/option-schemas.ts'
+import { isStore, isTransaction } from '../arguments.ts'
+import type { DialectName } from '../dialect.ts'
+import { type Sql, sql } from '../sql/sql.ts'
+import type { Store } from '../store.ts'
+import type { Transaction } from '../transaction/transaction.ts'
 
 /**
  * The tables of one capability. Revisions count from 1 and are never edited once released.

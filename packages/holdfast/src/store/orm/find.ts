@@ -1,13 +1,13 @@
 /**
  * Detects which library a transaction object belongs to. This code reads private fields of the libraries, so
- * `test/libraries` runs it with the oldest and the newest supported version of each.
+ * `test/store/orm/libraries` runs it with the oldest and the newest supported version of each.
  */
 import type { DialectName } from '../dialect.ts'
-import { loans } from '../loan.ts'
 import { isPg, isSyncSqlite, ofDriver, sendToSqlite } from './drivers.ts'
 import type { CommitGate } from './gate.ts'
 import { ofKysely } from './kysely.ts'
 import { type DetectedTransaction, type LibraryLink, noTransaction, unsupportedDriver } from './link.ts'
+import { loans } from './loan.ts'
 import { ofPrisma } from './prisma.ts'
 import { type Foreign, watch } from './watch.ts'
 

@@ -14,10 +14,11 @@
  *
  * If every call is awaited, no statement waits.
  */
-import { systemClock } from '../../core/clock.ts'
-import { HoldfastError } from '../../core/errors.ts'
-import { within } from '../../core/timer.ts'
-import type { StatementPromise } from '../statement-promise.ts'
+
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { systemClock } from '../../core/time/clock.ts'
+import { within } from '../../core/time/timer.ts'
+import type { StatementPromise } from '../transaction/statement-promise.ts'
 import type { Control } from './control.ts'
 
 /**

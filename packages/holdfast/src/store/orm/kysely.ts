@@ -1,4 +1,4 @@
-import { deferred } from '../../core/deferred.ts'
+import { deferred } from '../../core/time/deferred.ts'
 import type { DialectName } from '../dialect.ts'
 import { transactionEndedError } from './gate.ts'
 import { type DetectedTransaction, type LibraryLink, noTransaction, unsupportedDriver } from './link.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import type { DialectName } from '../dialect.ts'
 import type { CommitGate } from './gate.ts'
 import type { Foreign } from './watch.ts'

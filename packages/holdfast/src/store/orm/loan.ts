@@ -1,7 +1,7 @@
-import { HoldfastError } from '../core/errors.ts'
-import { refuseTransactionControl } from './forbidden-statements.ts'
-import { type Control, controlOf } from './libraries/control.ts'
-import type { OwnScope } from './own-scope.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { refuseTransactionControl } from '../sql/forbidden-statements.ts'
+import type { OwnScope } from '../transaction/own-scope.ts'
+import { type Control, controlOf } from './control.ts'
 
 /** Maps each `tx.client` to the `Loan` that connects it to its Holdfast transaction. */
 export const loans = new WeakMap<object, Loan>()

@@ -1,9 +1,9 @@
-import { isHoldfastError } from '../../core/errors.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
 import type { Engine, Membership } from '../engine.ts'
-import { loans } from '../loan.ts'
-import type { StatementPromise } from '../statement-promise.ts'
+import type { StatementPromise } from '../transaction/statement-promise.ts'
 import type { GateCall } from './gate.ts'
 import { type LibraryLink, noTransaction } from './link.ts'
+import { loans } from './loan.ts'
 
 /** Registers a Holdfast call with a library's transaction, so that COMMIT waits for the call to finish. */
 export function enterGate(

@@ -1,8 +1,8 @@
-import { HoldfastError } from '../core/errors.ts'
-import type { DialectName } from './dialect.ts'
-import { poolOfStore } from './pool-of.ts'
-import { compileSql } from './sql.ts'
-import type { Store } from './store.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { DialectName } from '../dialect.ts'
+import { poolOfStore } from '../pool-of.ts'
+import { compileSql } from '../sql/sql.ts'
+import type { Store } from '../store.ts'
 
 /**
  * Decides when several open stores are interchangeable. For example, a function that needs only `dialect` can

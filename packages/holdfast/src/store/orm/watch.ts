@@ -1,5 +1,5 @@
-import { PIPELINED_CONTROL } from '../../core/pipelined-control.ts'
 import type { DialectName } from '../dialect.ts'
+import { PIPELINED_CONTROL } from '../sql/pipelined-control.ts'
 import { controlOf } from './control.ts'
 import { CommitGate } from './gate.ts'
 

@@ -1,7 +1,7 @@
 import { connect, isIP, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import { HoldfastError } from '../../core/errors.ts'
-import { awaitReply } from '../await-reply.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { awaitReply } from '../transaction/await-reply.ts'
 import type { PgClientLike } from './postgres-client.ts'
 
 const CANCEL_CODE = 80_877_102

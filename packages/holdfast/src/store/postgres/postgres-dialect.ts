@@ -1,6 +1,6 @@
-import { quoteName } from '../../core/quote-name.ts'
 import type { Dialect, InsertColumn } from '../dialect.ts'
-import { Sql, type SqlValue, sql } from '../sql.ts'
+import { quoteName } from '../sql/quote-name.ts'
+import { Sql, type SqlValue, sql } from '../sql/sql.ts'
 
 /** Needs PostgreSQL 13 or later. All tests run on 18; the store and lease tests have also run on 15. */
 export const postgresDialect: Dialect = {

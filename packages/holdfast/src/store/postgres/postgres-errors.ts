@@ -1,5 +1,5 @@
-import type { ConstraintKind } from '../../core/error-table.ts'
-import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
+import type { ConstraintKind } from '../../core/errors/error-table.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 
 interface PgErrorLike extends Error {
   readonly code?: string

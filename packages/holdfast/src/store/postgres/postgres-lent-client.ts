@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events'
-import { HoldfastError } from '../../core/errors.ts'
-import type { Foreign } from '../libraries/watch.ts'
-import type { Loan } from '../loan.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { Loan } from '../orm/loan.ts'
+import type { Foreign } from '../orm/watch.ts'
 
 type SendQuery = (config: unknown, values?: unknown) => Promise<unknown>
 

@@ -1,4 +1,4 @@
-import { PIPELINED_CONTROL, type PipelinedControl } from '../../core/pipelined-control.ts'
+import { PIPELINED_CONTROL, type PipelinedControl } from '../sql/pipelined-control.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import type { PgStatement } from './postgres-statements.ts'
 

@@ -2,8 +2,8 @@
  * Rejects BEGIN, COMMIT and ROLLBACK in the application's SQL. This file sends nothing to the database.
  * Holdfast sends its own BEGIN in `postgres/postgres-begin.ts` and `sqlite/sqlite-session.ts`.
  */
-import { HoldfastError } from '../core/errors.ts'
-import type { DialectName } from './dialect.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { DialectName } from '../dialect.ts'
 import { stripQuoted } from './strip-quoted.ts'
 
 /**

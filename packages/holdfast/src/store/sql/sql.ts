@@ -1,5 +1,12 @@
-import { type Check, checkArguments, hasMethods, isList, isText, show } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import {
+  type Check,
+  checkArguments,
+  hasMethods,
+  isList,
+  isText,
+  show,
+} from '../../core/validation/arguments.ts'
 
 /**
  * An SQL statement or fragment. Text, values and names are stored separately, so that values are always sent

@@ -1,8 +1,8 @@
-import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Statement, StatementResult } from '../engine.ts'
-import { returnsRows } from '../libraries/control.ts'
-import type { SqlValue } from '../sql.ts'
-import type { Row } from '../transaction.ts'
+import { returnsRows } from '../orm/control.ts'
+import type { SqlValue } from '../sql/sql.ts'
+import type { Row } from '../transaction/transaction.ts'
 import type { SqliteDatabaseLike, SqliteStatementLike } from './sqlite-client.ts'
 import { translateSqliteError } from './sqlite-errors.ts'
 

@@ -1,6 +1,6 @@
-import { quoteName } from '../../core/quote-name.ts'
 import type { Dialect } from '../dialect.ts'
-import { type SqlValue, sql } from '../sql.ts'
+import { quoteName } from '../sql/quote-name.ts'
+import { type SqlValue, sql } from '../sql/sql.ts'
 
 const SERIAL = 'serializable: one transaction writes at a time, and each reads one snapshot'
 

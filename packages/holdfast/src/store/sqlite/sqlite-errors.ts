@@ -1,5 +1,5 @@
-import type { ConstraintKind } from '../../core/error-table.ts'
-import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
+import type { ConstraintKind } from '../../core/errors/error-table.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 
 /** better-sqlite3 sets `code`, libsql sets `code` and `rawCode`, and node:sqlite sets `errcode`. */
 interface SqliteErrorLike extends Error {

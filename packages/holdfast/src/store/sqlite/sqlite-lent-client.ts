@@ -1,7 +1,7 @@
-import { HoldfastError } from '../../core/errors.ts'
-import { controlOf } from '../libraries/control.ts'
-import type { Foreign } from '../libraries/watch.ts'
-import type { Loan } from '../loan.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { controlOf } from '../orm/control.ts'
+import type { Loan } from '../orm/loan.ts'
+import type { Foreign } from '../orm/watch.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 
 /** Creates `tx.client` for SQLite. It wraps the connection, and throws if used after the transaction. */

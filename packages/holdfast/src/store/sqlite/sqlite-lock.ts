@@ -1,6 +1,6 @@
-import { HoldfastError } from '../../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import type { RowLockRequest, Statement } from '../engine.ts'
-import { compileSql, sql } from '../sql.ts'
+import { compileSql, sql } from '../sql/sql.ts'
 import { sqliteDialect } from './sqlite-dialect.ts'
 
 /**

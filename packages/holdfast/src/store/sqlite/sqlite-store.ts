@@ -6,7 +6,7 @@ import {
   functionOf,
   oneOf,
   resolveOptions,
-} from '../../core/option-schemas.ts'
+} from '../../core/validation/option-schemas.ts'
 import { createStore, type StoreOptions, storeEntries } from '../create-store.ts'
 import { poolOfStore } from '../pool-of.ts'
 import type { Store } from '../store.ts'

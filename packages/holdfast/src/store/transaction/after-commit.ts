@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import type { OwnScope } from './own-scope.ts'
 
 /** Runs all `afterCommit` hooks in order, even if some fail. @throws AFTER_COMMIT_FAILED with their errors */

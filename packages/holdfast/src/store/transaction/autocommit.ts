@@ -1,11 +1,11 @@
 import { randomUUID } from 'node:crypto'
-import { throwIfAborted } from '../core/abort.ts'
-import { checkArguments, isObject } from '../core/arguments.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { throwIfAborted } from '../../core/time/abort.ts'
+import { checkArguments, isObject } from '../../core/validation/arguments.ts'
+import type { Store, TransactionOptions } from '../store.ts'
 import type { OwnScope } from './own-scope.ts'
 import type { StoreContext } from './run-callback.ts'
 import { runTransaction } from './run-transaction.ts'
-import type { Store, TransactionOptions } from './store.ts'
 
 /**
  * Runs one statement in autocommit mode: the statement is its own transaction.

@@ -1,6 +1,6 @@
-import { systemClock } from '../core/clock.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { within } from '../core/timer.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { systemClock } from '../../core/time/clock.ts'
+import { within } from '../../core/time/timer.ts'
 
 const reason = 'the server did not reply in time'
 

@@ -12,11 +12,11 @@
  * `witness.ts`). Without that option, the application must check its own data or retry idempotently.
  */
 import { randomUUID } from 'node:crypto'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { failpoint } from '../core/failpoint.ts'
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import type { Session, Statement, StatementResult } from '../engine.ts'
 import { awaitReply } from './await-reply.ts'
 import type { Deadline } from './deadline.ts'
-import type { Session, Statement, StatementResult } from './engine.ts'
 import { ROLLBACK_TIMEOUT_MS, type StoreContext } from './run-callback.ts'
 
 interface CommitOptions {

@@ -1,4 +1,4 @@
-import { armLazily, cancelLazyArming } from '../core/lazy-timers.ts'
+import { armLazily, cancelLazyArming } from '../../core/time/lazy-timers.ts'
 
 /** An event that ends a wait: a deadline or an abort signal. */
 export interface Expiry {

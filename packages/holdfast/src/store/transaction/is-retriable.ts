@@ -1,4 +1,4 @@
-import { isHoldfastError } from '../core/errors.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
 
 const RETRIABLE: ReadonlySet<string> = new Set(['SERIALIZATION_FAILURE', 'DEADLOCK', 'STORE_BUSY'])
 

@@ -1,5 +1,5 @@
 import * as v from 'valibot'
-import { checkArguments } from '../core/arguments.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
 import {
   count,
   durationMs,
@@ -7,11 +7,11 @@ import {
   oneOf,
   resolveOptions,
   valueThat,
-} from '../core/option-schemas.ts'
-import type { RowLockRequest } from './engine.ts'
-import { Sql, sql } from './sql.ts'
+} from '../../core/validation/option-schemas.ts'
+import type { RowLockRequest } from '../engine.ts'
+import { Sql, sql } from '../sql/sql.ts'
+import { equalTo } from '../sql/where.ts'
 import type { LockRowsOptions, Where } from './transaction.ts'
-import { equalTo } from './where.ts'
 
 const waitOption = valueThat<NonNullable<LockRowsOptions['wait']>>(
   '"block", "nowait", "skip-locked" or { waitMs } with a number of milliseconds',

@@ -1,9 +1,9 @@
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { Session } from '../engine.ts'
+import { Loan, loans } from '../orm/loan.ts'
+import type { Store } from '../store.ts'
 import type { Deadline } from './deadline.ts'
-import type { Session } from './engine.ts'
-import { Loan, loans } from './loan.ts'
 import { Scope } from './scope.ts'
-import type { Store } from './store.ts'
 import type { OwnTransaction } from './transaction.ts'
 
 /** The `tx` of a transaction that Holdfast began. Each nested transaction has its own instance. */

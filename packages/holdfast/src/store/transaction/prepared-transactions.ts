@@ -1,11 +1,11 @@
-import { throwIfAborted } from '../core/abort.ts'
-import { checkArguments, isFunction } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { failpoint } from '../core/failpoint.ts'
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { throwIfAborted } from '../../core/time/abort.ts'
+import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
+import type { Session } from '../engine.ts'
 import { runHooks } from './after-commit.ts'
 import { awaitReply } from './await-reply.ts'
 import { Deadline } from './deadline.ts'
-import type { Session } from './engine.ts'
 import type { OwnScope } from './own-scope.ts'
 import {
   type EndOptions,

@@ -5,13 +5,13 @@
  * - PostgreSQL: `postgres/postgres-begin.ts`, in the same round trip as that statement.
  * - SQLite: `#tryBeginSync`, `#beginWrite` or `#beginRead` in `sqlite/sqlite-session.ts`.
  */
-import { isHoldfastError } from '../core/errors.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import type { Engine, Session } from '../engine.ts'
+import type { Store, TransactionOptions } from '../store.ts'
 import { awaitReply, isLateReply } from './await-reply.ts'
 import type { Deadline } from './deadline.ts'
-import type { Engine, Session } from './engine.ts'
 import { isRetriable } from './is-retriable.ts'
 import { OwnScope } from './own-scope.ts'
-import type { Store, TransactionOptions } from './store.ts'
 
 /** The timeout for ROLLBACK. After this time, the connection is discarded. */
 export const ROLLBACK_TIMEOUT_MS = 2_000

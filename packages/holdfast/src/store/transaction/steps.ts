@@ -5,8 +5,8 @@
  * `await x` with `yield* wait(x)`. The generator pauses only if `x` is a promise.
  */
 
+import type { Sql } from '../sql/sql.ts'
 import { JoinedScope } from './joined-scope.ts'
-import type { Sql } from './sql.ts'
 import { unwrap } from './statement-promise.ts'
 import type { Row, Transaction } from './transaction.ts'
 

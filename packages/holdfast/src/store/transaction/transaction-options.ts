@@ -7,8 +7,8 @@ import {
   flag,
   oneOf,
   resolveOptions,
-} from '../core/option-schemas.ts'
-import type { TransactionOptions } from './store.ts'
+} from '../../core/validation/option-schemas.ts'
+import type { TransactionOptions } from '../store.ts'
 
 interface TransactionLimits {
   readonly timeoutMs: number

@@ -1,7 +1,7 @@
-import { asOwnWork } from '../core/channels.ts'
-import { isPermanent } from '../core/errors.ts'
-import type { Log } from '../core/log.ts'
-import type { Store } from './store.ts'
+import { asOwnWork } from '../../core/diagnostics/channels.ts'
+import type { Log } from '../../core/diagnostics/log.ts'
+import { isPermanent } from '../../core/errors/errors.ts'
+import type { Store } from '../store.ts'
 import { pruneWitnesses } from './witness.ts'
 
 const EVERY_MIN_MS = 1_000

@@ -1,5 +1,5 @@
-import { createTables } from './create-tables.ts'
-import type { TableSet } from './migration-runner.ts'
+import { createTables } from '../migrations/create-tables.ts'
+import type { TableSet } from '../migrations/migration-runner.ts'
 
 /** The table of witness rows, which `store.resolve` uses after the reply to COMMIT was lost. */
 export const storeTables: TableSet = {

@@ -9,13 +9,13 @@
  * (id, 'not-applied') instead. The primary key allows only one of the two rows, which makes the result final.
  */
 import * as v from 'valibot'
-import { throwIfAborted } from '../core/abort.ts'
-import { type Check, checkArguments, show } from '../core/arguments.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { abortSignal, ageMs, resolveOptions } from '../core/option-schemas.ts'
-import { isStore } from './arguments.ts'
-import { sql } from './sql.ts'
-import type { Store } from './store.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { throwIfAborted } from '../../core/time/abort.ts'
+import { type Check, checkArguments, show } from '../../core/validation/arguments.ts'
+import { abortSignal, ageMs, resolveOptions } from '../../core/validation/option-schemas.ts'
+import { isStore } from '../arguments.ts'
+import { sql } from '../sql/sql.ts'
+import type { Store } from '../store.ts'
 import type { Flush } from './transaction.ts'
 
 const COLUMNS = [

@@ -1,6 +1,6 @@
+import { sql } from '../sql/sql.ts'
 import { JoinedScope } from './joined-scope.ts'
 import type { Scope } from './scope.ts'
-import { sql } from './sql.ts'
 import { execute, type Steps } from './steps.ts'
 import type { Transaction } from './transaction.ts'
 

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import type { OutOfOrderCode } from './errors.ts'
 import { decodeRefusal, decodeResult, decodeStepState, UNDONE_MARK } from './result-encoding.ts'
 import { describeStepCall, forwardOf, type StepCall, type StepPhase } from './step.ts'

@@ -1,6 +1,6 @@
 /** Validation for local, HTTP and Thrift step calls. */
 import * as v from 'valibot'
-import { isSchema } from '../core/arguments.ts'
+import { isSchema } from '../../core/validation/arguments.ts'
 import {
   abortSignal,
   count,
@@ -11,7 +11,7 @@ import {
   storedName,
   storedToken,
   valueThat,
-} from '../core/option-schemas.ts'
+} from '../../core/validation/option-schemas.ts'
 import { SAGA_MAX, STEP_MAX, STEP_PHASES, type StepCall } from './step.ts'
 
 const Call = v.object({

@@ -1,4 +1,4 @@
-export type { ThriftClientTls } from '../thrift/client-connection.ts'
+export type { ThriftClientTls } from '../../primitives/thrift/client-connection.ts'
 export type { ConformanceCheck } from './conformance/checks.ts'
 export { conformanceChecks } from './conformance/checks.ts'
 export { ConformanceClient } from './conformance/client.ts'

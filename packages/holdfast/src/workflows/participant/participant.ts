@@ -23,15 +23,21 @@
  * @see docs/design/0007-participants-and-two-phase.md
  */
 import * as v from 'valibot'
-import { checkArguments, isFunction, isObject } from '../core/arguments.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { failpoint } from '../core/failpoint.ts'
-import { abortSignal, type EntriesOf, resolveOptions, storedName, valueThat } from '../core/option-schemas.ts'
-import { pruneEffects } from '../effects/index.ts'
-import { isStore } from '../store/arguments.ts'
-import { callIn } from '../store/call-in.ts'
-import type { OwnTransaction, Store, Transaction, TransactionOptions } from '../store/index.ts'
-import type { AnyTransaction } from '../store/transaction.ts'
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments, isFunction, isObject } from '../../core/validation/arguments.ts'
+import {
+  abortSignal,
+  type EntriesOf,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../../core/validation/option-schemas.ts'
+import { pruneEffects } from '../../primitives/idempotency/index.ts'
+import { isStore } from '../../store/arguments.ts'
+import type { OwnTransaction, Store, Transaction, TransactionOptions } from '../../store/index.ts'
+import { callIn } from '../../store/orm/call-in.ts'
+import type { AnyTransaction } from '../../store/transaction/transaction.ts'
 import { type BarrierVerdict, decideStepCall, stepRowsToInsert, verdictFromInserts } from './barrier-rules.ts'
 import { checkStepCall } from './call-options.ts'
 import { deleteStepRows, findPhaseRows, passGate, stepRowKey } from './gate.ts'

@@ -2,9 +2,10 @@
  * The encoding of a step row's `result` column. A result is JSON text. The markers for undone and refused
  * steps start with `!`, so they cannot be confused with JSON.
  */
-import { checkArguments, isName, isObject } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { encodeJson } from '../core/json.ts'
+
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
+import { encodeJson } from '../../core/validation/json.ts'
 
 /** Marks a step as undone if its compensation arrives before the step itself. */
 export const UNDONE_MARK = '!undone'

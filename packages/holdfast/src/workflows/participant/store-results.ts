@@ -1,4 +1,4 @@
-import { type Sql, sql, type Transaction } from '../store/index.ts'
+import { type Sql, sql, type Transaction } from '../../store/index.ts'
 
 interface StepResult {
   readonly scope: string

@@ -1,13 +1,13 @@
 /** The types and guarantees of `s`, the first argument of a saga's code. calls/ implements them. */
-import type { StandardSchemaV1 } from '../core/standard-schema.ts'
-import type { Outbox } from '../outbox/index.ts'
+import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+import type { Outbox } from '../../messaging/outbox/index.ts'
+import type { Store } from '../../store/store.ts'
+import type { OwnTransaction } from '../../store/transaction/transaction.ts'
 import type { ThriftClientTls } from '../participant/index.ts'
-import type { Store } from '../store/store.ts'
-import type { OwnTransaction } from '../store/transaction.ts'
 import type { RunOptions, TransactionsOf, TwoPhase } from '../two-phase/index.ts'
-import type { RetryPolicy } from './retry-policy.ts'
+import type { RetryPolicy } from './execution/retry-policy.ts'
+import type { AttemptContext } from './execution/single-attempt.ts'
 import type { Saga } from './saga.ts'
-import type { AttemptContext } from './single-attempt.ts'
 
 export interface UndoContext<Input, Result> extends AttemptContext {
   /** The step's declared input, or undefined if it has none. */

@@ -1,6 +1,6 @@
 import * as v from 'valibot'
-import { checkArguments, hasMethods, isFunction, isName, isObject } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments, hasMethods, isFunction, isName, isObject } from '../../core/validation/arguments.ts'
 import {
   ageMs,
   count,
@@ -8,17 +8,17 @@ import {
   functionOf,
   resolveOptions,
   valueThat,
-} from '../core/option-schemas.ts'
-import type { StandardSchemaV1 } from '../core/standard-schema.ts'
-import { isStore } from '../store/arguments.ts'
-import { stepsIn } from '../store/call-in.ts'
-import { wait } from '../store/steps.ts'
-import type { Store } from '../store/store.ts'
-import type { AnyTransaction, SyncTransaction } from '../store/transaction.ts'
+} from '../../core/validation/option-schemas.ts'
+import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+import { isStore } from '../../store/arguments.ts'
+import { stepsIn } from '../../store/orm/call-in.ts'
+import type { Store } from '../../store/store.ts'
+import { wait } from '../../store/transaction/steps.ts'
+import type { AnyTransaction, SyncTransaction } from '../../store/transaction/transaction.ts'
 import type { SagaContext } from './context.ts'
 import { type SagaHandle, sagaHandle } from './handle.ts'
+import { standardSchema } from './journal/value.ts'
 import { prepareStart, type StartOptions, startOnStore, startSteps, startSync } from './start.ts'
-import { standardSchema } from './value.ts'
 
 export interface SagaOptions<Input> {
   /** Cancels a saga that has neither ended nor reached its pivot within this time. Default: no limit. */

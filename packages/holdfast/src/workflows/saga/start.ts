@@ -1,19 +1,24 @@
 import { randomUUID } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import * as v from 'valibot'
-import { partitionOf } from '../broker/partition.ts'
-import { backoffMs } from '../core/backoff.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { ageMs, count, type EntriesOf, resolveOptions, storedName } from '../core/option-schemas.ts'
-import { checkSchema } from '../core/standard-schema.ts'
-import { wakeAfter } from '../store/call-in.ts'
-import { sql } from '../store/sql.ts'
-import { query, runSteps, type Steps } from '../store/steps.ts'
-import type { Store } from '../store/store.ts'
-import type { SyncTransaction, Transaction } from '../store/transaction.ts'
-import { type Guard, insertSaga, insertSagaSync } from './journal-statements.ts'
-import { runnersOf } from './local-runners.ts'
-import { ownedLeases } from './owned-leases.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { backoffMs } from '../../core/time/backoff.ts'
+import {
+  ageMs,
+  count,
+  type EntriesOf,
+  resolveOptions,
+  storedName,
+} from '../../core/validation/option-schemas.ts'
+import { checkSchema } from '../../core/validation/standard-schema.ts'
+import { partitionOf } from '../../messaging/broker/partition.ts'
+import { wakeAfter } from '../../store/orm/call-in.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { query, runSteps, type Steps } from '../../store/transaction/steps.ts'
+import type { SyncTransaction, Transaction } from '../../store/transaction/transaction.ts'
+import { type Guard, insertSaga, insertSagaSync } from './journal/journal-statements.ts'
+import { ownedLeases } from './journal/owned-leases.ts'
 import {
   incarnationOfChild,
   isReady,
@@ -21,9 +26,10 @@ import {
   newIncarnation,
   SAGA_ID_LENGTH_MAX,
   SAGA_PARTITIONS,
-} from './rows.ts'
+} from './journal/rows.ts'
+import { encodeSagaValue, hashValue } from './journal/value.ts'
+import { runnersOf } from './runner/local-runners.ts'
 import type { Saga } from './saga.ts'
-import { encodeSagaValue, hashValue } from './value.ts'
 
 export interface StartOptions {
   /** Names the saga and makes its start idempotent. At most 380 characters. Default: a random id. */

@@ -21,12 +21,13 @@
  * @see Mohan, Lindsay, Obermarck: "Transaction Management in the R* Distributed Database Management System"
  * (1986), for presumed abort
  */
-import { backoffMs } from '../core/backoff.ts'
-import { deferred } from '../core/deferred.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { failpoint } from '../core/failpoint.ts'
-import type { OwnTransaction, PreparedWork, Sql, Store, Transaction } from '../store/index.ts'
-import { isRetriable } from '../store/is-retriable.ts'
+
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { backoffMs } from '../../core/time/backoff.ts'
+import { deferred } from '../../core/time/deferred.ts'
+import type { OwnTransaction, PreparedWork, Sql, Store, Transaction } from '../../store/index.ts'
+import { isRetriable } from '../../store/transaction/is-retriable.ts'
 import {
   type CommitDecision,
   commitDecision,

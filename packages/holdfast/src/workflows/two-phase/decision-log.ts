@@ -1,6 +1,6 @@
 /** The SQL statements of the decision log. coordinator.ts explains the protocol. */
-import { isHoldfastError } from '../core/errors.ts'
-import { type Sql, type Store, sql, type Transaction } from '../store/index.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { type Sql, type Store, sql, type Transaction } from '../../store/index.ts'
 import { newLogId } from './gid.ts'
 
 export type Decision = 'commit' | 'abort'

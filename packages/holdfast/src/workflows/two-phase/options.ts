@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import * as v from 'valibot'
-import { checkArguments } from '../core/arguments.ts'
-import type { Log, Logger } from '../core/log.ts'
+import type { Log, Logger } from '../../core/diagnostics/log.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
 import {
   abortSignal,
   ageMs,
@@ -13,9 +13,9 @@ import {
   resolveOptions,
   storedName,
   valueThat,
-} from '../core/option-schemas.ts'
-import type { Store } from '../store/index.ts'
-import { isolation } from '../store/transaction-options.ts'
+} from '../../core/validation/option-schemas.ts'
+import type { Store } from '../../store/index.ts'
+import { isolation } from '../../store/transaction/transaction-options.ts'
 import type { DecisionFilter } from './decision-log.ts'
 import { PARTICIPANT_NAME } from './gid.ts'
 

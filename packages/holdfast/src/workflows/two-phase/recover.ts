@@ -13,8 +13,8 @@
  * Any number of recovery passes and the coordinator can run concurrently, because all of them follow the same
  * stored decision. If two of them end the same branch, the second finds that the branch no longer exists.
  */
-import { failpoint } from '../core/failpoint.ts'
-import type { PreparedTransaction, Store } from '../store/index.ts'
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import type { PreparedTransaction, Store } from '../../store/index.ts'
 import { type Decision, type DecisionRow, decideAbort, listDecisions, markFinished } from './decision-log.ts'
 import { attemptsPrefix, type Gid, gidPrefix, parseGid } from './gid.ts'
 import type { ResolvedTwoPhase } from './options.ts'

@@ -1,10 +1,10 @@
 import { deadLetterTables } from 'holdfast/tables'
 import { describe, expect, it } from 'vitest'
-import { HoldfastError } from '../../src/core/errors.ts'
-import { createOperations } from '../../src/operations/index.ts'
-import { holdfast } from '../cli/run.ts'
-import { freshStore, storeKinds } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { createOperations } from '../../../src/admin/api/index.ts'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { holdfast } from '../../cli/run.ts'
 import { ANN, exactly, fillLetters, finish, hideCard, putLetter, run } from './scene.ts'
 
 describe.each(storeKinds)('operations on dead letters on %s', (kind) => {

@@ -7,9 +7,9 @@ import { storeQueue } from 'holdfast/store-queue'
 import { failpoints } from 'holdfast/testing'
 import { Redis } from 'ioredis'
 import { afterEach, describe, expect, it, vi } from 'vitest'
-import { createOperations } from '../../src/operations/index.ts'
-import { freshStore, storeKinds } from '../support/stores.ts'
-import { move, moved, openWorld } from '../two-phase/world.ts'
+import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
+import { createOperations } from '../../../src/admin/api/index.ts'
+import { move, moved, openWorld } from '../../workflows/two-phase/world.ts'
 import { ANN, exactly, fill, finish, hideCard, run } from './scene.ts'
 
 const log = { warn() {}, error() {} }

@@ -1,6 +1,6 @@
 import { type Store, sql } from 'holdfast'
-import type { ActionPlan, ActionRequest, ItemResult, Operations } from '../../src/operations/index.ts'
-import { putDeadLetters } from '../../src/outbox/insert-dead-letter.ts'
+import type { ActionPlan, ActionRequest, ItemResult, Operations } from '../../../src/admin/api/index.ts'
+import { putDeadLetters } from '../../../src/messaging/dead-letters/insert-dead-letter.ts'
 
 export const ANN = { actor: 'ann' }
 export const exactly = (value: number) => ({ value, isCapped: false })

@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { main } from '../cli/process.ts'
-import { until } from '../support/wait.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { main } from '../../cli/process.ts'
 
 /** Runs `holdfast studio` as a process. */
 export function startCommand(...args: string[]) {

@@ -10,8 +10,8 @@ import { saga } from 'holdfast/saga'
 import { type StudioOptions, studio } from 'holdfast/studio'
 import { type Context, Hono } from 'hono'
 import { beforeEach, describe, expect, it, vi } from 'vitest'
-import { ACTIONS, READS } from '../../src/studio/protocol.ts'
-import { freshStore } from '../support/stores.ts'
+import { freshStore } from '../../../../../test/support/stores.ts'
+import { ACTIONS, READS } from '../../../src/admin/studio/protocol.ts'
 import { type HeaderValues, listen, proxyTo, readUrl, send } from './http.ts'
 
 const order = saga('order', async (_, _input: { card: string }) => {})

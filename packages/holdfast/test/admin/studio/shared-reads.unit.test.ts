@@ -1,9 +1,9 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { beforeEach, expect, it, vi } from 'vitest'
-import { systemClock } from '../../src/core/clock.ts'
-import { deferred } from '../../src/core/deferred.ts'
-import { jsonReply, type StudioReply } from '../../src/studio/reply.ts'
-import { READ_LIMITS, SharedReads } from '../../src/studio/shared-reads.ts'
+import { jsonReply, type StudioReply } from '../../../src/admin/studio/reply.ts'
+import { READ_LIMITS, SharedReads } from '../../../src/admin/studio/shared-reads.ts'
+import { systemClock } from '../../../src/core/time/clock.ts'
+import { deferred } from '../../../src/core/time/deferred.ts'
 
 const REPLY = jsonReply(200, 'new')
 let nowMs = 0

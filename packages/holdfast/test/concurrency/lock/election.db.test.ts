@@ -4,8 +4,8 @@ import { fence } from 'holdfast/fence'
 import { keepLeases } from 'holdfast/lease'
 import { createLocks, election, storeLocks, type Term } from 'holdfast/lock'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { stores } from '../inbox/stores.ts'
-import { until } from '../support/wait.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { stores } from '../../messaging/inbox/stores.ts'
 
 describe.each(stores)('on $name', ({ open }) => {
   let opened: Awaited<ReturnType<typeof open>>

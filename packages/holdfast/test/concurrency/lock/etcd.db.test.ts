@@ -3,9 +3,9 @@ import { Etcd3 } from 'etcd3'
 import { etcdLocks } from 'holdfast/etcd'
 import { createLocks } from 'holdfast/lock'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { describeLockContract } from '../contracts/lock.ts'
-import { describeWith, etcdServer } from '../support/servers.ts'
-import { until } from '../support/wait.ts'
+import { describeLockContract } from '../../../../../test/contracts/lock.ts'
+import { describeWith, etcdServer } from '../../../../../test/support/servers.ts'
+import { until } from '../../../../../test/support/wait.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

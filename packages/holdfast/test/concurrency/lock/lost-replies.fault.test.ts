@@ -14,10 +14,16 @@ import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import pg from 'pg'
 import { afterEach, describe, expect, it } from 'vitest'
-import { freshPool } from '../support/postgres.ts'
-import { describeWith, etcdServer, redisServer, type Server, zookeeperServer } from '../support/servers.ts'
-import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
-import { until } from '../support/wait.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import {
+  describeWith,
+  etcdServer,
+  redisServer,
+  type Server,
+  zookeeperServer,
+} from '../../../../../test/support/servers.ts'
+import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
+import { until } from '../../../../../test/support/wait.ts'
 
 interface Backend {
   readonly name: string

@@ -9,8 +9,7 @@ import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Cluster, Redis, type RedisOptions } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import { aborted } from '../../src/core/abort.ts'
-import { freePorts } from '../support/ports.ts'
+import { freePorts } from '../../../../../test/support/ports.ts'
 import {
   describeWith,
   findBinary,
@@ -18,10 +17,11 @@ import {
   ownEtcd,
   ownRedis,
   zookeeperServer,
-} from '../support/servers.ts'
-import { openStoreAt } from '../support/store-at.ts'
-import { freshStore } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+} from '../../../../../test/support/servers.ts'
+import { openStoreAt } from '../../../../../test/support/store-at.ts'
+import { freshStore } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { aborted } from '../../../src/core/time/abort.ts'
 
 async function expectNoRetry(
   engine: LockEngine,

@@ -8,9 +8,9 @@ import { createLocks } from 'holdfast/lock'
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { expect, it } from 'vitest'
-import { stores } from '../inbox/stores.ts'
-import { describeWith, findBinary, ownRedis, type Server } from '../support/servers.ts'
-import { until } from '../support/wait.ts'
+import { describeWith, findBinary, ownRedis, type Server } from '../../../../../test/support/servers.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { stores } from '../../messaging/inbox/stores.ts'
 
 /** The test kills Redis, so it must start its own servers. */
 const server: Server =

@@ -4,9 +4,9 @@ import { createLocks, type Locks } from 'holdfast/lock'
 import { redisGuard, redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { describeLockContract } from '../contracts/lock.ts'
-import { describeWith, redisServer } from '../support/servers.ts'
-import { until } from '../support/wait.ts'
+import { describeLockContract } from '../../../../../test/contracts/lock.ts'
+import { describeWith, redisServer } from '../../../../../test/support/servers.ts'
+import { until } from '../../../../../test/support/wait.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

@@ -7,8 +7,13 @@ import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { describeWith, etcdServer, redisServer, zookeeperServer } from '../support/servers.ts'
-import { freshStore } from '../support/stores.ts'
+import {
+  describeWith,
+  etcdServer,
+  redisServer,
+  zookeeperServer,
+} from '../../../../../test/support/servers.ts'
+import { freshStore } from '../../../../../test/support/stores.ts'
 import { request } from './stored-lock.ts'
 
 it.each([1, 10])('requests, renews and releases locks while transactions fill a pool of %i', async (max) => {

@@ -2,7 +2,7 @@
 import { sql } from 'holdfast'
 import { storeLocks } from 'holdfast/lock'
 import { describe, expect, it } from 'vitest'
-import { stores } from '../inbox/stores.ts'
+import { stores } from '../../messaging/inbox/stores.ts'
 
 const HOUR_MS = 3_600_000
 

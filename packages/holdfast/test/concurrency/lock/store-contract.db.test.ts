@@ -6,10 +6,10 @@ import type { Store } from 'holdfast/store'
 import { migrate } from 'holdfast/tables'
 import pg from 'pg'
 import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { describeLockContract } from '../contracts/lock.ts'
-import { tempFolder } from '../support/files.ts'
-import { freshPool } from '../support/postgres.ts'
-import { openSqlite } from '../support/sqlite.ts'
+import { describeLockContract } from '../../../../../test/contracts/lock.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 const options = { ttlMs: 1_000, tooShortMs: 49, rounds: 8 }

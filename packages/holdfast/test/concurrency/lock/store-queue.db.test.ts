@@ -2,7 +2,7 @@ import type { Store } from 'holdfast'
 import { type LockEngine, type LockRequest, storeLocks } from 'holdfast/lock'
 import { seededRandom } from 'holdfast/testing'
 import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
-import { freshStore, storeKinds } from '../support/stores.ts'
+import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { type ModelEntry, ModelLock } from './model-lock.ts'
 import { AHEAD, lockAhead, passTime, request, storedHolders, TTL_MS } from './stored-lock.ts'
 

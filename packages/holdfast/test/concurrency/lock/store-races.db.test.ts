@@ -8,9 +8,9 @@ import { type LockEngine, type LockRequest, storeLocks } from 'holdfast/lock'
 import { postgres } from 'holdfast/postgres'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import type { StoreAt } from '../support/store-at.ts'
-import { freshStore } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+import type { StoreAt } from '../../../../../test/support/store-at.ts'
+import { freshStore } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
 import { lockAhead, passTime, request, storedHolders, TTL_MS } from './stored-lock.ts'
 
 let opened: StoreAt

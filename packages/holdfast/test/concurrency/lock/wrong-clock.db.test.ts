@@ -9,11 +9,11 @@ import { createLocks, election, type LockEngine, storeLocks } from 'holdfast/loc
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { describe, expect, it } from 'vitest'
-import { aborted } from '../../src/core/abort.ts'
-import { keepStore } from '../support/go-back.ts'
-import { describeWith, redisServer } from '../support/servers.ts'
-import { freshStore, type StoreKind, storeKinds } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+import { keepStore } from '../../../../../test/support/go-back.ts'
+import { describeWith, redisServer } from '../../../../../test/support/servers.ts'
+import { freshStore, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { aborted } from '../../../src/core/time/abort.ts'
 import { passTime, request } from './stored-lock.ts'
 
 const HOUR_MS = 3_600_000

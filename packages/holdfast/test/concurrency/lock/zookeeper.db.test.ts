@@ -3,9 +3,9 @@ import { createLocks } from 'holdfast/lock'
 import { zookeeperLocks } from 'holdfast/zookeeper'
 import zookeeper from 'node-zookeeper-client'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { describeLockContract } from '../contracts/lock.ts'
-import { describeWith, zookeeperServer } from '../support/servers.ts'
-import { until } from '../support/wait.ts'
+import { describeLockContract } from '../../../../../test/contracts/lock.ts'
+import { describeWith, zookeeperServer } from '../../../../../test/support/servers.ts'
+import { until } from '../../../../../test/support/wait.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 /** The session timeout. It must exceed the test server's minimum, which is twice its `tickTime`. */

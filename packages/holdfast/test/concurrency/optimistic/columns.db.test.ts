@@ -2,9 +2,9 @@
 import type { Store } from 'holdfast'
 import { readVersioned, updateVersioned, type Version } from 'holdfast/version'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { openSqlite } from '../support/sqlite.ts'
-import type { StoreAt } from '../support/store-at.ts'
-import { freshStore, type StoreKind } from '../support/stores.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import type { StoreAt } from '../../../../../test/support/store-at.ts'
+import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
 
 let opened: Record<StoreKind, StoreAt>
 beforeAll(async () => {

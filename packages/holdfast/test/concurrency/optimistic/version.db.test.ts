@@ -3,9 +3,9 @@ import { postgres } from 'holdfast/postgres'
 import { sqlite } from 'holdfast/sqlite'
 import { mergeFields, mergeVersioned, readVersioned, updateVersioned } from 'holdfast/version'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { tempFolder } from '../support/files.ts'
-import { freshPool } from '../support/postgres.ts'
-import { openSqlite } from '../support/sqlite.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
 
 interface Opened {
   store: Store

@@ -5,8 +5,8 @@ import type { ChannelCalls } from 'holdfast'
 import { keepLeases } from 'holdfast/lease'
 import { createOutbox } from 'holdfast/outbox'
 import { expect, it, onTestFinished } from 'vitest'
-import { channels } from '../../src/core/channels.ts'
-import { freshStore } from '../support/stores.ts'
+import { freshStore } from '../../../../../test/support/stores.ts'
+import { channels } from '../../../src/core/diagnostics/channels.ts'
 
 function on<Name extends keyof ChannelCalls>(
   name: Name,
@@ -39,7 +39,7 @@ it('keeps synchronous calls synchronous, and always publishes asyncEnd last', as
 it('leaves a rejection unhandled only if the caller ignores it', () => {
   const script = `
     import { subscribe } from 'node:diagnostics_channel'
-    import { channels } from '${new URL('../../src/core/channels.ts', import.meta.url)}'
+    import { channels } from '${new URL('../../../src/core/diagnostics/channels.ts', import.meta.url)}'
     subscribe('tracing:holdfast:fence:asyncEnd', () => {})
     process.on('unhandledRejection', (reason) => console.log(reason))
     channels.fence.trace({}, () => Promise.reject('ignored'))

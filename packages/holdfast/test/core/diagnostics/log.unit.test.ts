@@ -3,7 +3,7 @@ import { runInNewContext } from 'node:vm'
 import { HoldfastError } from 'holdfast'
 import { pino } from 'pino'
 import { afterEach, describe, expect, it, vi } from 'vitest'
-import { consoleLog, type Logger, toLog } from '../../src/core/log.ts'
+import { consoleLog, type Logger, toLog } from '../../../src/core/diagnostics/log.ts'
 
 const cause = Object.assign(new Error('connect ECONNREFUSED 127.0.0.1:5432'), { code: 'ECONNREFUSED' })
 const error = new HoldfastError('STORE_UNAVAILABLE', { reason: 'PostgreSQL could not be reached' }, { cause })

@@ -2,8 +2,8 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, realpathSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
-import { usersFrames } from '../../src/core/users-frames.ts'
-import { tempFolder } from '../support/files.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { usersFrames } from '../../../src/core/diagnostics/users-frames.ts'
 
 const folder = tempFolder('users-frames')
 afterAll(folder.remove)
@@ -63,7 +63,7 @@ it.each([
      async function order(message) {
        return [await buy(message)][0]
      }
-     import(${JSON.stringify(new URL('../../src/core/users-frames.ts', import.meta.url))}).then(async (m) => {
+     import(${JSON.stringify(new URL('../../../src/core/diagnostics/users-frames.ts', import.meta.url))}).then(async (m) => {
        const unread = await order('failed\\n    at imitation (/elsewhere.js:1:1)')
        const read = await order('failed')
        void read.stack

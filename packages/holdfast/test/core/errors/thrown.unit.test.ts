@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { messageOf, toInspectable } from '../../src/core/thrown.ts'
+import { messageOf, toInspectable } from '../../../src/core/errors/thrown.ts'
 
 const fail = (): never => {
   throw new Error('access denied')

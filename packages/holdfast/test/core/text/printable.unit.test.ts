@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { oneLine, printable } from '../../src/core/printable.ts'
+import { oneLine, printable } from '../../../src/core/text/printable.ts'
 
 it('escapes terminal control characters and text direction marks', () => {
   expect(printable('a\u001b[31mb\u009b2J\u0000\r')).toBe('a\\u001b[31mb\\u009b2J\\u0000\\u000d')

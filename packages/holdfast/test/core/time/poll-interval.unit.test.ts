@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { IDLE_DIVISOR, LINGER_MS, PollInterval } from '../../src/core/poll-interval.ts'
+import { IDLE_DIVISOR, LINGER_MS, PollInterval } from '../../../src/core/time/poll-interval.ts'
 
 const bounds = { minMs: 2, maxMs: 2_000 }
 

@@ -1,8 +1,8 @@
 import { afterEach, expect, it, vi } from 'vitest'
-import { systemClock } from '../../src/core/clock.ts'
-import { after, within } from '../../src/core/timer.ts'
-import { timersOf } from '../support/timers.ts'
-import { until } from '../support/wait.ts'
+import { timersOf } from '../../../../../test/support/timers.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { systemClock } from '../../../src/core/time/clock.ts'
+import { after, within } from '../../../src/core/time/timer.ts'
 
 afterEach(() => {
   vi.useRealTimers()

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { encodeJson } from '../../src/core/json.ts'
+import { encodeJson } from '../../../src/core/validation/json.ts'
 
 const encode = (value: unknown): string => encodeJson('payload', value, 1_000)
 

@@ -3,8 +3,8 @@ import { type } from 'arktype'
 import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { type HoldfastError, isHoldfastError } from '../../src/core/errors.ts'
-import { checkSchema, type StandardSchemaV1 } from '../../src/core/standard-schema.ts'
+import { type HoldfastError, isHoldfastError } from '../../../src/core/errors/errors.ts'
+import { checkSchema, type StandardSchemaV1 } from '../../../src/core/validation/standard-schema.ts'
 
 const SCHEMAS: Record<string, StandardSchemaV1> = {
   zod: z.object({

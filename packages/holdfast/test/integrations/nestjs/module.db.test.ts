@@ -14,8 +14,8 @@ import {
 } from 'holdfast/nestjs'
 import { expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
-import { deferred } from '../../src/core/deferred.ts'
-import { freshStore } from '../support/stores.ts'
+import { freshStore } from '../../../../../test/support/stores.ts'
+import { deferred } from '../../../src/core/time/deferred.ts'
 
 const topics = defineTopics({ placed: { schema: z.object({ id: z.number() }) } })
 type Placed = MessageOf<typeof topics, 'placed'>

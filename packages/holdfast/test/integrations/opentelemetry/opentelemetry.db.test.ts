@@ -22,11 +22,11 @@ import { saga, sagaRunner } from 'holdfast/saga'
 import { storeQueue } from 'holdfast/store-queue'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
-import { aborted } from '../../src/core/abort.ts'
-import { after } from '../../src/core/timer.ts'
-import { freshPool } from '../support/postgres.ts'
-import { freshStore } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { freshStore } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { aborted } from '../../../src/core/time/abort.ts'
+import { after } from '../../../src/core/time/timer.ts'
 
 class Reader extends MetricReader {
   protected async onShutdown() {}

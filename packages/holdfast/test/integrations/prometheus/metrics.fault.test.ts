@@ -6,9 +6,9 @@ import { createOutbox, outboxTables } from 'holdfast/outbox'
 import { saga, sagaRunner } from 'holdfast/saga'
 import { storeQueue } from 'holdfast/store-queue'
 import { describe, expect, it, vi } from 'vitest'
-import { openStoreAt } from '../support/store-at.ts'
-import { freshStore, storeKinds } from '../support/stores.ts'
-import { tcpProxy } from '../support/tcp-proxy.ts'
+import { openStoreAt } from '../../../../../test/support/store-at.ts'
+import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
+import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 
 const FRESH = { cacheMs: 0, timeoutMs: 120_000 }
 

@@ -7,11 +7,16 @@ import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import type { ClientConnection } from '../../src/thrift/client-connection.ts'
-import { acquireLock, releaseLock, renewLock } from '../../src/thrift/idl.ts'
-import { describeWith, etcdServer, redisServer, zookeeperServer } from '../support/servers.ts'
-import { freshStore, type StoreKind, storeKinds } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+import {
+  describeWith,
+  etcdServer,
+  redisServer,
+  zookeeperServer,
+} from '../../../../../test/support/servers.ts'
+import { freshStore, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import type { ClientConnection } from '../../../src/primitives/thrift/client-connection.ts'
+import { acquireLock, releaseLock, renewLock } from '../../../src/primitives/thrift/idl.ts'
 import { clientOf, serve } from './served.ts'
 
 async function acquire(client: ClientConnection, name: string, ttlMs = 600_000) {

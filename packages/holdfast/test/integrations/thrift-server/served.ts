@@ -2,9 +2,9 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { type Store, silentLog } from 'holdfast'
 import { serveThrift, type ThriftServerOptions } from 'holdfast/server'
-import { encodeThriftMessage, KIND } from '../../src/thrift/binary.ts'
-import { ClientConnection } from '../../src/thrift/client-connection.ts'
-import { authenticate, type Method } from '../../src/thrift/idl.ts'
+import { encodeThriftMessage, KIND } from '../../../src/primitives/thrift/binary.ts'
+import { ClientConnection } from '../../../src/primitives/thrift/client-connection.ts'
+import { authenticate, type Method } from '../../../src/primitives/thrift/idl.ts'
 
 export const TOKEN = 'a token for the tests'
 export const LOGIN = frameOf(authenticate, { token: TOKEN })

@@ -3,7 +3,9 @@ import { migrate, silentLog } from 'holdfast'
 import { saga, sagaOperations } from 'holdfast/saga'
 import { allTables } from 'holdfast/tables'
 import { expect, it } from 'vitest'
-import { deferred } from '../../src/core/deferred.ts'
+import { freshStore } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { deferred } from '../../../src/core/time/deferred.ts'
 import {
   acquireLock,
   authenticate,
@@ -13,9 +15,7 @@ import {
   renewLock,
   signalSaga,
   startSaga,
-} from '../../src/thrift/idl.ts'
-import { freshStore } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+} from '../../../src/primitives/thrift/idl.ts'
 import { clientOf, frameOf, LOGIN, rawSocket, serve } from './served.ts'
 
 const sagas = [saga('offered', async () => {})]

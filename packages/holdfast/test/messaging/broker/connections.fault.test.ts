@@ -2,20 +2,20 @@
 import { randomUUID } from 'node:crypto'
 import { inspect } from 'node:util'
 import { afterEach, expect, it } from 'vitest'
+import { describeWith, natsServer, rabbitmqServer } from '../../../../../test/support/servers.ts'
+import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import type { Log } from '../../../src/core/diagnostics/log.ts'
+import { deferred } from '../../../src/core/time/deferred.ts'
 import {
   type Broker,
   type Delivery,
   type Message,
   partitionOf,
   type Subscription,
-} from '../../src/broker/index.ts'
-import { deferred } from '../../src/core/deferred.ts'
-import type { Log } from '../../src/core/log.ts'
-import { createInbox } from '../../src/inbox/index.ts'
+} from '../../../src/messaging/broker/index.ts'
+import { createInbox } from '../../../src/messaging/inbox/index.ts'
 import { applied, apply, stores } from '../inbox/stores.ts'
-import { describeWith, natsServer, rabbitmqServer } from '../support/servers.ts'
-import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
-import { until } from '../support/wait.ts'
 import { openBroker } from './open-broker.ts'
 import { publishAll } from './publish-all.ts'
 

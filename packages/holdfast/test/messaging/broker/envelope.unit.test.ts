@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { fromNats } from '../../src/broker/nats/envelope.ts'
-import type { NatsMessageLike } from '../../src/broker/nats/nats-client.ts'
-import { fromDelivery } from '../../src/broker/rabbitmq/envelope.ts'
+import { fromNats } from '../../../src/messaging/broker/nats/envelope.ts'
+import type { NatsMessageLike } from '../../../src/messaging/broker/nats/nats-client.ts'
+import { fromDelivery } from '../../../src/messaging/broker/rabbitmq/envelope.ts'
 
 /**
  * A message from another program must not make the subscription fail. The broker would redeliver it forever,

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { kafkaTopicName } from '../../src/broker/kafka/names.ts'
-import { type RoundEntry, Rounds } from '../../src/broker/kafka/rounds.ts'
+import { kafkaTopicName } from '../../../src/messaging/broker/kafka/names.ts'
+import { type RoundEntry, Rounds } from '../../../src/messaging/broker/kafka/rounds.ts'
 
 const REFUSED = { kind: 'refused', error: 'no' } as const
 const VALUES = [Buffer.alloc(1), Buffer.alloc(300_000)]

@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { startPositionsTopic } from '../../src/broker/kafka/names.ts'
-import { encodeName } from '../../src/broker/names.ts'
-import { natsNames } from '../../src/broker/nats/names.ts'
-import { partitionOf } from '../../src/broker/partition.ts'
-import { rabbitNames } from '../../src/broker/rabbitmq/names.ts'
+import { startPositionsTopic } from '../../../src/messaging/broker/kafka/names.ts'
+import { encodeName } from '../../../src/messaging/broker/names.ts'
+import { natsNames } from '../../../src/messaging/broker/nats/names.ts'
+import { partitionOf } from '../../../src/messaging/broker/partition.ts'
+import { rabbitNames } from '../../../src/messaging/broker/rabbitmq/names.ts'
 
 const name = fc.oneof(
   fc.string({ minLength: 1, maxLength: 200, unit: 'grapheme' }),

@@ -1,8 +1,8 @@
 /** Tests lost and repeated deliveries and takeovers against a fake NATS server. */
 import { describe, expect, it } from 'vitest'
-import { NatsConsumer } from '../../src/broker/nats/consumer.ts'
-import { natsNames } from '../../src/broker/nats/names.ts'
-import type { NatsConsumerInfo, NatsMessageLike } from '../../src/broker/nats/nats-client.ts'
+import { NatsConsumer } from '../../../src/messaging/broker/nats/consumer.ts'
+import { natsNames } from '../../../src/messaging/broker/nats/names.ts'
+import type { NatsConsumerInfo, NatsMessageLike } from '../../../src/messaging/broker/nats/nats-client.ts'
 
 const STREAM = { config: {}, state: { last_seq: 100 } }
 

@@ -1,5 +1,5 @@
-import { describeBrokerContract } from '../contracts/broker.ts'
-import { describeWith, natsServer, ownNats } from '../support/servers.ts'
+import { describeBrokerContract } from '../../../../../test/contracts/broker.ts'
+import { describeWith, natsServer, ownNats } from '../../../../../test/support/servers.ts'
 import { setUpOn } from './set-up.ts'
 
 const own = await ownNats()

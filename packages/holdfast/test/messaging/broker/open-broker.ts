@@ -1,7 +1,8 @@
 /** Opens the broker named by a URL, for the tests and for the processes that they start. */
-import type { Broker } from '../../src/broker/index.ts'
-import { storeQueue } from '../../src/broker/store-queue/index.ts'
-import type { Log } from '../../src/core/log.ts'
+
+import type { Log } from '../../../src/core/diagnostics/log.ts'
+import type { Broker } from '../../../src/messaging/broker/index.ts'
+import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
 import { openStore } from './store-queue-stores.ts'
 
 export interface OpenBroker {
@@ -18,7 +19,7 @@ export async function openBroker(
   if (url.startsWith('amqp:')) {
     const [{ Connection }, { rabbitmq }] = await Promise.all([
       import('rabbitmq-client'),
-      import('../../src/broker/rabbitmq/index.ts'),
+      import('../../../src/messaging/broker/rabbitmq/index.ts'),
     ])
     const connection = new Connection({ url, retryLow: 50, retryHigh: 500, heartbeat: 10 })
     const broker = rabbitmq(connection, given)
@@ -28,7 +29,7 @@ export async function openBroker(
     const [{ connect, headers }, { jetstream }, { nats }] = await Promise.all([
       import('@nats-io/transport-node'),
       import('@nats-io/jetstream'),
-      import('../../src/broker/nats/index.ts'),
+      import('../../../src/messaging/broker/nats/index.ts'),
     ])
     const connection = await connect({ servers: url, maxReconnectAttempts: -1, reconnectTimeWait: 50 })
     const broker = nats({ jetstream: jetstream(connection), headers }, given)
@@ -37,7 +38,7 @@ export async function openBroker(
   if (url.startsWith('kafka:')) {
     const [driver, { kafka }] = await Promise.all([
       import('@platformatic/kafka'),
-      import('../../src/broker/kafka/index.ts'),
+      import('../../../src/messaging/broker/kafka/index.ts'),
     ])
     const broker = kafka(driver, { ...options, bootstrapBrokers: url.slice('kafka://'.length).split(',') })
     return { broker, close: () => broker.close() }

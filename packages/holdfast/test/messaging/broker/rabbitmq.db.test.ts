@@ -1,10 +1,10 @@
 /** Tests behavior that is specific to RabbitMQ. */
 import { randomUUID } from 'node:crypto'
 import { afterEach, expect, it } from 'vitest'
-import type { Message } from '../../src/broker/index.ts'
-import type { RabbitMqBroker } from '../../src/broker/rabbitmq/index.ts'
-import { describeWith, rabbitmqServer } from '../support/servers.ts'
-import { until } from '../support/wait.ts'
+import { describeWith, rabbitmqServer } from '../../../../../test/support/servers.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import type { Message } from '../../../src/messaging/broker/index.ts'
+import type { RabbitMqBroker } from '../../../src/messaging/broker/rabbitmq/index.ts'
 import { openBroker } from './open-broker.ts'
 
 describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {

@@ -1,6 +1,6 @@
 import { vi } from 'vitest'
-import { describeBrokerContract } from '../contracts/broker.ts'
-import { describeWith, ownRabbitmq, rabbitmqServer } from '../support/servers.ts'
+import { describeBrokerContract } from '../../../../../test/contracts/broker.ts'
+import { describeWith, ownRabbitmq, rabbitmqServer } from '../../../../../test/support/servers.ts'
 import { setUpOn } from './set-up.ts'
 
 vi.setConfig({ testTimeout: 90_000 }) // RabbitMQ takes up to ten seconds to start again

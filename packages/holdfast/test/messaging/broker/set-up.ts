@@ -1,4 +1,4 @@
-import type { BrokerServer, BrokerSetup } from '../contracts/broker.ts'
+import type { BrokerServer, BrokerSetup } from '../../../../../test/contracts/broker.ts'
 import { subscriberCrasher } from './crash-subscriber.ts'
 import { type OpenBroker, openBroker } from './open-broker.ts'
 

@@ -1,11 +1,11 @@
 /** The queue's store is restored to an earlier state while publishers and consumers keep running. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import type { Delivery, Message } from '../../src/broker/index.ts'
-import { type StoreQueueOptions, storeQueue } from '../../src/broker/store-queue/index.ts'
-import { silentLog } from '../../src/core/log.ts'
-import type { Store } from '../../src/store/index.ts'
-import { keepState } from '../support/go-back.ts'
-import { until } from '../support/wait.ts'
+import { keepState } from '../../../../../test/support/go-back.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
+import type { Delivery, Message } from '../../../src/messaging/broker/index.ts'
+import { type StoreQueueOptions, storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
+import type { Store } from '../../../src/store/index.ts'
 import { queueDatabases } from './store-queue-databases.ts'
 import { migrateQueue, openStore } from './store-queue-stores.ts'
 

@@ -1,5 +1,5 @@
-import { describeBrokerContract } from '../contracts/broker.ts'
-import { tempFolder } from '../support/files.ts'
+import { describeBrokerContract } from '../../../../../test/contracts/broker.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
 import { setUpOn } from './set-up.ts'
 import { migrateQueue } from './store-queue-stores.ts'
 

@@ -1,11 +1,11 @@
 /** Opens and migrates the queue's store, given its URL. */
 import pg from 'pg'
-import { queueTables } from '../../src/broker/store-queue/index.ts'
-import { migrate } from '../../src/store/migration-runner.ts'
-import { postgres } from '../../src/store/postgres/index.ts'
-import { sqlite } from '../../src/store/sqlite/index.ts'
-import type { Store } from '../../src/store/store.ts'
-import { openSqlite } from '../support/sqlite.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { queueTables } from '../../../src/messaging/broker/store-queue/index.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sqlite } from '../../../src/store/sqlite/index.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 export interface OpenStore {
   readonly store: Store

@@ -1,16 +1,20 @@
 /** Tests behavior that is specific to the store queue. The contract suite covers the common behavior. */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import type { Delivery, Message } from '../../src/broker/index.ts'
-import { partitionOf } from '../../src/broker/index.ts'
-import { append } from '../../src/broker/store-queue/append.ts'
-import { queueTables, type StoreQueueOptions, storeQueue } from '../../src/broker/store-queue/index.ts'
-import { LINGER_MS } from '../../src/core/poll-interval.ts'
-import { fenceTables } from '../../src/fence/index.ts'
-import { migrate } from '../../src/store/migration-runner.ts'
-import { sql } from '../../src/store/sql.ts'
-import type { Store } from '../../src/store/store.ts'
-import { until } from '../support/wait.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { LINGER_MS } from '../../../src/core/time/poll-interval.ts'
+import type { Delivery, Message } from '../../../src/messaging/broker/index.ts'
+import { partitionOf } from '../../../src/messaging/broker/index.ts'
+import { append } from '../../../src/messaging/broker/store-queue/append.ts'
+import {
+  queueTables,
+  type StoreQueueOptions,
+  storeQueue,
+} from '../../../src/messaging/broker/store-queue/index.ts'
+import { fenceTables } from '../../../src/primitives/fence/index.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { queueDatabases } from './store-queue-databases.ts'
 import { openStore } from './store-queue-stores.ts'
 

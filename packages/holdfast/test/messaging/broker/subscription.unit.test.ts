@@ -1,17 +1,17 @@
 /** Tests the lifecycle of a subscription with a fake server consumer. */
 import { describe, expect, it } from 'vitest'
-import { BrokerConnection } from '../../src/broker/connection.ts'
-import type { Delivery, Message } from '../../src/broker/index.ts'
-import { BrokerLifecycle } from '../../src/broker/lifecycle.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
+import { BrokerConnection } from '../../../src/messaging/broker/connection.ts'
+import type { Delivery, Message } from '../../../src/messaging/broker/index.ts'
+import { BrokerLifecycle } from '../../../src/messaging/broker/lifecycle.ts'
 import {
   openSubscription,
   type ServerConsumer,
   type ServerConsumerEvents,
   type ServerSubscription,
-} from '../../src/broker/subscription.ts'
-import { silentLog } from '../../src/core/log.ts'
-import { manualClock } from '../../src/testing/index.ts'
-import { until } from '../support/wait.ts'
+} from '../../../src/messaging/broker/subscription.ts'
+import { manualClock } from '../../../src/testing/index.ts'
 
 const MESSAGE: Message = { id: 'm', topic: 't', key: null, payload: '{}', headers: {}, publishedAtMs: 0 }
 

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { Window, type WindowEntry } from '../../src/broker/store-queue/window.ts'
+import { Window, type WindowEntry } from '../../../src/messaging/broker/store-queue/window.ts'
 
 describe('window of a subscription', () => {
   it('has its cursor at the oldest message that was not acknowledged', () => {

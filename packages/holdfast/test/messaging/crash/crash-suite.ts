@@ -3,10 +3,10 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { seededRandom } from 'holdfast/testing'
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
-import { tempFolder } from '../support/files.ts'
-import { freshDatabase } from '../support/postgres.ts'
-import { type Exit, startFixture } from '../support/process.ts'
-import { openSqlite } from '../support/sqlite.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import { type Exit, startFixture } from '../../../../../test/support/process.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { ORDERS_PER_RUN, type PipelineArguments, type PipelineReport } from './pipeline-arguments.ts'
 
 type Kind = PipelineArguments['kind']
@@ -137,9 +137,17 @@ const CLEAN: Audit = {
 /** Returns the names of all failpoints in the source folders that the pipeline uses. */
 function failpointsInSource(): string[] {
   const names = new Set<string>()
-  for (const part of ['store', 'lease', 'effects', 'outbox', 'inbox', 'broker/store-queue']) {
-    const folder = new URL(`../../src/${part}/`, import.meta.url)
-    for (const file of readdirSync(folder)) {
+  for (const part of [
+    'store',
+    'primitives/lease',
+    'primitives/idempotency',
+    'messaging/outbox',
+    'messaging/dead-letters',
+    'messaging/inbox',
+    'messaging/broker/store-queue',
+  ]) {
+    const folder = new URL(`../../../src/${part}/`, import.meta.url)
+    for (const file of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
       if (!file.endsWith('.ts')) continue
       const text = readFileSync(new URL(file, folder), 'utf8')
       for (const match of text.matchAll(/failpoint(?:Sync)?\(\s*'([^']+)'/g)) names.add(match[1] as string)

@@ -14,8 +14,8 @@ import { storeQueue } from 'holdfast/store-queue'
 import { allTables } from 'holdfast/tables'
 import { armFailpointsFromEnv, failpoint, failpoints } from 'holdfast/testing'
 import pg from 'pg'
-import { openSqlite } from '../support/sqlite.ts'
-import { until } from '../support/wait.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { until } from '../../../../../test/support/wait.ts'
 import { ORDERS_PER_RUN, type PipelineArguments, type PipelineReport } from './pipeline-arguments.ts'
 
 const {

@@ -2,9 +2,9 @@ import { type Store, sql } from 'holdfast'
 import { directBroker } from 'holdfast/broker'
 import { createOutbox, deadLetters } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
-import { putDeadLetter } from '../../src/outbox/insert-dead-letter.ts'
-import { storeKinds } from '../support/stores.ts'
-import { useStore } from './stores.ts'
+import { storeKinds } from '../../../../../test/support/stores.ts'
+import { putDeadLetter } from '../../../src/messaging/dead-letters/insert-dead-letter.ts'
+import { useStore } from '../outbox/stores.ts'
 
 describe.each(storeKinds)('dead letters on %s', (kind) => {
   let store: Store

@@ -8,7 +8,7 @@ import { storeQueue } from 'holdfast/store-queue'
 import { memoryBroker, testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { until } from '../support/wait.ts'
+import { until } from '../../../../../test/support/wait.ts'
 import { applied, apply, stores } from './stores.ts'
 
 /** Options of a consumer that retries quickly. */

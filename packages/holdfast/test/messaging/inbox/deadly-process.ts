@@ -5,8 +5,8 @@
 import { sql } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
 import { storeQueue } from 'holdfast/store-queue'
-import { openStoreAt } from '../support/store-at.ts'
-import { until } from '../support/wait.ts'
+import { openStoreAt } from '../../../../../test/support/store-at.ts'
+import { until } from '../../../../../test/support/wait.ts'
 
 const { kind, at } = JSON.parse(process.argv[2] as string) as { kind: 'sqlite' | 'postgres'; at: string }
 const { store } = openStoreAt(at)

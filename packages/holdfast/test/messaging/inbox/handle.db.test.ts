@@ -3,7 +3,7 @@ import { acquireLease, releaseLease } from 'holdfast/lease'
 import { testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { store as standIn } from '../arguments/stubs.ts'
+import { store as standIn } from '../../../../../test/arguments/stubs.ts'
 import { applied, apply, stores } from './stores.ts'
 
 describe.each(stores)('inbox.handle on $name', ({ open }) => {

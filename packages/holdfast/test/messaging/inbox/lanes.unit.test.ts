@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { type Lane, Lanes } from '../../src/inbox/lanes.ts'
+import { type Lane, Lanes } from '../../../src/messaging/inbox/lanes.ts'
 
 type Owner = { readonly name: string }
 

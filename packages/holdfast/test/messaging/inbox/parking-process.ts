@@ -6,7 +6,7 @@ import { silentLog, sql } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
 import { storeQueue } from 'holdfast/store-queue'
 import { armFailpointsFromEnv } from 'holdfast/testing'
-import { openStoreAt } from '../support/store-at.ts'
+import { openStoreAt } from '../../../../../test/support/store-at.ts'
 
 const [at = '', mode] = process.argv.slice(2)
 const { store } = openStoreAt(at)

@@ -1,9 +1,9 @@
 import { storeQueue } from 'holdfast/store-queue'
 import { testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
+import { startFixture } from '../../../../../test/support/process.ts'
+import { until } from '../../../../../test/support/wait.ts'
 import { publishAll } from '../broker/publish-all.ts'
-import { startFixture } from '../support/process.ts'
-import { until } from '../support/wait.ts'
 import { stores } from './stores.ts'
 
 const FILE = new URL('./parking-process.ts', import.meta.url)

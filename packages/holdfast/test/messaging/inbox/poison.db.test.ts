@@ -3,9 +3,9 @@ import { type Broker, directBroker, type Message } from 'holdfast/broker'
 import { createInbox } from 'holdfast/inbox'
 import { memoryBroker, testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
-import { HoldfastError } from '../../src/core/errors.ts'
-import { restoreRequest, takeRequest } from '../../src/inbox/dead-letter-statements.ts'
-import { putDeadLetter } from '../../src/outbox/insert-dead-letter.ts'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { putDeadLetter } from '../../../src/messaging/dead-letters/insert-dead-letter.ts'
+import { restoreRequest, takeRequest } from '../../../src/messaging/inbox/dead-letter-statements.ts'
 import { applied, apply, stores } from './stores.ts'
 
 const quick = {

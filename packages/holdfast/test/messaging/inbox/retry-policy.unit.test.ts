@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { decideHandlerRetry } from '../../src/inbox/retry-policy.ts'
+import { decideHandlerRetry } from '../../../src/messaging/inbox/retry-policy.ts'
 
 const coded = (code: string) => Object.assign(new Error(code), { code })
 

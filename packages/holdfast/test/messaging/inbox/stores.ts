@@ -1,6 +1,6 @@
 import { type Store, sql } from 'holdfast'
-import type { StoreAt } from '../support/store-at.ts'
-import { freshStore, type StoreKind, storeKinds } from '../support/stores.ts'
+import type { StoreAt } from '../../../../../test/support/store-at.ts'
+import { freshStore, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
 
 /**
  * Stores with all Holdfast tables and a table `applied`. That table has no unique key, so a message that is

@@ -3,8 +3,8 @@ import { type Log, sql } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
 import { storeQueue } from 'holdfast/store-queue'
 import { failpoints } from 'holdfast/testing'
-import { openSqlite } from '../support/sqlite.ts'
-import { openStoreAt } from '../support/store-at.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { openStoreAt } from '../../../../../test/support/store-at.ts'
 
 const { kind, at, name, stopAt } = JSON.parse(process.argv[2] as string) as {
   kind: 'sqlite' | 'postgres'

@@ -1,9 +1,9 @@
 import { storeQueue } from 'holdfast/store-queue'
 import { testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
-import { startFixture } from '../support/process.ts'
-import { isStopped } from '../support/process-killer.ts'
-import { until } from '../support/wait.ts'
+import { startFixture } from '../../../../../test/support/process.ts'
+import { isStopped } from '../../../../../test/support/process-killer.ts'
+import { until } from '../../../../../test/support/wait.ts'
 import { applied, stores } from './stores.ts'
 
 const FILE = new URL('./zombie-process.ts', import.meta.url)

@@ -3,7 +3,7 @@ import type { Store } from 'holdfast'
 import { directBroker } from 'holdfast/broker'
 import { createOutbox } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
-import { storeKinds } from '../support/stores.ts'
+import { storeKinds } from '../../../../../test/support/stores.ts'
 import { countRows, neighbor, useStore } from './stores.ts'
 
 describe.each(storeKinds)('the memory limits of a relay on %s', (kind) => {

@@ -10,12 +10,12 @@ import { storeQueue } from 'holdfast/store-queue'
 import { allTables } from 'holdfast/tables'
 import { testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
-import { deferred } from '../../src/core/deferred.ts'
-import { HoldfastError } from '../../src/core/errors.ts'
-import { keepState } from '../support/go-back.ts'
-import { openStoreAt } from '../support/store-at.ts'
-import { storeKinds } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+import { keepState } from '../../../../../test/support/go-back.ts'
+import { openStoreAt } from '../../../../../test/support/store-at.ts'
+import { storeKinds } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { deferred } from '../../../src/core/time/deferred.ts'
 import { openStore } from './stores.ts'
 
 const RESULTS = {
@@ -72,7 +72,7 @@ describe.each(storeKinds)('an outbox on %s that is restored to an earlier state'
 
 /**
  * Lets a test simulate a failover by overriding `pg_postmaster_start_time()`. Returns a URL whose connections
- * see the override. `npm run soak` tests real failovers.
+ * see the override. `npx tsx scripts/soak/main.ts` tests real failovers.
  */
 async function withChangingServer({ store, at }: { store: Store; at: string }): Promise<string> {
   await store.execute(`create table started as select now() as at;

@@ -3,8 +3,8 @@ import { directBroker } from 'holdfast/broker'
 import { createOutbox, type OutboxOptions, type Relay, type RelayOptions } from 'holdfast/outbox'
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { openStoreAt, type StoreAt } from '../support/store-at.ts'
-import { until } from '../support/wait.ts'
+import { openStoreAt, type StoreAt } from '../../../../../test/support/store-at.ts'
+import { until } from '../../../../../test/support/wait.ts'
 import { openStore } from './stores.ts'
 
 /** The poll interval is so long that a message can only arrive through a notification. */

@@ -4,9 +4,9 @@ import { leaseTables } from 'holdfast/lease'
 import { deadLetterTables, outboxTables } from 'holdfast/outbox'
 import { storeTables } from 'holdfast/store'
 import { afterAll, afterEach, beforeAll, beforeEach } from 'vitest'
-import { OUTBOX_PARTITIONS } from '../../src/outbox/tables.ts'
-import type { StoreAt } from '../support/store-at.ts'
-import { freshStore, type StoreKind } from '../support/stores.ts'
+import type { StoreAt } from '../../../../../test/support/store-at.ts'
+import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
+import { OUTBOX_PARTITIONS } from '../../../src/messaging/outbox/tables.ts'
 
 const tableSets = [storeTables, leaseTables, outboxTables, deadLetterTables]
 

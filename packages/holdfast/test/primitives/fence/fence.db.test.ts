@@ -12,7 +12,7 @@ import {
 } from 'holdfast/fence'
 import { createLocks, type ExclusiveLock, type Locks } from 'holdfast/lock'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { stores } from '../inbox/stores.ts'
+import { stores } from '../../messaging/inbox/stores.ts'
 
 describe.each(stores)('fence on $name', ({ name, open }) => {
   let opened: Awaited<ReturnType<typeof open>>
@@ -139,7 +139,7 @@ describe.each(stores)('fence on $name', ({ name, open }) => {
 it('the SQL in docs/how-to/locks.md matches the output of fenceSql', async () => {
   const opened = await (stores[1] as (typeof stores)[1]).open()
   try {
-    const page = readFileSync(new URL('../../docs/how-to/locks.md', import.meta.url), 'utf8')
+    const page = readFileSync(new URL('../../../../../docs/how-to/locks.md', import.meta.url), 'utf8')
     const [, block = ''] = /```sql\n([\s\S]*?);\n```/.exec(page) ?? []
     expect(
       fenceSql(opened.store)[0]

@@ -3,8 +3,8 @@ import { acquireLease, leaseTables, releaseLease, renewLeases } from 'holdfast/l
 import { postgres } from 'holdfast/postgres'
 import { type Isolation, migrate, type Store } from 'holdfast/store'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
-import { until } from '../support/wait.ts'
+import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { until } from '../../../../../test/support/wait.ts'
 
 /** The KEY SHARE lock on a lease must allow renewals but block takeovers, at every isolation level. */
 describe('effects under a lease on PostgreSQL', () => {

@@ -2,10 +2,10 @@ import { migrate, type Store } from 'holdfast'
 import { acquireLease, leaseTables } from 'holdfast/lease'
 import { postgres } from 'holdfast/postgres'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { acquireAll } from '../../src/lease/acquire.ts'
-import { uniqueOwner } from '../../src/lease/owner.ts'
-import { raiseEpoch } from '../../src/lease/raise-epoch.ts'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
+import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { acquireAll } from '../../../src/primitives/lease/acquire.ts'
+import { uniqueOwner } from '../../../src/primitives/lease/owner.ts'
+import { raiseEpoch } from '../../../src/primitives/lease/raise-epoch.ts'
 
 let db: FreshPool
 let store: Store

@@ -9,9 +9,9 @@ import {
   renewLeases,
 } from 'holdfast/lease'
 import { describe, expect, it } from 'vitest'
-import { keepStore } from '../support/go-back.ts'
-import { freshStore, storeKinds } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+import { keepStore } from '../../../../../test/support/go-back.ts'
+import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
 
 const scope = 'jobs'
 const ttlMs = 600_000

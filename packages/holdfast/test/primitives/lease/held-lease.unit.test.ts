@@ -1,7 +1,7 @@
 import type { Clock } from 'holdfast'
 import { describe, expect, it } from 'vitest'
-import { KeptLease } from '../../src/lease/held-lease.ts'
-import { Tenures } from '../../src/lease/tenure.ts'
+import { KeptLease } from '../../../src/primitives/lease/held-lease.ts'
+import { Tenures } from '../../../src/primitives/lease/tenure.ts'
 
 /** A clock whose timers never fire. It simulates a paused process that has just resumed. */
 function stopped(): Clock & { atMs: number } {

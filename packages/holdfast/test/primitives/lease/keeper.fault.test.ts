@@ -12,12 +12,12 @@ import { postgres } from 'holdfast/postgres'
 import { sqlite } from 'holdfast/sqlite'
 import { migrate, type Store } from 'holdfast/store'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { HoldfastError } from '../../src/core/errors.ts'
-import { tempFolder } from '../support/files.ts'
-import { freshPool } from '../support/postgres.ts'
-import { startFixture } from '../support/process.ts'
-import { openSqlite } from '../support/sqlite.ts'
-import { until } from '../support/wait.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { startFixture } from '../../../../../test/support/process.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
 
 const names = Array.from({ length: 8 }, (_, i) => `${i}`)
 

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { type LeaseSnapshot, planRebalance } from '../../src/lease/rebalance.ts'
+import { type LeaseSnapshot, planRebalance } from '../../../src/primitives/lease/rebalance.ts'
 
 /**
  * Parses a short notation for the state of the leases. In `'a:12 b:3 -:4'`, member `a` holds leases 1 and 2,

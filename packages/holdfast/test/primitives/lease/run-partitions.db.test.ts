@@ -1,12 +1,12 @@
 import { HoldfastError, type Log, type Store, silentLog, systemClock } from 'holdfast'
 import { type HeldLease, leaseTables, listLeases } from 'holdfast/lease'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { type Background, background } from '../../src/worker/background.ts'
-import { type RunPartitionsOptions, runPartitions } from '../../src/worker/run-partitions.ts'
-import { runTogether } from '../../src/worker/run-together.ts'
-import type { StoreAt } from '../support/store-at.ts'
-import { freshStore } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+import type { StoreAt } from '../../../../../test/support/store-at.ts'
+import { freshStore } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { type RunPartitionsOptions, runPartitions } from '../../../src/primitives/lease/run-partitions.ts'
+import { type Background, background } from '../../../src/primitives/worker/background.ts'
+import { runTogether } from '../../../src/primitives/worker/run-together.ts'
 
 const names = ['0', '1', '2', '3']
 let opened: StoreAt

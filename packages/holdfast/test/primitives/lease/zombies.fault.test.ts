@@ -6,12 +6,12 @@ import { postgres } from 'holdfast/postgres'
 import { sqlite } from 'holdfast/sqlite'
 import { migrate, type Store, sql } from 'holdfast/store'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { tempFolder } from '../support/files.ts'
-import { freshPool } from '../support/postgres.ts'
-import { startFixture } from '../support/process.ts'
-import { isStopped } from '../support/process-killer.ts'
-import { openSqlite } from '../support/sqlite.ts'
-import { until } from '../support/wait.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { startFixture } from '../../../../../test/support/process.ts'
+import { isStopped } from '../../../../../test/support/process-killer.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { until } from '../../../../../test/support/wait.ts'
 
 /** A line of output from fixtures/holder.ts. */
 interface Line {

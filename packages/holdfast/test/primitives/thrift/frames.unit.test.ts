@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { Frames } from '../../src/thrift/frames.ts'
+import { Frames } from '../../../src/primitives/thrift/frames.ts'
 
 it('finds the same frames however the stream is split', () => {
   const bodies = fc.array(fc.uint8Array({ maxLength: 255 }).map((bytes) => Buffer.from(bytes)))

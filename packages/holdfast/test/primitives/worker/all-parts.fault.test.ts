@@ -14,12 +14,12 @@ import { memoryBroker } from 'holdfast/testing'
 import { createTwoPhase } from 'holdfast/two-phase'
 import pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { aborted } from '../../src/core/abort.ts'
-import { COLLECTIONS, MEMBERS } from '../replica/world.ts'
-import type { Contents } from '../support/database-sources.ts'
-import { freshDatabase } from '../support/postgres.ts'
-import { tcpProxy } from '../support/tcp-proxy.ts'
-import { until } from '../support/wait.ts'
+import type { Contents } from '../../../../../test/support/database-sources.ts'
+import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { aborted } from '../../../src/core/time/abort.ts'
+import { COLLECTIONS, MEMBERS } from '../../replication/replica/world.ts'
 
 interface Shared {
   readonly log: Logger

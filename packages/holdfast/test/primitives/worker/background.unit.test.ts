@@ -1,10 +1,10 @@
 import { getEventListeners } from 'node:events'
 import { HoldfastError, type Log } from 'holdfast'
 import { beforeEach, describe, expect, it } from 'vitest'
-import { aborted } from '../../src/core/abort.ts'
-import { type Background, background, type Life } from '../../src/worker/background.ts'
-import { every } from '../../src/worker/every.ts'
-import { backgroundGroup } from '../../src/worker/group.ts'
+import { aborted } from '../../../src/core/time/abort.ts'
+import { type Background, background, type Life } from '../../../src/primitives/worker/background.ts'
+import { every } from '../../../src/primitives/worker/every.ts'
+import { backgroundGroup } from '../../../src/primitives/worker/group.ts'
 import { ManualClock } from './manual-clock.ts'
 
 let clock: ManualClock

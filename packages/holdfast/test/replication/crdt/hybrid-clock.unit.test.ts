@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { nextStamp } from '../../src/causality/hybrid-clock.ts'
+import { nextStamp } from '../../../src/replication/crdt/hybrid-clock.ts'
 import {
   compareStamps,
   decodeStamp,
@@ -8,8 +8,8 @@ import {
   hybridClock,
   lastWriterWins,
   type Stamp,
-} from '../../src/causality/index.ts'
-import { manualClock } from '../../src/testing/index.ts'
+} from '../../../src/replication/crdt/index.ts'
+import { manualClock } from '../../../src/testing/index.ts'
 
 const stamps: fc.Arbitrary<Stamp> = fc.record({
   wallMs: fc.oneof(

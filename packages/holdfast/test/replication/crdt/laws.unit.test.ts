@@ -1,5 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { casesOf, SEED } from '../../../../../test/support/random-cases.ts'
 import {
   compareVectors,
   growCounter,
@@ -10,8 +11,7 @@ import {
   observedRemoveMap,
   observedRemoveSet,
   upDownCounter,
-} from '../../src/causality/index.ts'
-import { casesOf, SEED } from '../support/random-cases.ts'
+} from '../../../src/replication/crdt/index.ts'
 import { assertMergeLaws, brokenMergeLaw } from './merge-laws.ts'
 
 /** A `Mergeable` with a generator of random operations. */

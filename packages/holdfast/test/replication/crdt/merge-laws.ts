@@ -1,8 +1,14 @@
 import * as v from 'valibot'
-import { type Mergeable, sameState } from '../../src/causality/index.ts'
-import { checkArguments, hasMethods, isList } from '../../src/core/arguments.ts'
-import { canonicalJson } from '../../src/core/json.ts'
-import { count, functionOf, objectWith, resolveOptions, valueThat } from '../../src/core/option-schemas.ts'
+import { checkArguments, hasMethods, isList } from '../../../src/core/validation/arguments.ts'
+import { canonicalJson } from '../../../src/core/validation/json.ts'
+import {
+  count,
+  functionOf,
+  objectWith,
+  resolveOptions,
+  valueThat,
+} from '../../../src/core/validation/option-schemas.ts'
+import { type Mergeable, sameState } from '../../../src/replication/crdt/index.ts'
 
 const MERGEABLE_METHODS = ['merge', 'encode', 'decode']
 

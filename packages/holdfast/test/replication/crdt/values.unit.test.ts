@@ -8,7 +8,7 @@ import {
   observedRemoveSet,
   sameState,
   upDownCounter,
-} from '../../src/causality/index.ts'
+} from '../../../src/replication/crdt/index.ts'
 
 const bytes = (json: unknown) => Buffer.byteLength(JSON.stringify(json))
 

@@ -11,7 +11,7 @@ import {
   includesDot,
   mergeVectors,
   nextDot,
-} from '../../src/causality/index.ts'
+} from '../../../src/replication/crdt/index.ts'
 
 const vector = (counts: Record<string, number>) => new Map(Object.entries(counts))
 const vectors = fc

@@ -132,7 +132,7 @@ class Campaign {
     this.#model.write(op, stale?.seen ?? known)
     const after: Known = new Set(this.#model.known(site.id, record))
     // Some clients keep the returned context and reuse it when it may be stale. A stale write can return the
-    // old context unchanged (see `seenAfter` in src/replica/write.ts).
+    // old context unchanged (see `seenAfter` in packages/holdfast/src/replication/replica/write.ts).
     if (this.#random() < 0.3) {
       const { context } = change
       const seen =

@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { classifyContext, decodeContext, encodeContext } from '../../src/replica/context.ts'
-import { readRecord } from '../../src/replica/policy.ts'
-import { type RecordState, recordState, writeRecord } from '../../src/replica/record-state.ts'
+import { classifyContext, decodeContext, encodeContext } from '../../../src/replication/replica/context.ts'
+import { readRecord } from '../../../src/replication/replica/policy.ts'
+import { type RecordState, recordState, writeRecord } from '../../../src/replication/replica/record-state.ts'
 
 const RECORD = { collection: 'c', key: 'k' }
 const REPLICAS = ['a', 'b', 'c'] as const

@@ -1,8 +1,8 @@
 import { upDownCounter } from 'holdfast/causality'
 import { createReplica } from 'holdfast/replica'
 import { describe, expect, it } from 'vitest'
-import { freshStore, type StoreKind } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
 import { COLLECTIONS, type Member, openSite, type Site } from './world.ts'
 
 const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']

@@ -1,8 +1,8 @@
 import type { Store } from 'holdfast'
 import { upDownCounter } from 'holdfast/causality'
 import { collection, createReplica, type PeerLink, type Replica } from 'holdfast/replica'
-import type { StoreAt } from '../support/store-at.ts'
-import { freshStore, type StoreKind } from '../support/stores.ts'
+import type { StoreAt } from '../../../../../test/support/store-at.ts'
+import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
 
 export const COLLECTIONS = {
   customer: collection<{ name: string }>({ merge: 'last-writer-wins' }),

@@ -1,7 +1,7 @@
 import { allTables, diffMigrations, lockTables, migrate, partNames, tablesFor } from 'holdfast/tables'
 import { expect, it } from 'vitest'
-import { createTables } from '../../src/store/create-tables.ts'
-import { freshStore, storeKinds } from '../support/stores.ts'
+import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
+import { createTables } from '../../../src/store/migrations/create-tables.ts'
 
 it.each(storeKinds)('returns the statements that upgrade one part and add another on %s', async (kind) => {
   const added = createTables(({ table }) => [`alter table ${table('lock')} add column note text`])

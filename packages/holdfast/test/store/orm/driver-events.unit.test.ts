@@ -4,9 +4,9 @@ import { storeLocks } from 'holdfast/lock'
 import { postgres } from 'holdfast/postgres'
 import pg from 'pg'
 import { expect, it, vi } from 'vitest'
-import { deferred } from '../../src/core/deferred.ts'
-import { type ListenClient, NotificationListener } from '../../src/store/listener.ts'
-import { ManualClock } from '../worker/manual-clock.ts'
+import { deferred } from '../../../src/core/time/deferred.ts'
+import { type ListenClient, NotificationListener } from '../../../src/store/listener.ts'
+import { ManualClock } from '../../primitives/worker/manual-clock.ts'
 
 it('survives errors of a pool after the listener of the application is gone', () => {
   const pool = new pg.Pool().once('error', () => {})

@@ -3,8 +3,8 @@ import { sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import pg from 'pg'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
-import { until } from '../support/wait.ts'
+import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { until } from '../../../../../test/support/wait.ts'
 
 let database: FreshPool
 beforeEach(async () => {

@@ -9,8 +9,8 @@ import { sqlite } from 'holdfast/sqlite'
 import { CamelCasePlugin, Kysely, PostgresDialect, SqliteDialect } from 'kysely'
 import type pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { tempFolder } from '../support/files.ts'
-import { type FreshPool, freshPool, inTransaction } from '../support/postgres.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
 
 interface Schema {
   mine: { id: number }

@@ -3,8 +3,8 @@ import { sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import type pg from 'pg'
 import { expect, it, vi } from 'vitest'
-import { freshPool } from '../support/postgres.ts'
-import { until } from '../support/wait.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { until } from '../../../../../test/support/wait.ts'
 
 const URGENT = { urgent: true }
 const PID = sql`select pg_backend_pid() as pid`

@@ -9,12 +9,12 @@ import { allTables } from 'holdfast/tables'
 import { createTwoPhase } from 'holdfast/two-phase'
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { judgeProxy, readProxyFacts } from '../../src/cli/doctor/proxy.ts'
-import { describeBaseContract } from '../contracts/base.ts'
-import { describeStoreContract } from '../contracts/store.ts'
-import { pgbouncerServer } from '../support/pgbouncer.ts'
-import { freshDatabase } from '../support/postgres.ts'
-import { describeWith } from '../support/servers.ts'
+import { describeBaseContract } from '../../../../../test/contracts/base.ts'
+import { describeStoreContract } from '../../../../../test/contracts/store.ts'
+import { pgbouncerServer } from '../../../../../test/support/pgbouncer.ts'
+import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import { describeWith } from '../../../../../test/support/servers.ts'
+import { judgeProxy, readProxyFacts } from '../../../src/cli/doctor/proxy.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

@@ -2,10 +2,10 @@ import { type Store, sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import type { PgPoolLike } from '../../src/store/postgres/index.ts'
-import { translatePostgresError } from '../../src/store/postgres/postgres-errors.ts'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
-import { until } from '../support/wait.ts'
+import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import type { PgPoolLike } from '../../../src/store/postgres/index.ts'
+import { translatePostgresError } from '../../../src/store/postgres/postgres-errors.ts'
 
 let database: FreshPool
 let store: Store

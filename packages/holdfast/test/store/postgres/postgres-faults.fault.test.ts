@@ -3,12 +3,12 @@ import { postgres } from 'holdfast/postgres'
 import { storeTables } from 'holdfast/store'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { HoldfastError } from '../../src/core/errors.ts'
-import { Deadline } from '../../src/store/deadline.ts'
-import { PostgresSession } from '../../src/store/postgres/postgres-session.ts'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
-import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
-import { until } from '../support/wait.ts'
+import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { PostgresSession } from '../../../src/store/postgres/postgres-session.ts'
+import { Deadline } from '../../../src/store/transaction/deadline.ts'
 
 let database: FreshPool
 let direct: Store

@@ -2,7 +2,7 @@ import { type Isolation, type OwnTransaction, type Store, sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import { migrate, storeTables } from 'holdfast/store'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
+import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 
 let database: FreshPool
 let store: Store

@@ -1,9 +1,9 @@
 import { type LockStrength, type OwnTransaction, type Store, sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
-import { startFixture } from '../support/process.ts'
-import { until } from '../support/wait.ts'
+import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { startFixture } from '../../../../../test/support/process.ts'
+import { until } from '../../../../../test/support/wait.ts'
 
 let database: FreshPool
 let store: Store
@@ -223,7 +223,7 @@ describe('row locks of PostgreSQL', () => {
   })
 
   it('releases the locks of a killed process', async () => {
-    const child = startFixture(new URL('./fixtures/lock-holder.ts', import.meta.url), {
+    const child = startFixture(new URL('../fixtures/lock-holder.ts', import.meta.url), {
       args: [database.url],
     })
     await child.line((line) => line.locked === true)

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { refuseTransactionControl } from '../../src/store/forbidden-statements.ts'
+import { refuseTransactionControl } from '../../../src/store/sql/forbidden-statements.ts'
 
 const TRIGGER = `create trigger t after insert on a begin
   update a set n = case when n > 1 then 1 else 2 end;

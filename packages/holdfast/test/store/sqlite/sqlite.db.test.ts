@@ -10,14 +10,14 @@ import {
 } from 'holdfast/store'
 import { failpoints } from 'holdfast/testing'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import type { HoldfastError } from '../../src/core/errors.ts'
-import type { SqliteDatabaseLike } from '../../src/store/sqlite/sqlite-client.ts'
-import { type TempFolder, tempFolder } from '../support/files.ts'
-import { startFixture } from '../support/process.ts'
-import { openSqlite, sqliteDrivers } from '../support/sqlite.ts'
+import { type TempFolder, tempFolder } from '../../../../../test/support/files.ts'
+import { startFixture } from '../../../../../test/support/process.ts'
+import { openSqlite, sqliteDrivers } from '../../../../../test/support/sqlite.ts'
+import type { HoldfastError } from '../../../src/core/errors/errors.ts'
+import type { SqliteDatabaseLike } from '../../../src/store/sqlite/sqlite-client.ts'
 
 type Options = Partial<Parameters<typeof sqlite>[0]>
-const worker = new URL('./fixtures/sqlite-worker.ts', import.meta.url)
+const worker = new URL('../fixtures/sqlite-worker.ts', import.meta.url)
 
 describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
   let folder: TempFolder

@@ -1,8 +1,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { afterEach, expect, it, onTestFinished, vi } from 'vitest'
-import { Deadline } from '../../src/store/deadline.ts'
-import { timersOf } from '../support/timers.ts'
-import { until } from '../support/wait.ts'
+import { timersOf } from '../../../../../test/support/timers.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { Deadline } from '../../../src/store/transaction/deadline.ts'
 
 afterEach(() => {
   vi.useRealTimers()

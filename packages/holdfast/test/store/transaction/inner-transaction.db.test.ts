@@ -2,9 +2,9 @@ import { postgres } from 'holdfast/postgres'
 import { sqlite } from 'holdfast/sqlite'
 import type { Store } from 'holdfast/store'
 import { describe, expect, it } from 'vitest'
-import { tempFolder } from '../support/files.ts'
-import { freshPool } from '../support/postgres.ts'
-import { openSqlite } from '../support/sqlite.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
 
 /** The callback calls `store` instead of `tx`, and no second connection is available. */
 describe('a transaction that waits for its own connection', () => {

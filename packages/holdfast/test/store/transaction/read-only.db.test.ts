@@ -1,7 +1,7 @@
 import { sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import { expect, it } from 'vitest'
-import { freshPool } from '../support/postgres.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
 
 it('reports a single statement on a read-only connection as not applied, and replaces the connection', async () => {
   await using database = await freshPool({ max: 1 })

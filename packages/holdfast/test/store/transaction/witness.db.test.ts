@@ -3,11 +3,11 @@ import { sqlite } from 'holdfast/sqlite'
 import { migrate, type Store, type StoreOptions, sql, storeTables } from 'holdfast/store'
 import { failpoints, type ManualClock, manualClock } from 'holdfast/testing'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import type { HoldfastError } from '../../src/core/errors.ts'
-import { tempFolder } from '../support/files.ts'
-import { freshPool } from '../support/postgres.ts'
-import { openSqlite } from '../support/sqlite.ts'
-import { until } from '../support/wait.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import type { HoldfastError } from '../../../src/core/errors/errors.ts'
 
 const DAY_MS = 86_400_000
 

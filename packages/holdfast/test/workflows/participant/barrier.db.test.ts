@@ -3,8 +3,8 @@ import { HoldfastError, type Store, sql } from 'holdfast'
 import { createParticipant, type Participant, type StepCall } from 'holdfast/participant'
 import { failpoints } from 'holdfast/testing'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { applied, apply, stores } from '../inbox/stores.ts'
-import type { StoreAt } from '../support/store-at.ts'
+import type { StoreAt } from '../../../../../test/support/store-at.ts'
+import { applied, apply, stores } from '../../messaging/inbox/stores.ts'
 
 const call = (phase: StepCall['phase'], over: Partial<StepCall> = {}): StepCall => ({
   saga: 'order-1',
@@ -303,7 +303,7 @@ describe('on postgres', () => {
         go = resolve
       })
     })
-    const { until } = await import('../support/wait.ts')
+    const { until } = await import('../../../../../test/support/wait.ts')
     await until(
       async () =>
         (

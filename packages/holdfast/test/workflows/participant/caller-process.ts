@@ -3,8 +3,8 @@ import { sql } from 'holdfast'
 import { acquireLease } from 'holdfast/lease'
 import { callStep, createParticipant } from 'holdfast/participant'
 import { failpoints } from 'holdfast/testing'
-import { openStoreAt } from '../support/store-at.ts'
-import { until } from '../support/wait.ts'
+import { openStoreAt } from '../../../../../test/support/store-at.ts'
+import { until } from '../../../../../test/support/wait.ts'
 
 const { at, url, name, step, stopAt } = JSON.parse(process.argv[2] as string) as {
   at: string

@@ -1,6 +1,6 @@
 import { HoldfastError } from 'holdfast'
 import { expect, it } from 'vitest'
-import { describeThrown } from '../../src/saga/describe-thrown.ts'
+import { describeThrown } from '../../../src/workflows/saga/journal/describe-thrown.ts'
 
 it('keeps the reason of a refusal in the error record of a saga', () => {
   const refusal = new HoldfastError('STEP_REFUSED', { reason: 'sold_out' })

@@ -3,7 +3,7 @@ import { createServer } from 'node:http'
 import { sql } from 'holdfast'
 import { createParticipant, expressStep } from 'holdfast/participant'
 import { failpoints } from 'holdfast/testing'
-import { openStoreAt } from '../support/store-at.ts'
+import { openStoreAt } from '../../../../../test/support/store-at.ts'
 
 const { at, stopAt } = JSON.parse(process.argv[2] as string) as { at: string; stopAt?: string }
 const { store } = openStoreAt(at, { idle_in_transaction_session_timeout: 700 })

@@ -1,10 +1,10 @@
 import { createServer } from 'node:http'
 import { callStep, createParticipant, expressStep } from 'holdfast/participant'
 import { describe, expect, it } from 'vitest'
-import { applied, apply, stores } from '../inbox/stores.ts'
-import { startFixture } from '../support/process.ts'
-import { isStopped } from '../support/process-killer.ts'
-import { until } from '../support/wait.ts'
+import { startFixture } from '../../../../../test/support/process.ts'
+import { isStopped } from '../../../../../test/support/process-killer.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { applied, apply, stores } from '../../messaging/inbox/stores.ts'
 import { listen } from './listen.ts'
 
 interface Line {

@@ -4,8 +4,8 @@
  */
 import { type Store, sql } from 'holdfast'
 import { afterAll } from 'vitest'
-import { openStoreAt, type StoreAt } from '../support/store-at.ts'
-import { freshStore } from '../support/stores.ts'
+import { openStoreAt, type StoreAt } from '../../../../../test/support/store-at.ts'
+import { freshStore } from '../../../../../test/support/stores.ts'
 import { EFFECTS, stores } from './stores.ts'
 
 interface Reused extends StoreAt {

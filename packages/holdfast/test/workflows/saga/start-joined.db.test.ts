@@ -11,7 +11,7 @@ import { Kysely, PostgresDialect } from 'kysely'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { inTransaction } from '../support/postgres.ts'
+import { inTransaction } from '../../../../../test/support/postgres.ts'
 import { reusedStores as stores } from './reused.ts'
 import { type OpenedStore, startRunner } from './stores.ts'
 

@@ -1,9 +1,9 @@
 import { type Store, sql } from 'holdfast'
 import { type AnySaga, type SagaRunner, type SagaRunnerOptions, sagaRunner } from 'holdfast/saga'
-import { deferred } from '../../src/core/deferred.ts'
-import { type GoBack, keepState } from '../support/go-back.ts'
-import type { StoreAt } from '../support/store-at.ts'
-import { freshStore, type StoreKind, storeKinds } from '../support/stores.ts'
+import { type GoBack, keepState } from '../../../../../test/support/go-back.ts'
+import type { StoreAt } from '../../../../../test/support/store-at.ts'
+import { freshStore, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
+import { deferred } from '../../../src/core/time/deferred.ts'
 
 export interface OpenedStore extends StoreAt {
   /** Opens a second database of the same kind, with the same tables. */

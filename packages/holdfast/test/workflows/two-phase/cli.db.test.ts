@@ -3,7 +3,7 @@ import { migrate } from 'holdfast'
 import { allTables } from 'holdfast/tables'
 import { failpoints } from 'holdfast/testing'
 import { afterEach, expect, it } from 'vitest'
-import { holdfast } from '../cli/run.ts'
+import { holdfast } from '../../cli/run.ts'
 import { move, moved, openWorld } from './world.ts'
 
 afterEach(() => failpoints.reset())

@@ -2,9 +2,9 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { failpoints } from 'holdfast/testing'
 import { afterEach, describe, expect, it } from 'vitest'
-import { startFixture } from '../support/process.ts'
-import { isStopped } from '../support/process-killer.ts'
-import { until } from '../support/wait.ts'
+import { startFixture } from '../../../../../test/support/process.ts'
+import { isStopped } from '../../../../../test/support/process-killer.ts'
+import { until } from '../../../../../test/support/wait.ts'
 import { DECIDED, POINTS } from './points.ts'
 import { move, moved, openWorld, places, recoverAll, type World } from './world.ts'
 
@@ -22,9 +22,9 @@ const start = (world: World, mode: string, points: readonly string[]) =>
   startFixture<Line>(PROCESS, { args: [JSON.stringify({ at: world.at, mode, points })] })
 
 /** The failpoints in the source code, except those of recovery and rollback. */
-const inSource = readdirSync(new URL('../../src/two-phase/', import.meta.url))
+const inSource = readdirSync(new URL('../../../src/workflows/two-phase/', import.meta.url))
   .flatMap((file) => [
-    ...readFileSync(new URL(`../../src/two-phase/${file}`, import.meta.url), 'utf8').matchAll(
+    ...readFileSync(new URL(`../../../src/workflows/two-phase/${file}`, import.meta.url), 'utf8').matchAll(
       /(?:failpoint\(|branchFailpoint\(\S+, )'([^']+)'/g,
     ),
   ])

@@ -5,9 +5,9 @@ import { failpoints } from 'holdfast/testing'
 import { createTwoPhase, twoPhaseTables } from 'holdfast/two-phase'
 import pg from 'pg'
 import { afterEach, describe, expect, it } from 'vitest'
-import { freshPool } from '../support/postgres.ts'
-import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
-import { until } from '../support/wait.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
+import { until } from '../../../../../test/support/wait.ts'
 import { move } from './world.ts'
 
 afterEach(() => failpoints.reset())

@@ -1,9 +1,9 @@
 import { postgres } from 'holdfast/postgres'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { expect, it, vi } from 'vitest'
-import { freshPool } from '../support/postgres.ts'
-import { freshStore } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { freshStore } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
 
 it('reports a participant that recovery cannot reach', async () => {
   await using opened = await freshStore('postgres')

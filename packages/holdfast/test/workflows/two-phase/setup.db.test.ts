@@ -5,10 +5,10 @@ import { sqlite } from 'holdfast/sqlite'
 import { createTwoPhase, twoPhaseTables } from 'holdfast/two-phase'
 import pg from 'pg'
 import { expect, it } from 'vitest'
-import { tempFolder } from '../support/files.ts'
-import { freshPool } from '../support/postgres.ts'
-import { startPostgres } from '../support/postgres-server.ts'
-import { openSqlite } from '../support/sqlite.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { startPostgres } from '../../../../../test/support/postgres-server.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
 
 it('max_prepared_transactions = 0 is refused by check, and by the first transaction', async () => {
   await using server = await startPostgres({ max_prepared_transactions: '0' })

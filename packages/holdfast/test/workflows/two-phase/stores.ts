@@ -4,7 +4,7 @@ import { postgres } from 'holdfast/postgres'
 import { sqlite } from 'holdfast/sqlite'
 import { createTwoPhase, type TwoPhase, type TwoPhaseOptions } from 'holdfast/two-phase'
 import pg from 'pg'
-import { openSqlite } from '../support/sqlite.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
 
 /**
  * The location of the decision log: a separate database (`apart`), the orders database on PostgreSQL

@@ -2,9 +2,9 @@
 import { migrate, type Store } from 'holdfast'
 import { type TwoPhase, type TwoPhaseOptions, twoPhaseTables } from 'holdfast/two-phase'
 import { afterAll, beforeAll, beforeEach } from 'vitest'
-import { tempFolder } from '../support/files.ts'
-import { freshPool } from '../support/postgres.ts'
-import { until } from '../support/wait.ts'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { until } from '../../../../../test/support/wait.ts'
 import { type Addresses, coordinatorOf, openStores, type Place } from './stores.ts'
 
 export { move, type Place, places } from './stores.ts'

@@ -1,4 +1,4 @@
-import { checkArguments, isBytes, show as shownArgument } from '../../../core/arguments.ts'
+import { checkArguments, isBytes, show as shownArgument } from 'holdfast/internal'
 import { malformedHistory } from '../../errors.ts'
 import { isClient } from '../../event.ts'
 import { parseJsonObject, shortJson } from '../../formats/jsonl.ts'

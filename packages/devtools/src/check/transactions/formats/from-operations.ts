@@ -1,4 +1,4 @@
-import { type Check, checkArguments, show as shown } from '../../../core/arguments.ts'
+import { type Check, checkArguments, show as shown } from 'holdfast/internal'
 import { malformedEvent, malformedHistory, placeOfEvent } from '../../errors.ts'
 import { isClient } from '../../event.ts'
 import { FAIL, INFO, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'

@@ -1,4 +1,4 @@
-import { checkArguments, isText } from '../../../core/arguments.ts'
+import { checkArguments, isText } from 'holdfast/internal'
 import { malformedHistory } from '../../errors.ts'
 import { parseInteger } from '../../formats/parse-integer.ts'
 import { FAIL, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'

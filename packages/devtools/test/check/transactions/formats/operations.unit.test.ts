@@ -7,7 +7,7 @@ import {
   type TransactionHistory,
   transactionsFromJsonLines,
   transactionsFromOperations,
-} from '../../../../src/history/index.ts'
+} from '../../../../src/check/index.ts'
 import { utf8, verdict } from './verdict.ts'
 
 /** Reads the lines from JSON and from an array, which must result in the same history. */

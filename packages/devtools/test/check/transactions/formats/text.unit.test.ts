@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { checkTransactions, parseText } from '../../../../src/history/index.ts'
+import { checkTransactions, parseText } from '../../../../src/check/index.ts'
 import { verdict } from './verdict.ts'
 
 describe('the AWDIT text format', () => {

@@ -2,7 +2,7 @@ import {
   type CheckTransactionsInput,
   checkTransactions,
   type TransactionHistory,
-} from '../../../../src/history/index.ts'
+} from '../../../../src/check/index.ts'
 
 export const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text)
 export const verdict = (h: TransactionHistory, options: Partial<CheckTransactionsInput> = {}): string =>

@@ -11,12 +11,13 @@
  * that records the batch in the audit log. A repeated or concurrent request therefore gets the next batch,
  * and an interrupted batch never runs again.
  */
-import { checkArguments } from '../core/arguments.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { type Store, sql } from '../store/index.ts'
+
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
+import { checkArguments } from '../../../core/validation/arguments.ts'
+import { type Store, sql } from '../../../store/index.ts'
+import type { ActionBatch, ActionPlan, ActionRequest, ItemResult } from '../model.ts'
+import { COUNT_MAX, type Context, capped, createContext, exactReader, storeIn } from '../paging/reader.ts'
 import { type NewEntry, openEntry, PLAN_MS, recordResults, recordStart, resultOfError } from './audit.ts'
-import type { ActionBatch, ActionPlan, ActionRequest, ItemResult } from './model.ts'
-import { COUNT_MAX, type Context, capped, createContext, exactReader, storeIn } from './reader.ts'
 import { type Item, type Targets, targetsOf } from './targets.ts'
 
 interface ActionSelection {

@@ -7,11 +7,11 @@
  * hold the plan (see actions.ts), and are cleared when the entry is done.
  */
 import { randomUUID } from 'node:crypto'
-import { isHoldfastError } from '../core/errors.ts'
-import { type Store, sql } from '../store/index.ts'
-import type { AuditEntry, ItemResult, Page, Totals } from './model.ts'
-import type { BoundedReader } from './reader.ts'
-import { type PageRequest, type PositionedRow, readPage } from './scan.ts'
+import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { type Store, sql } from '../../../store/index.ts'
+import type { AuditEntry, ItemResult, Page, Totals } from '../model.ts'
+import type { BoundedReader } from '../paging/reader.ts'
+import { type PageRequest, type PositionedRow, readPage } from '../paging/scan.ts'
 
 export const PLAN_MS = 3_600_000
 const KEPT_MS = 90 * 86_400_000

@@ -1,8 +1,8 @@
-import { checkArguments } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { type SagaHandle, sagaHandle } from '../saga/handle.ts'
-import { listSagas, type SagaInfo } from '../saga/queries.ts'
-import type { Store } from '../store/index.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import { checkArguments } from '../../../core/validation/arguments.ts'
+import type { Store } from '../../../store/index.ts'
+import { listSagas, type SagaInfo } from '../../../workflows/saga/admin/queries.ts'
+import { type SagaHandle, sagaHandle } from '../../../workflows/saga/handle.ts'
 
 /**
  * Returns the sagas in the order of `ids`. Does not read their journals, so it is cheap enough for polling.

@@ -1,16 +1,14 @@
 /** Defines how each action selects and changes its items. actions.ts adds batching and the audit log. */
 
 import { createHash } from 'node:crypto'
-import { checkArguments } from '../core/arguments.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { storeLocks } from '../lock/index.ts'
-import { changeLetters, matching } from '../outbox/dead-letters.ts'
-import { sagaHandle } from '../saga/handle.ts'
-import { forceUndo, retrySaga, skipStep } from '../saga/operator-actions.ts'
-import { isDeletableSaga, removeSagas } from '../saga/retention.ts'
-import { type OwnTransaction, type Sql, sql } from '../store/index.ts'
-import { labelLetters, scanLetters } from './dead-letters.ts'
-import { selectHolders } from './locks.ts'
+import { storeLocks } from '../../../concurrency/lock/index.ts'
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
+import { checkArguments } from '../../../core/validation/arguments.ts'
+import { changeLetters, matching } from '../../../messaging/dead-letters/dead-letters.ts'
+import { type OwnTransaction, type Sql, sql } from '../../../store/index.ts'
+import { forceUndo, retrySaga, skipStep } from '../../../workflows/saga/admin/operator-actions.ts'
+import { sagaHandle } from '../../../workflows/saga/handle.ts'
+import { isDeletableSaga, removeSagas } from '../../../workflows/saga/runner/retention.ts'
 import type {
   ActionRequest,
   ActionTarget,
@@ -20,12 +18,14 @@ import type {
   SagaAction,
   SagaSelection,
   SagaStateName,
-} from './model.ts'
+} from '../model.ts'
+import { allOf, type BoundedReader, type Context, storeIn } from '../paging/reader.ts'
+import { applySearch, type PageRequest, type PositionedRow, readRows, type Scan } from '../paging/scan.ts'
+import { labelLetters, scanLetters } from '../queries/dead-letters.ts'
+import { selectHolders } from '../queries/locks.ts'
+import { isSelected, scanSagas } from '../queries/sagas.ts'
+import { readTransactions, recoverTransaction } from '../queries/two-phase.ts'
 import { sendSignal } from './named-sagas.ts'
-import { allOf, type BoundedReader, type Context, storeIn } from './reader.ts'
-import { isSelected, scanSagas } from './sagas.ts'
-import { applySearch, type PageRequest, type PositionedRow, readRows, type Scan } from './scan.ts'
-import { readTransactions, recoverTransaction } from './two-phase.ts'
 
 /**
  * An item that a bulk action has selected. `seen` is a snapshot from the time of planning, which lets the

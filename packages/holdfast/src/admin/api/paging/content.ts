@@ -1,6 +1,6 @@
-import { parseJsonOr } from '../core/json.ts'
-import { type Sql, sql } from '../store/index.ts'
-import type { Content, ContentOrigin } from './model.ts'
+import { parseJsonOr } from '../../../core/validation/json.ts'
+import { type Sql, sql } from '../../../store/index.ts'
+import type { Content, ContentOrigin } from '../model.ts'
 import type { BoundedReader } from './reader.ts'
 
 export const CONTENT_BYTES_MAX = 262_144

@@ -1,9 +1,9 @@
-import { asOwnWork } from '../core/channels.ts'
-import { isHoldfastError } from '../core/errors.ts'
-import { type OwnTransaction, type Sql, type Store, sql } from '../store/index.ts'
-import { replanned } from '../store/replanned.ts'
-import type { Count, Redact } from './model.ts'
-import type { OperationsOptions } from './options.ts'
+import { asOwnWork } from '../../../core/diagnostics/channels.ts'
+import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { type OwnTransaction, type Sql, type Store, sql } from '../../../store/index.ts'
+import { replanned } from '../../../store/sql/replanned.ts'
+import type { Count, Redact } from '../model.ts'
+import type { OperationsOptions } from '../options.ts'
 
 export const COUNT_MAX = 10_000
 

@@ -8,13 +8,13 @@ import {
   type SummaryRow,
   toDeadLetter,
   toSummary,
-} from '../outbox/dead-letters.ts'
-import { type Sql, sql } from '../store/index.ts'
-import { limited, messageContent } from './content.ts'
-import { countGroups, findKeys, type Grouping, totalOf } from './groups.ts'
-import type { Groups, Letter, LetterDetails, LetterFilter, LetterGroup, Page } from './model.ts'
-import { allOf, type BoundedReader, numberOrNull } from './reader.ts'
-import { type PageRequest, type PositionedRow, readPage, type Scan } from './scan.ts'
+} from '../../../messaging/dead-letters/dead-letters.ts'
+import { type Sql, sql } from '../../../store/index.ts'
+import type { Groups, Letter, LetterDetails, LetterFilter, LetterGroup, Page } from '../model.ts'
+import { limited, messageContent } from '../paging/content.ts'
+import { countGroups, findKeys, type Grouping, totalOf } from '../paging/groups.ts'
+import { allOf, type BoundedReader, numberOrNull } from '../paging/reader.ts'
+import { type PageRequest, type PositionedRow, readPage, type Scan } from '../paging/scan.ts'
 
 const BY_CAUSE: Grouping<'topic' | 'cause'> = {
   table: 'dead_letter',

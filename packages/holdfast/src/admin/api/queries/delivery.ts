@@ -1,8 +1,8 @@
 /** Counts the messages that wait in outboxes and inboxes. `MessageState` in model.ts explains the states. */
-import { sql } from '../store/index.ts'
-import { countGroups, type Group, type Grouping, mergeGroups, totalOf } from './groups.ts'
-import type { OutboxView, ParkedView } from './model.ts'
-import type { BoundedReader } from './reader.ts'
+import { sql } from '../../../store/index.ts'
+import type { OutboxView, ParkedView } from '../model.ts'
+import { countGroups, type Group, type Grouping, mergeGroups, totalOf } from '../paging/groups.ts'
+import type { BoundedReader } from '../paging/reader.ts'
 
 type ByPartition = Grouping<'name' | 'partition_no'>
 

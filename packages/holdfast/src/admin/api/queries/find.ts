@@ -1,9 +1,9 @@
-import { isHoldfastError } from '../core/errors.ts'
+import { isHoldfastError } from '../../../core/errors/errors.ts'
+import type { FoundItems, Page, WaitingMessage } from '../model.ts'
+import { type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
 import { listLetters } from './dead-letters.ts'
 import { listLocks } from './locks.ts'
 import { listMessages, PART_OF } from './messages.ts'
-import type { FoundItems, Page, WaitingMessage } from './model.ts'
-import { type BoundedReader, type Context, exactReader } from './reader.ts'
 import { readSagaPage } from './sagas.ts'
 
 const PAGE = { limit: 20 }

@@ -1,9 +1,9 @@
-import { readLeases } from '../lease/renew.ts'
-import { type LockEntryInfo, type LockInfo, storeLocks } from '../lock/index.ts'
-import { readHeldLocks } from '../lock/store/store-engine.ts'
-import { sql } from '../store/index.ts'
-import type { HeldLockView, LockFilter, LocksAndLeases } from './model.ts'
-import { type BoundedReader, COUNT_MAX, type Context } from './reader.ts'
+import { type LockEntryInfo, type LockInfo, storeLocks } from '../../../concurrency/lock/index.ts'
+import { readHeldLocks } from '../../../concurrency/lock/store/store-engine.ts'
+import { readLeases } from '../../../primitives/lease/renew.ts'
+import { sql } from '../../../store/index.ts'
+import type { HeldLockView, LockFilter, LocksAndLeases } from '../model.ts'
+import { type BoundedReader, COUNT_MAX, type Context } from '../paging/reader.ts'
 
 const LOCKS_MAX = 1_000
 /** Limits the scan for held locks. They have no index, and the table also keeps every released lock. */

@@ -2,17 +2,17 @@
  * Lists waiting messages. The message tables have no index for these lists, because another index would slow
  * down publishing. A list therefore reads only the first messages (the "head") of each partition.
  */
-import { partitionOf } from '../broker/partition.ts'
-import { KEY_LANE } from '../outbox/relay-statements.ts'
-import { OUTBOX_PARTITIONS, outboxOf } from '../outbox/tables.ts'
-import { type Sql, type Store, sql } from '../store/index.ts'
-import { limited, type MessageContent, messageContent } from './content.ts'
+import { partitionOf } from '../../../messaging/broker/partition.ts'
+import { KEY_LANE } from '../../../messaging/outbox/relay/relay-statements.ts'
+import { OUTBOX_PARTITIONS, outboxOf } from '../../../messaging/outbox/tables.ts'
+import { type Sql, type Store, sql } from '../../../store/index.ts'
+import type { MessageAddress } from '../input.ts'
+import type { MessageDetails, MessageQuery, MessageState, Page, WaitingMessage } from '../model.ts'
+import { limited, type MessageContent, messageContent } from '../paging/content.ts'
+import { findKeys, hasIndex } from '../paging/groups.ts'
+import { allOf, type BoundedReader, countRows, numberOrNull, unionOf } from '../paging/reader.ts'
+import { type PageRequest, type PositionedRow, RANGES_MAX, readPage } from '../paging/scan.ts'
 import { DELAYED, PARKED, READY } from './delivery.ts'
-import { findKeys, hasIndex } from './groups.ts'
-import type { MessageAddress } from './input.ts'
-import type { MessageDetails, MessageQuery, MessageState, Page, WaitingMessage } from './model.ts'
-import { allOf, type BoundedReader, countRows, numberOrNull, unionOf } from './reader.ts'
-import { type PageRequest, type PositionedRow, RANGES_MAX, readPage } from './scan.ts'
 import { withoutHolder } from './unattended.ts'
 
 /** Maps each message state to the part of Holdfast that stores such messages. */

@@ -1,7 +1,6 @@
-import { matchingConflicts, showConflict } from '../replica/conflicts.ts'
-import { readMembership, readStaleness } from '../replica/status.ts'
-import { sql } from '../store/index.ts'
-import { toContent } from './content.ts'
+import { matchingConflicts, showConflict } from '../../../replication/replica/conflicts.ts'
+import { readMembership, readStaleness } from '../../../replication/replica/status.ts'
+import { sql } from '../../../store/index.ts'
 import type {
   ConflictDetails,
   ConflictSelection,
@@ -9,9 +8,10 @@ import type {
   Count,
   Page,
   ReplicaView,
-} from './model.ts'
-import { type BoundedReader, countRows } from './reader.ts'
-import { type PageRequest, type PositionedRow, readPage } from './scan.ts'
+} from '../model.ts'
+import { toContent } from '../paging/content.ts'
+import { type BoundedReader, countRows } from '../paging/reader.ts'
+import { type PageRequest, type PositionedRow, readPage } from '../paging/scan.ts'
 
 export async function readReplica(reader: BoundedReader): Promise<ReplicaView | null> {
   const { store } = reader

@@ -1,12 +1,12 @@
-import { parseJsonOr } from '../core/json.ts'
-import { SUMMARY, type SummaryRow } from '../outbox/dead-letters.ts'
-import { MESSAGE_HEADERS, sagaMessageKeys } from '../saga/message-step.ts'
-import { sql } from '../store/index.ts'
-import { limited } from './content.ts'
+import { parseJsonOr } from '../../../core/validation/json.ts'
+import { SUMMARY, type SummaryRow } from '../../../messaging/dead-letters/dead-letters.ts'
+import { sql } from '../../../store/index.ts'
+import { MESSAGE_HEADERS, sagaMessageKeys } from '../../../workflows/saga/message-step.ts'
+import type { SagaLetter } from '../model.ts'
+import { limited } from '../paging/content.ts'
+import type { BoundedReader } from '../paging/reader.ts'
+import { type PositionedRow, readRows } from '../paging/scan.ts'
 import { scanLetters, toLetter } from './dead-letters.ts'
-import type { SagaLetter } from './model.ts'
-import type { BoundedReader } from './reader.ts'
-import { type PositionedRow, readRows } from './scan.ts'
 
 const LETTERS_PER_KEY_MAX = 100
 const HEADERS_BYTES_MAX = 16_384

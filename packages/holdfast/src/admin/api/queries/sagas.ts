@@ -2,6 +2,8 @@
  * Counts and lists sagas. The queries use the indexed, generated column `standing`. For an unfinished saga it
  * contains the state and the `SagaWait`, as in `running/timer`. For an ended saga it contains only the state.
  */
+
+import { type Sql, sql } from '../../../store/index.ts'
 import {
   failureOf,
   filterSql,
@@ -13,10 +15,8 @@ import {
   type WhyRow,
   whyColumns,
   whyOf,
-} from '../saga/queries.ts'
-import { scopeOf } from '../saga/rows.ts'
-import { type Sql, sql } from '../store/index.ts'
-import { countGroups, findKeys, type Group, type Grouping, mergeGroups, totalOf } from './groups.ts'
+} from '../../../workflows/saga/admin/queries.ts'
+import { scopeOf } from '../../../workflows/saga/journal/rows.ts'
 import type {
   Groups,
   Page,
@@ -26,9 +26,10 @@ import type {
   SagaSummary,
   SagaWait,
   Warning,
-} from './model.ts'
-import { allOf, type BoundedReader, capped } from './reader.ts'
-import { type PageRequest, RANGES_MAX, readPage, type Scan } from './scan.ts'
+} from '../model.ts'
+import { countGroups, findKeys, type Group, type Grouping, mergeGroups, totalOf } from '../paging/groups.ts'
+import { allOf, type BoundedReader, capped } from '../paging/reader.ts'
+import { type PageRequest, RANGES_MAX, readPage, type Scan } from '../paging/scan.ts'
 import { withoutHolder } from './unattended.ts'
 
 type GroupColumn = 'standing' | 'name'

@@ -1,11 +1,11 @@
 /** Reads the data for `holdfast status`. The counts are exact, because alerts compare them with limits. */
 
-import { type GroupFigures, readGroupFigures } from '../broker/store-queue/figures.ts'
-import { type LeaseInfo, listLeases } from '../lease/list.ts'
-import { readInFlight, type SagasInFlight } from '../saga/in-flight.ts'
-import { type Sql, type Store, sql } from '../store/index.ts'
+import { type GroupFigures, readGroupFigures } from '../../../messaging/broker/store-queue/figures.ts'
+import { type LeaseInfo, listLeases } from '../../../primitives/lease/list.ts'
+import { type Sql, type Store, sql } from '../../../store/index.ts'
+import { readInFlight, type SagasInFlight } from '../../../workflows/saga/admin/in-flight.ts'
+import { exactReader } from '../paging/reader.ts'
 import { readOutboxes } from './delivery.ts'
-import { exactReader } from './reader.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 import { readUnattended, type Unattended } from './unattended.ts'
 

@@ -1,11 +1,15 @@
-import { type Store, sql } from '../store/index.ts'
-import { type Decision, type DecisionFilter, listDecisions } from '../two-phase/decision-log.ts'
-import { parseGid } from '../two-phase/gid.ts'
-import { createTwoPhase, type TwoPhase } from '../two-phase/index.ts'
-import { IN_DOUBT_MS } from '../two-phase/options.ts'
-import { mayStillDecide, type PreparedBranch } from '../two-phase/recover.ts'
-import type { ItemResult, TwoPhaseView, UnfinishedTwoPhase } from './model.ts'
-import type { BoundedReader, Context } from './reader.ts'
+import { type Store, sql } from '../../../store/index.ts'
+import {
+  type Decision,
+  type DecisionFilter,
+  listDecisions,
+} from '../../../workflows/two-phase/decision-log.ts'
+import { parseGid } from '../../../workflows/two-phase/gid.ts'
+import { createTwoPhase, type TwoPhase } from '../../../workflows/two-phase/index.ts'
+import { IN_DOUBT_MS } from '../../../workflows/two-phase/options.ts'
+import { mayStillDecide, type PreparedBranch } from '../../../workflows/two-phase/recover.ts'
+import type { ItemResult, TwoPhaseView, UnfinishedTwoPhase } from '../model.ts'
+import type { BoundedReader, Context } from '../paging/reader.ts'
 
 export interface TwoPhaseStatus {
   /** The `name` given to createTwoPhase. */

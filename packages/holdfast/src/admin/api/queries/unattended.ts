@@ -1,11 +1,11 @@
-import { isHoldfastError } from '../core/errors.ts'
-import { plural } from '../core/plural.ts'
-import { printAge } from '../core/print-age.ts'
-import { outboxSource } from '../outbox/tables.ts'
-import { type Sql, type Store, sql } from '../store/index.ts'
+import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { plural } from '../../../core/text/plural.ts'
+import { printAge } from '../../../core/text/print-age.ts'
+import { outboxSource } from '../../../messaging/outbox/tables.ts'
+import { type Sql, type Store, sql } from '../../../store/index.ts'
+import { countGroups, type Group, type Grouping, mergeGroups } from '../paging/groups.ts'
+import { type BoundedReader, exactReader } from '../paging/reader.ts'
 import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
-import { countGroups, type Group, type Grouping, mergeGroups } from './groups.ts'
-import { type BoundedReader, exactReader } from './reader.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 
 /** Waiting work that no process handles, or a consumer group whose topic has never had a message. */

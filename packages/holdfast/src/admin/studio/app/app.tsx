@@ -1,5 +1,5 @@
 import { useLayoutEffect } from 'preact/hooks'
-import type { Count, Now } from '../../operations/model.ts'
+import type { Count, Now } from '../../api/model.ts'
 import { hasCappedCount, LARGE_FRESH_MS } from '../protocol.ts'
 import { Actions } from './actions/actions.tsx'
 import { isDenied } from './api.ts'

@@ -1,5 +1,5 @@
 import { useEffect, useState } from 'preact/hooks'
-import type { Count, Now, SagaWait } from '../../operations/model.ts'
+import type { Count, Now, SagaWait } from '../../api/model.ts'
 import { sum } from './format.ts'
 
 export type Figures = ReturnType<typeof figuresOf>

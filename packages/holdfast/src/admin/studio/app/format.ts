@@ -1,4 +1,4 @@
-import type { Count } from '../../operations/model.ts'
+import type { Count } from '../../api/model.ts'
 
 let storeAheadMs: number | undefined
 

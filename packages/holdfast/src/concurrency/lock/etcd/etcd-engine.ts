@@ -1,9 +1,15 @@
 import { createHash } from 'node:crypto'
 import * as v from 'valibot'
-import { checkArguments, hasMethods } from '../../core/arguments.ts'
-import { type Clock, systemClock } from '../../core/clock.ts'
-import { clock, durationMs, type EntriesOf, resolveOptions, storedName } from '../../core/option-schemas.ts'
-import { within } from '../../core/timer.ts'
+import { type Clock, systemClock } from '../../../core/time/clock.ts'
+import { within } from '../../../core/time/timer.ts'
+import { checkArguments, hasMethods } from '../../../core/validation/arguments.ts'
+import {
+  clock,
+  durationMs,
+  type EntriesOf,
+  resolveOptions,
+  storedName,
+} from '../../../core/validation/option-schemas.ts'
 import type { LockEngine, LockEntryInfo, LockInfo, LockReply, LockRequest } from '../engine.ts'
 import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, heldBy, holdsAt, LOCK_LIMIT_MAX, predecessorOf, type QueueEntry } from '../queue.ts'

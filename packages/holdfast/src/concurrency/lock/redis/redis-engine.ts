@@ -1,9 +1,15 @@
 import { randomBytes } from 'node:crypto'
 import * as v from 'valibot'
-import { checkArguments, hasMethods } from '../../core/arguments.ts'
-import { type Clock, systemClock } from '../../core/clock.ts'
-import { clock, type EntriesOf, resolveOptions, storedName, TIMER_MAX_MS } from '../../core/option-schemas.ts'
-import { ROUNDING_MS, TTL_MIN_MS } from '../../lease/tenure.ts'
+import { type Clock, systemClock } from '../../../core/time/clock.ts'
+import { checkArguments, hasMethods } from '../../../core/validation/arguments.ts'
+import {
+  clock,
+  type EntriesOf,
+  resolveOptions,
+  storedName,
+  TIMER_MAX_MS,
+} from '../../../core/validation/option-schemas.ts'
+import { ROUNDING_MS, TTL_MIN_MS } from '../../../primitives/lease/tenure.ts'
 import type {
   Grant,
   LockEngine,

@@ -85,7 +85,7 @@ local function write(key, queue, now)
   end
   if #queue > 0 then redis.call('PEXPIRE', key, last - now) end
 end
--- The same rule as holdsAt in src/lock/queue.ts.
+-- The same rule as holdsAt in src/concurrency/lock/queue.ts.
 local function holds(queue, i)
   if i > queue[i].limit then return false end
   for k = 1, i - 1 do if queue[k].mode ~= queue[i].mode then return false end end

@@ -14,8 +14,8 @@
  * thus still exceeds any lost tokens. Other tokens do not follow the half-speed rule, because correcting a
  * clock that was years behind would move them years ahead.
  */
-import { type Sql, sql } from '../../store/sql.ts'
-import type { Store } from '../../store/store.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
 import type { LockRequest } from '../engine.ts'
 import { ENTRIES_MAX, LOCK_LIMIT_MAX } from '../queue.ts'
 import type { StoredEntry } from './tables.ts'

@@ -1,16 +1,22 @@
 import * as v from 'valibot'
-import { checkArguments } from '../../core/arguments.ts'
-import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
-import type { Log, Logger } from '../../core/log.ts'
-import { type EntriesOf, functionOf, log, resolveOptions, TIMER_MAX_MS } from '../../core/option-schemas.ts'
-import { ROUNDING_MS, TTL_MIN_MS } from '../../lease/tenure.ts'
-import { isStore } from '../../store/arguments.ts'
-import { channelOf, NotificationListener, type OpenListenClient } from '../../store/listener.ts'
-import { requireRevision } from '../../store/migration-runner.ts'
-import { type Sql, sql } from '../../store/sql.ts'
-import type { Store } from '../../store/store.ts'
-import { URGENT } from '../../store/transaction-options.ts'
-import { FailureLogLimiter } from '../../worker/failure-log-limiter.ts'
+import type { Log, Logger } from '../../../core/diagnostics/log.ts'
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
+import { checkArguments } from '../../../core/validation/arguments.ts'
+import {
+  type EntriesOf,
+  functionOf,
+  log,
+  resolveOptions,
+  TIMER_MAX_MS,
+} from '../../../core/validation/option-schemas.ts'
+import { ROUNDING_MS, TTL_MIN_MS } from '../../../primitives/lease/tenure.ts'
+import { FailureLogLimiter } from '../../../primitives/worker/failure-log-limiter.ts'
+import { isStore } from '../../../store/arguments.ts'
+import { channelOf, NotificationListener, type OpenListenClient } from '../../../store/listener.ts'
+import { requireRevision } from '../../../store/migrations/migration-runner.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import { URGENT } from '../../../store/transaction/transaction-options.ts'
 import type { LockEngine, LockInfo, LockReply, LockRequest } from '../engine.ts'
 import { describeQueue, ENTRIES_MAX, heldBy, holdsAt } from '../queue.ts'
 import {

@@ -1,6 +1,6 @@
-import { auditTables } from '../../store/audit-tables.ts'
-import { createTables } from '../../store/create-tables.ts'
-import type { TableSet } from '../../store/migration-runner.ts'
+import { auditTables } from '../../../store/migrations/audit-tables.ts'
+import { createTables } from '../../../store/migrations/create-tables.ts'
+import type { TableSet } from '../../../store/migrations/migration-runner.ts'
 import type { QueueEntry } from '../queue.ts'
 
 /**

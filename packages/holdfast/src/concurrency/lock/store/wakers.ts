@@ -1,4 +1,4 @@
-import type { Store } from '../../store/store.ts'
+import type { Store } from '../../../store/store.ts'
 
 /** The lock waiters of one store in this process. A local release wakes them without a database call. */
 class Wakers {

@@ -1,8 +1,14 @@
 import * as v from 'valibot'
-import { checkArguments, isFunction } from '../../core/arguments.ts'
-import { type Clock, systemClock } from '../../core/clock.ts'
-import { HoldfastError } from '../../core/errors.ts'
-import { clock, type EntriesOf, resolveOptions, storedName, valueThat } from '../../core/option-schemas.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import { type Clock, systemClock } from '../../../core/time/clock.ts'
+import { checkArguments, isFunction } from '../../../core/validation/arguments.ts'
+import {
+  clock,
+  type EntriesOf,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../../../core/validation/option-schemas.ts'
 import type { LockEngine, LockEntryInfo, LockInfo, LockReply, LockRequest } from '../engine.ts'
 import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, heldBy, holdsAt, predecessorOf } from '../queue.ts'

@@ -1,5 +1,5 @@
-import type { Clock } from '../../core/clock.ts'
-import { within } from '../../core/timer.ts'
+import type { Clock } from '../../../core/time/clock.ts'
+import { within } from '../../../core/time/timer.ts'
 import { closeUnconnected, discardPartialPackets } from './driver.ts'
 import type { ZookeeperLike, ZookeeperStat } from './zookeeper-client.ts'
 

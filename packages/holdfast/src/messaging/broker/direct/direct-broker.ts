@@ -1,8 +1,9 @@
 import * as v from 'valibot'
-import { orAbort } from '../../core/abort.ts'
-import { asApplicationWork } from '../../core/channels.ts'
-import { type Clock, systemClock } from '../../core/clock.ts'
-import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
+import { asApplicationWork } from '../../../core/diagnostics/channels.ts'
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
+import { orAbort } from '../../../core/time/abort.ts'
+import { type Clock, systemClock } from '../../../core/time/clock.ts'
+import { within } from '../../../core/time/timer.ts'
 import {
   clock as clockOption,
   count,
@@ -10,8 +11,7 @@ import {
   type EntriesOf,
   functionOf,
   resolveOptions,
-} from '../../core/option-schemas.ts'
-import { within } from '../../core/timer.ts'
+} from '../../../core/validation/option-schemas.ts'
 import type { Broker, Message, PublishResult } from '../broker.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
 

@@ -1,5 +1,5 @@
-import { orAbort } from '../../core/abort.ts'
-import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
+import { orAbort } from '../../../core/time/abort.ts'
 import { OncePerKey } from '../once-per-key.ts'
 import { brokerUnavailable } from '../unavailable.ts'
 import { explainKafkaError, hasKafkaCode, replyIn } from './errors.ts'

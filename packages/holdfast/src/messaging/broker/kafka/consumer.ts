@@ -12,9 +12,10 @@
  *
  * Invariant: every message before the committed position is acknowledged.
  */
-import { orAbort } from '../../core/abort.ts'
-import type { Log } from '../../core/log.ts'
-import { type Alarm, after } from '../../core/timer.ts'
+
+import type { Log } from '../../../core/diagnostics/log.ts'
+import { orAbort } from '../../../core/time/abort.ts'
+import { type Alarm, after } from '../../../core/time/timer.ts'
 import type { SubscribeOptions } from '../broker.ts'
 import type { ServerConsumer, ServerConsumerEvents } from '../subscription.ts'
 import type { Cluster } from './cluster.ts'

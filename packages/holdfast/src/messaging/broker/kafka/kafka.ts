@@ -1,7 +1,7 @@
 import * as v from 'valibot'
-import { checkArguments } from '../../core/arguments.ts'
-import { type Clock, systemClock } from '../../core/clock.ts'
-import type { Logger } from '../../core/log.ts'
+import type { Logger } from '../../../core/diagnostics/log.ts'
+import { type Clock, systemClock } from '../../../core/time/clock.ts'
+import { checkArguments } from '../../../core/validation/arguments.ts'
 import {
   clock as clockOption,
   count,
@@ -11,7 +11,7 @@ import {
   resolveOptions,
   storedName,
   valueThat,
-} from '../../core/option-schemas.ts'
+} from '../../../core/validation/option-schemas.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkMessage, prefixSchema, resolveGroupOptions, resolveTopicOptions } from '../check.ts'
 import { BrokerConnection } from '../connection.ts'

@@ -1,5 +1,5 @@
-import type { Clock } from '../../core/clock.ts'
-import { within } from '../../core/timer.ts'
+import type { Clock } from '../../../core/time/clock.ts'
+import { within } from '../../../core/time/timer.ts'
 import { isUnreadable, replyIn } from './errors.ts'
 import type { KafkaAddress, KafkaConnectionLike, KafkaDriverLike, Replies } from './kafka-client.ts'
 

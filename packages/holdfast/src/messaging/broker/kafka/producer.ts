@@ -12,8 +12,8 @@
  *   producer has not yet noticed the closed connection.
  */
 import { randomInt } from 'node:crypto'
-import { orAbort } from '../../core/abort.ts'
-import { HoldfastError, isPermanent } from '../../core/errors.ts'
+import { HoldfastError, isPermanent } from '../../../core/errors/errors.ts'
+import { orAbort } from '../../../core/time/abort.ts'
 import type { PublishResult } from '../broker.ts'
 import { refused, refusedPermanently } from '../refused.ts'
 import type { Cluster } from './cluster.ts'

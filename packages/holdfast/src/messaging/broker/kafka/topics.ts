@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../core/errors.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
 import { OncePerKey } from '../once-per-key.ts'
 import type { Cluster } from './cluster.ts'
 import { CODES, explainKafkaError, hasKafkaCode, replyIn } from './errors.ts'

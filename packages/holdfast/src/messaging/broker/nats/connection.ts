@@ -1,5 +1,5 @@
-import type { Clock } from '../../core/clock.ts'
-import type { Log } from '../../core/log.ts'
+import type { Log } from '../../../core/diagnostics/log.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import { BrokerConnection } from '../connection.ts'
 import type { JetStreamLike, NatsConnectionLike } from './nats-client.ts'
 

@@ -17,7 +17,7 @@
  * Publishers also check the consumers' positions before they add messages (rewind.ts).
  */
 import { randomBytes } from 'node:crypto'
-import { failpoint } from '../../core/failpoint.ts'
+import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import type { SubscribeOptions } from '../broker.ts'
 import type { ServerConsumer, ServerConsumerEvents } from '../subscription.ts'
 import { fromNats } from './envelope.ts'

@@ -1,9 +1,9 @@
 import * as v from 'valibot'
-import { orAbort } from '../../core/abort.ts'
-import { checkArguments } from '../../core/arguments.ts'
-import { type Clock, systemClock } from '../../core/clock.ts'
-import { HoldfastError } from '../../core/errors.ts'
-import type { Logger } from '../../core/log.ts'
+import type { Logger } from '../../../core/diagnostics/log.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import { orAbort } from '../../../core/time/abort.ts'
+import { type Clock, systemClock } from '../../../core/time/clock.ts'
+import { checkArguments } from '../../../core/validation/arguments.ts'
 import {
   clock as clockOption,
   count,
@@ -12,7 +12,7 @@ import {
   isAtMost,
   log as logOption,
   resolveOptions,
-} from '../../core/option-schemas.ts'
+} from '../../../core/validation/option-schemas.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkMessage, partitionCountMismatch, prefixSchema, resolveTopicOptions } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'

@@ -1,6 +1,6 @@
-import { orAbort } from '../../core/abort.ts'
-import type { Clock } from '../../core/clock.ts'
-import type { Log } from '../../core/log.ts'
+import type { Log } from '../../../core/diagnostics/log.ts'
+import { orAbort } from '../../../core/time/abort.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import { BrokerConnection } from '../connection.ts'
 import type { RabbitChannelLike, RabbitConnectionLike } from './rabbitmq-client.ts'
 

@@ -1,8 +1,9 @@
 import * as v from 'valibot'
-import { orAbort } from '../../core/abort.ts'
-import { checkArguments } from '../../core/arguments.ts'
-import { type Clock, systemClock } from '../../core/clock.ts'
-import type { Logger } from '../../core/log.ts'
+import type { Logger } from '../../../core/diagnostics/log.ts'
+import { orAbort } from '../../../core/time/abort.ts'
+import { type Clock, systemClock } from '../../../core/time/clock.ts'
+import { within } from '../../../core/time/timer.ts'
+import { checkArguments } from '../../../core/validation/arguments.ts'
 import {
   clock as clockOption,
   count,
@@ -10,8 +11,7 @@ import {
   type EntriesOf,
   log as logOption,
   resolveOptions,
-} from '../../core/option-schemas.ts'
-import { within } from '../../core/timer.ts'
+} from '../../../core/validation/option-schemas.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkMessage, prefixSchema, resolveGroupOptions } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'

@@ -1,8 +1,8 @@
-import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
-import { failpoint } from '../../core/failpoint.ts'
-import type { InsertColumn } from '../../store/dialect.ts'
-import { sql } from '../../store/sql.ts'
-import type { OwnTransaction, Transaction } from '../../store/transaction.ts'
+import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
+import type { InsertColumn } from '../../../store/dialect.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import type { OwnTransaction, Transaction } from '../../../store/transaction/transaction.ts'
 import type { Message } from '../broker.ts'
 import { serverChanged } from './origin-verifier.ts'
 

@@ -1,4 +1,4 @@
-import type { Store } from '../../store/store.ts'
+import type { Store } from '../../../store/store.ts'
 import { type CursorPosition, type CursorProgress, writeCursors } from './cursors.ts'
 import { queueDataLost } from './data-lost.ts'
 

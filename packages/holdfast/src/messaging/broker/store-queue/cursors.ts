@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto'
-import { type Sql, sql } from '../../store/sql.ts'
-import type { Store } from '../../store/store.ts'
-import type { Transaction } from '../../store/transaction.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import type { Transaction } from '../../../store/transaction/transaction.ts'
 import type { LogPosition } from './read.ts'
 
 /** The position of a group in one partition. */

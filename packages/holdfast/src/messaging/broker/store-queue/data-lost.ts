@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../core/errors.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
 
 /** The error for a subscription after data loss. The subscriber then resumes at the stored cursor. */
 export function queueDataLost(): HoldfastError<'STORE_UNAVAILABLE'> {

@@ -1,5 +1,5 @@
-import { sql } from '../../store/sql.ts'
-import type { Store } from '../../store/store.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
 
 /** The backlog of one group in one topic. */
 export interface GroupFigures {

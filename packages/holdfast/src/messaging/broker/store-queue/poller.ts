@@ -13,10 +13,10 @@
  *   and each cursor write checks this.
  */
 
-import { PollInterval } from '../../core/poll-interval.ts'
-import { Wakeup } from '../../core/wakeup.ts'
-import type { Store } from '../../store/store.ts'
-import type { Life } from '../../worker/background.ts'
+import { PollInterval } from '../../../core/time/poll-interval.ts'
+import { Wakeup } from '../../../core/time/wakeup.ts'
+import type { Life } from '../../../primitives/worker/background.ts'
+import type { Store } from '../../../store/store.ts'
 import type { Cursor, CursorPosition } from './cursors.ts'
 import { queueDataLost } from './data-lost.ts'
 import { type CursorState, type LogEntry, type LogPosition, readCursorStates, readRanges } from './read.ts'

@@ -1,5 +1,5 @@
-import { type Sql, sql } from '../../store/sql.ts'
-import type { Transaction } from '../../store/transaction.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Transaction } from '../../../store/transaction/transaction.ts'
 import type { Message } from '../broker.ts'
 import type { CursorPosition } from './cursors.ts'
 

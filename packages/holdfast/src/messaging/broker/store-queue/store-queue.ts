@@ -1,6 +1,6 @@
 import * as v from 'valibot'
-import { checkArguments, isFunction } from '../../core/arguments.ts'
-import type { Logger } from '../../core/log.ts'
+import type { Logger } from '../../../core/diagnostics/log.ts'
+import { checkArguments, isFunction } from '../../../core/validation/arguments.ts'
 import {
   ageMs,
   count,
@@ -11,12 +11,12 @@ import {
   oneOf,
   resolveOptions,
   storedName,
-} from '../../core/option-schemas.ts'
-import { isStore } from '../../store/arguments.ts'
-import type { Store } from '../../store/store.ts'
-import { type Background, background } from '../../worker/background.ts'
-import { every } from '../../worker/every.ts'
-import { runTogether } from '../../worker/run-together.ts'
+} from '../../../core/validation/option-schemas.ts'
+import { type Background, background } from '../../../primitives/worker/background.ts'
+import { every } from '../../../primitives/worker/every.ts'
+import { runTogether } from '../../../primitives/worker/run-together.ts'
+import { isStore } from '../../../store/arguments.ts'
+import type { Store } from '../../../store/store.ts'
 import type { Broker, Delivery, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkSubscription, resolveGroupOptions } from '../check.ts'
 import { BrokerLifecycle } from '../lifecycle.ts'

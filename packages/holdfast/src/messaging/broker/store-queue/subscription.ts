@@ -1,4 +1,4 @@
-import { deferred } from '../../core/deferred.ts'
+import { deferred } from '../../../core/time/deferred.ts'
 import type { Delivery, SubscribeOptions, Subscription } from '../broker.ts'
 import type { CursorOwner } from './cursor-writer.ts'
 import type { Cursor, CursorPosition, CursorProgress } from './cursors.ts'

@@ -1,7 +1,7 @@
-import { isPermanent } from '../core/errors.ts'
-import { failpoint } from '../core/failpoint.ts'
-import { Wakeup } from '../core/wakeup.ts'
-import type { Activity } from '../worker/background.ts'
+import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import { isPermanent } from '../../../core/errors/errors.ts'
+import { Wakeup } from '../../../core/time/wakeup.ts'
+import type { Activity } from '../../../primitives/worker/background.ts'
 import type { RelayPartition } from './partition.ts'
 import type { RelayContext } from './relay-context.ts'
 import {

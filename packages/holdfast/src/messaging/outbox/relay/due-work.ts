@@ -8,12 +8,13 @@
  * - It starts retries, serving the partitions in turn. If a retry makes no progress, a pause follows. A topic
  *   that the broker keeps refusing thus cannot overload the process or the database.
  */
-import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
-import { failpoint } from '../core/failpoint.ts'
-import { replanned } from '../store/replanned.ts'
-import { type SqlValue, sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { Activity } from '../worker/background.ts'
+
+import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
+import type { Activity } from '../../../primitives/worker/background.ts'
+import { replanned } from '../../../store/sql/replanned.ts'
+import { type SqlValue, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
 import { advanceLanes, moveInTransaction } from './parking.ts'
 import { clearRouteFailures, type RelayPartition } from './partition.ts'
 import { DUE_POLL_MS } from './polling.ts'

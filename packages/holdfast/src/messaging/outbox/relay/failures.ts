@@ -1,4 +1,4 @@
-import type { PublishResult } from '../broker/broker.ts'
+import type { PublishResult } from '../../broker/broker.ts'
 import type { RelayContext } from './relay-context.ts'
 import type { ReadyRow } from './relay-statements.ts'
 

@@ -1,4 +1,4 @@
-import type { Clock } from '../core/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 
 /** The state of a relay, and its totals since it was created. */
 export interface RelayFigures {

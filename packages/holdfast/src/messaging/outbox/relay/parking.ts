@@ -22,13 +22,14 @@
  *
  * All of this state is in the store, so a relay has nothing to rebuild after a takeover or a restore.
  */
-import { failpoint } from '../core/failpoint.ts'
-import { replanned } from '../store/replanned.ts'
-import { type Sql, type SqlValue, sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { Transaction } from '../store/transaction.ts'
+import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import { replanned } from '../../../store/sql/replanned.ts'
+import { type Sql, type SqlValue, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import type { Transaction } from '../../../store/transaction/transaction.ts'
+import { describeError, putDeadLetters } from '../../dead-letters/insert-dead-letter.ts'
+import { outboxSource } from '../tables.ts'
 import type { PublishFailure } from './failures.ts'
-import { describeError, putDeadLetters } from './insert-dead-letter.ts'
 import {
   deleteMessages,
   identityColumns,
@@ -43,7 +44,6 @@ import {
   readDueLanes,
   readLaneMessages,
 } from './relay-statements.ts'
-import { outboxSource } from './tables.ts'
 
 const TIMEOUT_MS = 10_000
 

@@ -1,7 +1,7 @@
-import { deferred } from '../core/deferred.ts'
-import type { HeldLease } from '../lease/index.ts'
-import type { Activity, Life } from '../worker/background.ts'
-import type { LeasedPart } from '../worker/run-partitions.ts'
+import { deferred } from '../../../core/time/deferred.ts'
+import type { HeldLease } from '../../../primitives/lease/index.ts'
+import type { LeasedPart } from '../../../primitives/lease/run-partitions.ts'
+import type { Activity, Life } from '../../../primitives/worker/background.ts'
 import type { OutboxRowIdentity } from './relay-statements.ts'
 import type { BatchLimit } from './unanswered-publishes.ts'
 

@@ -1,8 +1,8 @@
-import { failpoint } from '../core/failpoint.ts'
+import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import { OUTBOX_PARTITIONS } from '../tables.ts'
 import { clearRouteFailures, type RelayPartition } from './partition.ts'
 import type { RelayContext } from './relay-context.ts'
 import { identityOfRow, type OutboxRowIdentity, type ReadyRow, readPayloads } from './relay-statements.ts'
-import { OUTBOX_PARTITIONS } from './tables.ts'
 
 /** Reads must skip published rows until they are deleted. Skipping up to this many rows is cheap. */
 const CHEAP_EXCLUSIONS_MAX = 200

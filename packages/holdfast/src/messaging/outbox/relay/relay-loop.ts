@@ -19,17 +19,20 @@
  * - A partition is not read while its previous batch is being published. Otherwise the second batch could
  *   succeed while the first fails, which would reorder the messages of a key.
  */
-import { aborted, orAbort } from '../core/abort.ts'
-import { type Deferred, deferred } from '../core/deferred.ts'
-import { HoldfastError, isPermanent } from '../core/errors.ts'
-import { PollInterval } from '../core/poll-interval.ts'
-import { Wakeup } from '../core/wakeup.ts'
-import { type HeldLease, listLeases } from '../lease/index.ts'
-import type { NotificationListener } from '../store/listener.ts'
-import type { Activity, Life } from '../worker/background.ts'
-import { runPartitions } from '../worker/run-partitions.ts'
-import { runTogether } from '../worker/run-together.ts'
-import { listenForCommits } from './announcements.ts'
+
+import { HoldfastError, isPermanent } from '../../../core/errors/errors.ts'
+import { aborted, orAbort } from '../../../core/time/abort.ts'
+import { type Deferred, deferred } from '../../../core/time/deferred.ts'
+import { PollInterval } from '../../../core/time/poll-interval.ts'
+import { Wakeup } from '../../../core/time/wakeup.ts'
+import { type HeldLease, listLeases } from '../../../primitives/lease/index.ts'
+import { runPartitions } from '../../../primitives/lease/run-partitions.ts'
+import type { Activity, Life } from '../../../primitives/worker/background.ts'
+import { runTogether } from '../../../primitives/worker/run-together.ts'
+import type { NotificationListener } from '../../../store/listener.ts'
+import { listenForCommits } from '../announcements.ts'
+import { OUTBOX_PARTITIONS, outboxSource } from '../tables.ts'
+import { addRelay, type LocalRelay } from '../wake.ts'
 import { Deleter } from './deleter.ts'
 import { DueWork } from './due-work.ts'
 import { RelayPartition } from './partition.ts'
@@ -39,8 +42,6 @@ import { type Chunk, LARGE_BYTES_MAX, RelayReader } from './reader.ts'
 import type { RelayContext, RelaySetup } from './relay-context.ts'
 import { type OutboxProbe, probeOutbox } from './relay-statements.ts'
 import { nextRelayStep, type RelayState } from './relay-step.ts'
-import { OUTBOX_PARTITIONS, outboxSource } from './tables.ts'
-import { addRelay, type LocalRelay } from './wake.ts'
 
 /** The longest wait between two steps. A limit is needed, because a timer cannot exceed 2^31 ms. */
 const WAIT_MAX_MS = 60_000

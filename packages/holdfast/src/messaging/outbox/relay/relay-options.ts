@@ -1,6 +1,5 @@
 import * as v from 'valibot'
-import type { Broker } from '../broker/broker.ts'
-import type { Logger } from '../core/log.ts'
+import type { Logger } from '../../../core/diagnostics/log.ts'
 import {
   abortSignal,
   count,
@@ -13,11 +12,12 @@ import {
   objectWith,
   resolveOptions,
   storedName,
-} from '../core/option-schemas.ts'
-import { leaseTtlMs } from '../lease/acquire.ts'
-import { OWNER_LABEL_MAX } from '../lease/owner.ts'
-import type { OpenListenClient } from '../store/listener.ts'
-import { type MessageRetry, messageRetryOption } from '../worker/retry-option.ts'
+} from '../../../core/validation/option-schemas.ts'
+import { leaseTtlMs } from '../../../primitives/lease/acquire.ts'
+import { OWNER_LABEL_MAX } from '../../../primitives/lease/owner.ts'
+import { type MessageRetry, messageRetryOption } from '../../../primitives/worker/retry-option.ts'
+import type { OpenListenClient } from '../../../store/listener.ts'
+import type { Broker } from '../../broker/broker.ts'
 import { RELAY_POLL_DEFAULTS } from './polling.ts'
 
 export interface RelayOptions {

@@ -7,11 +7,12 @@
  * - `readDueTimes` and `probeOutbox` check whether there is any work.
  * - `deleteMessages` deletes published messages.
  */
-import type { Message } from '../broker/broker.ts'
-import type { Dialect, InsertColumn } from '../store/dialect.ts'
-import { replanned } from '../store/replanned.ts'
-import { type Sql, type SqlValue, sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
+
+import type { Dialect, InsertColumn } from '../../../store/dialect.ts'
+import { replanned } from '../../../store/sql/replanned.ts'
+import { type Sql, type SqlValue, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import type { Message } from '../../broker/broker.ts'
 
 /** One partition of one outbox. */
 export interface PartitionName {

@@ -1,5 +1,5 @@
-import { checkArguments, hasMethods, isText } from '../../core/arguments.ts'
-import { isHoldfastError } from '../../core/errors.ts'
+import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { checkArguments, hasMethods, isText } from '../../../core/validation/arguments.ts'
 import type { Replica } from '../replica.ts'
 
 /** The maximum length of a request body. The longest valid request is a page of record ids. */

@@ -1,6 +1,7 @@
 import * as v from 'valibot'
-import { checkArguments, hasMethods, isText } from '../../core/arguments.ts'
-import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
+import { parseIfMatch } from '../../../concurrency/optimistic/index.ts'
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
+import { checkArguments, hasMethods, isText } from '../../../core/validation/arguments.ts'
 import {
   durationMs,
   flag,
@@ -8,10 +9,9 @@ import {
   resolveOptions,
   storedName,
   valueThat,
-} from '../../core/option-schemas.ts'
-import { isStore } from '../../store/arguments.ts'
-import type { Store } from '../../store/store.ts'
-import { parseIfMatch } from '../../version/index.ts'
+} from '../../../core/validation/option-schemas.ts'
+import { isStore } from '../../../store/arguments.ts'
+import type { Store } from '../../../store/store.ts'
 import type { FoundRecord } from '../read.ts'
 import type { Replica } from '../replica.ts'
 import type { Change } from '../write.ts'

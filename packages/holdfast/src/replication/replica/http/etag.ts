@@ -1,6 +1,6 @@
-import { checkArguments, isText } from '../../core/arguments.ts'
-import { HoldfastError } from '../../core/errors.ts'
-import { type IfMatch, parseIfMatch } from '../../version/index.ts'
+import { type IfMatch, parseIfMatch } from '../../../concurrency/optimistic/index.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import { checkArguments, isText } from '../../../core/validation/arguments.ts'
 import type { FoundRecord } from '../read.ts'
 
 /** The state of the record that a client has seen. */

@@ -1,7 +1,7 @@
 import * as v from 'valibot'
-import { anySignal } from '../../core/abort.ts'
-import { isObject, isUrl } from '../../core/arguments.ts'
-import { durationMs, functionOf, resolveOptions, valueThat } from '../../core/option-schemas.ts'
+import { anySignal } from '../../../core/time/abort.ts'
+import { isObject, isUrl } from '../../../core/validation/arguments.ts'
+import { durationMs, functionOf, resolveOptions, valueThat } from '../../../core/validation/option-schemas.ts'
 import type { PeerLink } from '../peer-link.ts'
 
 const HttpPeerOptions = v.object({

@@ -1,5 +1,5 @@
 /** The contract of a participant, as checks that run against its HTTP endpoint. */
-import { systemClock } from '../../core/clock.ts'
+import { systemClock } from '../../../core/time/clock.ts'
 import { STEP_HEADERS } from '../http/wire.ts'
 import type { ConformanceClient, ConformanceResponse } from './client.ts'
 import {

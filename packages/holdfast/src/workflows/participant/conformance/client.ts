@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
-import { checkArguments, isDuration, isUrl } from '../../core/arguments.ts'
-import { parseJsonOr } from '../../core/json.ts'
+import { checkArguments, isDuration, isUrl } from '../../../core/validation/arguments.ts'
+import { parseJsonOr } from '../../../core/validation/json.ts'
 import { STEP_HEADERS } from '../http/wire.ts'
 import type { StepPhase } from '../step.ts'
 

@@ -1,6 +1,6 @@
 import * as v from 'valibot'
-import { checkArguments, isUrl } from '../../core/arguments.ts'
-import { durationMs, functionOf, resolveOptions } from '../../core/option-schemas.ts'
+import { checkArguments, isUrl } from '../../../core/validation/arguments.ts'
+import { durationMs, functionOf, resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { type ConformanceCheck, conformanceChecks } from './checks.ts'
 import { ConformanceClient } from './client.ts'
 

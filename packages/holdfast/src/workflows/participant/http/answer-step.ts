@@ -1,7 +1,7 @@
 import * as v from 'valibot'
-import { checkArguments, hasMethods, isObject } from '../../core/arguments.ts'
-import { isHoldfastError } from '../../core/errors.ts'
-import { type Logger, toLog } from '../../core/log.ts'
+import { type Logger, toLog } from '../../../core/diagnostics/log.ts'
+import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { checkArguments, hasMethods, isObject } from '../../../core/validation/arguments.ts'
 import {
   count,
   durationMs,
@@ -10,9 +10,9 @@ import {
   log,
   resolveOptions,
   storedName,
-} from '../../core/option-schemas.ts'
-import { checkSchema, type StandardSchemaV1 } from '../../core/standard-schema.ts'
-import type { OwnTransaction } from '../../store/index.ts'
+} from '../../../core/validation/option-schemas.ts'
+import { checkSchema, type StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
+import type { OwnTransaction } from '../../../store/index.ts'
 import { standardSchemaOption } from '../call-options.ts'
 import type { Participant, StepContext } from '../participant.ts'
 import { isForward, STEP_MAX, STEP_PHASES, type StepPhase } from '../step.ts'

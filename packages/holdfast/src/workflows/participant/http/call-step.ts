@@ -1,11 +1,16 @@
 import * as v from 'valibot'
-import { anySignal, throwIfAborted } from '../../core/abort.ts'
-import { checkArguments, isObject, isUrl } from '../../core/arguments.ts'
-import { systemClock } from '../../core/clock.ts'
-import { HoldfastError } from '../../core/errors.ts'
-import { encodeJson, parseJsonOr } from '../../core/json.ts'
-import { type EntriesOf, functionOf, resolveOptions, valueThat } from '../../core/option-schemas.ts'
-import { checkSchema, type StandardSchemaV1 } from '../../core/standard-schema.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import { anySignal, throwIfAborted } from '../../../core/time/abort.ts'
+import { systemClock } from '../../../core/time/clock.ts'
+import { checkArguments, isObject, isUrl } from '../../../core/validation/arguments.ts'
+import { encodeJson, parseJsonOr } from '../../../core/validation/json.ts'
+import {
+  type EntriesOf,
+  functionOf,
+  resolveOptions,
+  valueThat,
+} from '../../../core/validation/option-schemas.ts'
+import { checkSchema, type StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
 import { remoteCallEntries } from '../call-options.ts'
 import { isOutOfOrderCode, type RefusalDetails } from '../errors.ts'
 import type { StepOutcome } from '../participant.ts'

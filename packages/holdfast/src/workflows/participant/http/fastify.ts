@@ -1,4 +1,4 @@
-import { checkArguments, isText } from '../../core/arguments.ts'
+import { checkArguments, isText } from '../../../core/validation/arguments.ts'
 import type { Participant } from '../participant.ts'
 import {
   answerError,

@@ -1,7 +1,7 @@
 /** The HTTP headers, status codes and error bodies of a step call. See docs/reference/participants.md. */
 
-import { checkArguments, isObject } from '../../core/arguments.ts'
-import { HoldfastError, isHoldfastError, type PayloadIssue } from '../../core/errors.ts'
+import { HoldfastError, isHoldfastError, type PayloadIssue } from '../../../core/errors/errors.ts'
+import { checkArguments, isObject } from '../../../core/validation/arguments.ts'
 import { checkStepCall } from '../call-options.ts'
 import { isOutOfOrderCode } from '../errors.ts'
 import { SAGA_MAX, STEP_MAX, STEP_PHASES, type StepCall, type StepPhase } from '../step.ts'

@@ -1,5 +1,5 @@
-import { HoldfastError } from '../../core/errors.ts'
-import type { ThriftAddress, ThriftClientTls } from '../../thrift/client-connection.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import type { ThriftAddress, ThriftClientTls } from '../../../primitives/thrift/client-connection.ts'
 
 export interface ParsedThriftTarget extends ThriftAddress {
   readonly action: string

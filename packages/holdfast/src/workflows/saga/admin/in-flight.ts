@@ -1,6 +1,6 @@
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { TransactionBase } from '../store/transaction.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import type { TransactionBase } from '../../../store/transaction/transaction.ts'
 import { readReason } from './queries.ts'
 import { readStepMs, type StepMs } from './step-durations.ts'
 

@@ -1,7 +1,10 @@
-import { checkArguments, isName } from '../core/arguments.ts'
-import { isStore } from '../store/arguments.ts'
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
+import { checkArguments, isName } from '../../../core/validation/arguments.ts'
+import { isStore } from '../../../store/arguments.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import { SAGA_ID_LENGTH_MAX } from '../journal/rows.ts'
+import { requestCancel } from '../journal/signals.ts'
+import { type EndedSaga, isDeletableSaga, purgeEnded, removeSagas } from '../runner/retention.ts'
 import { forceUndo, fork, retrySaga, skipStep } from './operator-actions.ts'
 import {
   checkSagaFilter,
@@ -15,9 +18,6 @@ import {
   type SagaInfo,
   showSaga,
 } from './queries.ts'
-import { type EndedSaga, isDeletableSaga, purgeEnded, removeSagas } from './retention.ts'
-import { SAGA_ID_LENGTH_MAX } from './rows.ts'
-import { requestCancel } from './signals.ts'
 
 export type { SagaCounts, SagaDetails, SagaFilter, SagaInfo }
 

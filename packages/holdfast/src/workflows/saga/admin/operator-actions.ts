@@ -1,12 +1,13 @@
 /** Operator commands for stuck sagas. Each command is one transaction. */
 import * as v from 'valibot'
-import { HoldfastError } from '../core/errors.ts'
-import { resolveOptions, storedName, text } from '../core/option-schemas.ts'
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { OwnTransaction } from '../store/transaction.ts'
-import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from './claim.ts'
-import { insertCalls, insertSagas, readCalls } from './journal-statements.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import { resolveOptions, storedName, text } from '../../../core/validation/option-schemas.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import type { OwnTransaction } from '../../../store/transaction/transaction.ts'
+import type { CompensationCause, StuckReason } from '../execution/saga-run.ts'
+import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from '../journal/claim.ts'
+import { insertCalls, insertSagas, readCalls } from '../journal/journal-statements.ts'
 import {
   type CallRow,
   newIncarnation,
@@ -14,9 +15,8 @@ import {
   type SagaRow,
   STAGE,
   sagaIdentity,
-} from './rows.ts'
-import type { CompensationCause, StuckReason } from './saga-run.ts'
-import { encodeSagaValue } from './value.ts'
+} from '../journal/rows.ts'
+import { encodeSagaValue } from '../journal/value.ts'
 
 const SkipOptions = v.object({ result: v.optional(v.unknown()) })
 const ForkOptions = v.object({ from: text, newId: storedName(SAGA_ID_LENGTH_MAX) })

@@ -1,15 +1,22 @@
 /** Reads sagas for operators. */
 
 import * as v from 'valibot'
-import { checkArguments, isObject } from '../core/arguments.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { ageMs, count, type EntriesOf, resolveOptions, text, valueThat } from '../core/option-schemas.ts'
-import { type Sql, sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { ErrorRecord } from './describe-thrown.ts'
-import { readCalls } from './journal-statements.ts'
-import { type CallRow, type SagaState, STAGE } from './rows.ts'
-import { readReceived } from './signals.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import { checkArguments, isObject } from '../../../core/validation/arguments.ts'
+import {
+  ageMs,
+  count,
+  type EntriesOf,
+  resolveOptions,
+  text,
+  valueThat,
+} from '../../../core/validation/option-schemas.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import type { ErrorRecord } from '../journal/describe-thrown.ts'
+import { readCalls } from '../journal/journal-statements.ts'
+import { type CallRow, type SagaState, STAGE } from '../journal/rows.ts'
+import { readReceived } from '../journal/signals.ts'
 import { readStepMs, type StepMs } from './step-durations.ts'
 
 export interface SagaInfo {

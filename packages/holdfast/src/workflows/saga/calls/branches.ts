@@ -3,12 +3,12 @@
  * so a replay does not depend on timing. A *closed* branch has an aborted signal and cannot begin new calls.
  */
 
-import { anySignal } from '../../core/abort.ts'
-import { HoldfastError } from '../../core/errors.ts'
-import { never } from '../active-calls.ts'
-import { callsUnder, compensate } from '../compensate.ts'
-import { STAGE } from '../rows.ts'
-import { hashValue } from '../value.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import { anySignal } from '../../../core/time/abort.ts'
+import { never } from '../execution/active-calls.ts'
+import { callsUnder, compensate } from '../execution/compensate.ts'
+import { STAGE } from '../journal/rows.ts'
+import { hashValue } from '../journal/value.ts'
 import { assertName, BranchPosition, type PositionedCall } from './branch-position.ts'
 import { contextOf } from './context-of.ts'
 import { mayBegin, settledAs } from './perform.ts'

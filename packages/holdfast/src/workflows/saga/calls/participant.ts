@@ -1,7 +1,7 @@
 import { callStep, callThriftStep } from '../../participant/index.ts'
 import type { HttpCall, ThriftCall } from '../context.ts'
-import type { AttemptContext, AttemptPhase } from '../single-attempt.ts'
-import { encodeSagaValue } from '../value.ts'
+import type { AttemptContext, AttemptPhase } from '../execution/single-attempt.ts'
+import { encodeSagaValue } from '../journal/value.ts'
 import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, perform } from './perform.ts'
 

@@ -10,18 +10,23 @@
  * A transaction step on the journal's store skips point 2, because its row and its effect commit together.
  */
 import * as v from 'valibot'
-import { failpoint } from '../../core/failpoint.ts'
-import { durationMs, flag, resolveOptions } from '../../core/option-schemas.ts'
-import { never } from '../active-calls.ts'
-import { compensate, NEVER_ABORTED, type Reversal } from '../compensate.ts'
+import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import { durationMs, flag, resolveOptions } from '../../../core/validation/option-schemas.ts'
 import type { UndoContext } from '../context.ts'
-import { describeThrown } from '../describe-thrown.ts'
-import { takeAttempt } from '../late-attempts.ts'
-import { attemptWithRetries, type RetryLoopResult } from '../retry-loop.ts'
-import { type ResolvedPolicy, type RetryPolicy, resolvePolicy, retryPolicy } from '../retry-policy.ts'
-import { type CallRow, STAGE } from '../rows.ts'
-import type { AttemptContext, AttemptPhase } from '../single-attempt.ts'
-import { decodeSagaValue, encodeSagaValue, hashValue } from '../value.ts'
+import { never } from '../execution/active-calls.ts'
+import { compensate, NEVER_ABORTED, type Reversal } from '../execution/compensate.ts'
+import { takeAttempt } from '../execution/late-attempts.ts'
+import { attemptWithRetries, type RetryLoopResult } from '../execution/retry-loop.ts'
+import {
+  type ResolvedPolicy,
+  type RetryPolicy,
+  resolvePolicy,
+  retryPolicy,
+} from '../execution/retry-policy.ts'
+import type { AttemptContext, AttemptPhase } from '../execution/single-attempt.ts'
+import { describeThrown } from '../journal/describe-thrown.ts'
+import { type CallRow, STAGE } from '../journal/rows.ts'
+import { decodeSagaValue, encodeSagaValue, hashValue } from '../journal/value.ts'
 import type { BranchPosition, PositionedCall } from './branch-position.ts'
 
 /** Describes how to run and compensate a step of any kind. */

@@ -1,7 +1,7 @@
-import { HoldfastError } from '../../core/errors.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
 import type { StepOptions } from '../context.ts'
-import type { AttemptContext } from '../single-attempt.ts'
-import { encodeSagaValue } from '../value.ts'
+import type { AttemptContext } from '../execution/single-attempt.ts'
+import { encodeSagaValue } from '../journal/value.ts'
 import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, perform, wrapUndo } from './perform.ts'
 

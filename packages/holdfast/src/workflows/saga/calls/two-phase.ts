@@ -1,8 +1,8 @@
+import type { OwnTransaction, Store } from '../../../store/index.ts'
 import type { Participant } from '../../participant/index.ts'
-import type { OwnTransaction, Store } from '../../store/index.ts'
 import type { TwoPhase } from '../../two-phase/index.ts'
 import type { TwoPhaseStepOptions } from '../context.ts'
-import type { AttemptContext, AttemptPhase } from '../single-attempt.ts'
+import type { AttemptContext, AttemptPhase } from '../execution/single-attempt.ts'
 import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, perform } from './perform.ts'
 

@@ -1,6 +1,6 @@
-import { pruneEffects } from '../effects/index.ts'
-import { createParticipant, type Participant } from '../participant/index.ts'
-import type { Store } from '../store/store.ts'
+import { pruneEffects } from '../../../primitives/idempotency/index.ts'
+import type { Store } from '../../../store/store.ts'
+import { createParticipant, type Participant } from '../../participant/index.ts'
 
 const NAME = 'saga'
 

@@ -7,11 +7,11 @@
  *
  * The compensation itself is in compensate.ts.
  */
-import { HoldfastError } from '../core/errors.ts'
-import { TIMER_MAX_MS } from '../core/option-schemas.ts'
-import { describeThrown } from './describe-thrown.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import { TIMER_MAX_MS } from '../../../core/validation/option-schemas.ts'
+import { describeThrown } from '../journal/describe-thrown.ts'
+import { STAGE } from '../journal/rows.ts'
 import type { RecordedCalls } from './recorded-calls.ts'
-import { STAGE } from './rows.ts'
 import type { CompensationCause } from './saga-run.ts'
 
 export class Cancellation {

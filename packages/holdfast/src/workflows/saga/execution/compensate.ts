@@ -25,15 +25,15 @@
  * Source: Garcia-Molina and Salem, "Sagas", 1987.
  */
 import { setMaxListeners } from 'node:events'
-import { failpoint } from '../core/failpoint.ts'
+import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import { type CallRow, STAGE } from '../journal/rows.ts'
+import { decodeSagaValue } from '../journal/value.ts'
 import { never } from './active-calls.ts'
 import { abandonedAttempts } from './late-attempts.ts'
 import { attemptWithRetries } from './retry-loop.ts'
 import type { ResolvedPolicy } from './retry-policy.ts'
-import { type CallRow, STAGE } from './rows.ts'
 import type { CompensationCause, SagaRun } from './saga-run.ts'
 import { type AttemptContext, attemptOnce, phaseKeyName } from './single-attempt.ts'
-import { decodeSagaValue } from './value.ts'
 
 /** How to compensate or confirm a call. */
 export interface Reversal {

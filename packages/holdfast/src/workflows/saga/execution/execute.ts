@@ -1,10 +1,10 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { HoldfastError } from '../core/errors.ts'
-import type { BranchPosition } from './calls/branch-position.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import type { BranchPosition } from '../calls/branch-position.ts'
+import { describeThrown } from '../journal/describe-thrown.ts'
+import { encodeSagaValue } from '../journal/value.ts'
 import { compensateSaga, compensateUnknownCalls, confirmAll } from './compensate.ts'
-import { describeThrown } from './describe-thrown.ts'
 import type { CompensationCause, SagaRun } from './saga-run.ts'
-import { encodeSagaValue } from './value.ts'
 
 /** A saga becomes stuck if its runner crashes this many times in a row while the saga makes no progress. */
 const CRASHES_MAX = 6

@@ -1,5 +1,5 @@
-import type { CallRow } from './rows.ts'
-import type { Signal } from './signals.ts'
+import type { CallRow } from '../journal/rows.ts'
+import type { Signal } from '../journal/signals.ts'
 
 /** Holds the signals of one saga and hands out each signal once, oldest first. */
 export class Mailbox {

@@ -1,4 +1,4 @@
-import { type CallRow, STAGE } from './rows.ts'
+import { type CallRow, STAGE } from '../journal/rows.ts'
 
 /** The in-memory copy of one saga's call rows, by position. Includes rows that are not durable yet. */
 export class RecordedCalls {

@@ -1,9 +1,9 @@
-import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
-import { isHoldfastError } from '../core/errors.ts'
+import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
+import { describeThrown } from '../journal/describe-thrown.ts'
+import { type CallRow, STAGE } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
-import { describeThrown } from './describe-thrown.ts'
 import { isFinal, isNotApplied, isUnavailable, type ResolvedPolicy, waitMs } from './retry-policy.ts'
-import { type CallRow, STAGE } from './rows.ts'
 import type { SagaRun } from './saga-run.ts'
 import {
   AbortedError,

@@ -1,8 +1,8 @@
 import * as v from 'valibot'
-import { type Backoff, backoffMs } from '../core/backoff.ts'
-import type { Clock } from '../core/clock.ts'
-import { isHoldfastError } from '../core/errors.ts'
-import { count, durationMs, type EntriesOf, functionOf } from '../core/option-schemas.ts'
+import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { type Backoff, backoffMs } from '../../../core/time/backoff.ts'
+import type { Clock } from '../../../core/time/clock.ts'
+import { count, durationMs, type EntriesOf, functionOf } from '../../../core/validation/option-schemas.ts'
 
 /** Controls the retries of a step or of its compensation. */
 export interface RetryPolicy {

@@ -1,10 +1,10 @@
-import type { Log } from '../core/log.ts'
-import type { Store } from '../store/store.ts'
+import type { Log } from '../../../core/diagnostics/log.ts'
+import type { Store } from '../../../store/store.ts'
+import type { Journal, NamedStatements } from '../journal/journal.ts'
+import type { Guard } from '../journal/journal-statements.ts'
+import type { SagaState } from '../journal/rows.ts'
+import type { SagaEnd } from '../runner/local-runners.ts'
 import type { Barriers } from './barriers.ts'
-import type { Journal, NamedStatements } from './journal.ts'
-import type { Guard } from './journal-statements.ts'
-import type { SagaEnd } from './local-runners.ts'
-import type { SagaState } from './rows.ts'
 import type { SagaRun } from './saga-run.ts'
 
 /** The services, settings and callbacks that a runner provides to a `SagaRun`. */

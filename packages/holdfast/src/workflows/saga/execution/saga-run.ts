@@ -21,27 +21,34 @@
  * See also recorded-calls.ts (the rows), active-calls.ts (waits) and cancellation.ts (deadline and pivot).
  */
 
-import { backoffMs } from '../core/backoff.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { ActiveCalls, never } from './active-calls.ts'
-import { Cancellation } from './cancellation.ts'
-import type { Reversal } from './compensate.ts'
-import { describeThrown, type ErrorRecord } from './describe-thrown.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import { backoffMs } from '../../../core/time/backoff.ts'
+import { describeThrown, type ErrorRecord } from '../journal/describe-thrown.ts'
 import {
   AheadOfStore,
   AlreadyStarted,
   type JournalWriter,
   type PendingWrites,
   WriteOutcomeUnknown,
-} from './journal.ts'
-import { markUnknown } from './journal-statements.ts'
+} from '../journal/journal.ts'
+import { markUnknown } from '../journal/journal-statements.ts'
+import {
+  type CallRow,
+  type SagaChange,
+  type SagaRow,
+  type SagaState,
+  STAGE,
+  sagaIdentity,
+} from '../journal/rows.ts'
+import type { Signal } from '../journal/signals.ts'
+import type { SagaEnd } from '../runner/local-runners.ts'
+import { ActiveCalls, never } from './active-calls.ts'
+import { Cancellation } from './cancellation.ts'
+import type { Reversal } from './compensate.ts'
 import { abandonAttempt, keepAttempt } from './late-attempts.ts'
-import type { SagaEnd } from './local-runners.ts'
 import { Mailbox } from './mailbox.ts'
 import { RecordedCalls } from './recorded-calls.ts'
-import { type CallRow, type SagaChange, type SagaRow, type SagaState, STAGE, sagaIdentity } from './rows.ts'
 import type { RunEnvironment } from './run-environment.ts'
-import type { Signal } from './signals.ts'
 import type { AttemptPhase } from './single-attempt.ts'
 
 export interface CompensationCause {

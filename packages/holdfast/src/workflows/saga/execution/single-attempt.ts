@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { channels } from '../core/channels.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { failpoint } from '../core/failpoint.ts'
+import { channels } from '../../../core/diagnostics/channels.ts'
+import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
 import { isNotApplied } from './retry-policy.ts'
 
 export interface AttemptContext {

@@ -1,13 +1,13 @@
 /** The SQL statements with which a runner finds, loads and releases sagas. */
-import type { HeldLease } from '../lease/index.ts'
-import { type Sql, sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { OwnTransaction } from '../store/transaction.ts'
+import type { HeldLease } from '../../../primitives/lease/index.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import type { OwnTransaction } from '../../../store/transaction/transaction.ts'
+import { admit } from '../runner/limits.ts'
+import type { AnySaga } from '../runner/runner-options.ts'
 import { markUnknown, readCalls } from './journal-statements.ts'
-import { admit } from './limits.ts'
 import { ownedLeases } from './owned-leases.ts'
 import type { CallRow, SagaRow, SagaState } from './rows.ts'
-import type { AnySaga } from './runner-options.ts'
 import { readSignals, type Signal } from './signals.ts'
 
 export interface ClaimedSaga {

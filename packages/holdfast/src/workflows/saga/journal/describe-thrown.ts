@@ -1,4 +1,4 @@
-import type { ErrorRecord, Outcome } from '../core/error-table.ts'
+import type { ErrorRecord, Outcome } from '../../../core/errors/error-table.ts'
 
 export type { ErrorRecord }
 

@@ -12,13 +12,14 @@
  * - A batch that got no reply is resent unchanged until its leases expire.
  * - If the database rejects a batch, each saga is retried alone, so that one saga cannot block the others.
  */
-import { backoffMs } from '../core/backoff.ts'
-import { asOwnWork } from '../core/channels.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { failpoint } from '../core/failpoint.ts'
-import type { Log } from '../core/log.ts'
-import type { Store } from '../store/store.ts'
-import type { Transaction } from '../store/transaction.ts'
+
+import { asOwnWork } from '../../../core/diagnostics/channels.ts'
+import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import type { Log } from '../../../core/diagnostics/log.ts'
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
+import { backoffMs } from '../../../core/time/backoff.ts'
+import type { Store } from '../../../store/store.ts'
+import type { Transaction } from '../../../store/transaction/transaction.ts'
 import {
   type BatchResult,
   commitBatch,

@@ -1,5 +1,5 @@
-import { type Sql, sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
 import { scopeOfPartition } from './rows.ts'
 
 /** Returns the SQL after FROM that selects the given leases. Leases with a new owner do not match. */

@@ -1,10 +1,10 @@
 import * as crypto from 'node:crypto'
-import { isSchema } from '../core/arguments.ts'
-import { canonical } from '../core/canonical.ts'
-import { HoldfastError } from '../core/errors.ts'
-import { encodeJson } from '../core/json.ts'
-import { valueThat } from '../core/option-schemas.ts'
-import type { StandardSchemaV1 } from '../core/standard-schema.ts'
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import { isSchema } from '../../../core/validation/arguments.ts'
+import { canonical } from '../../../core/validation/canonical.ts'
+import { encodeJson } from '../../../core/validation/json.ts'
+import { valueThat } from '../../../core/validation/option-schemas.ts'
+import type { StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
 
 export const standardSchema = valueThat<StandardSchemaV1<unknown, unknown>>(
   'a Standard Schema',

@@ -9,13 +9,13 @@
  * could both take the last slot.
  */
 
-import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { OwnTransaction, Transaction } from '../store/transaction.ts'
-import type { SagaRow } from './rows.ts'
+import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import type { OwnTransaction, Transaction } from '../../../store/transaction/transaction.ts'
+import type { SagaRow } from '../journal/rows.ts'
+import type { Saga } from '../saga.ts'
 import type { AnySaga } from './runner-options.ts'
-import type { Saga } from './saga.ts'
 
 type Limits = Saga<never, unknown>['options']
 

@@ -1,7 +1,9 @@
-import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
-import { failpoint } from '../core/failpoint.ts'
-import type { HeldLease } from '../lease/index.ts'
-import type { Store } from '../store/store.ts'
+import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
+import type { HeldLease } from '../../../primitives/lease/index.ts'
+import type { Store } from '../../../store/store.ts'
+import { isNotApplied } from '../execution/retry-policy.ts'
+import type { SagaRun } from '../execution/saga-run.ts'
 import {
   type Claim,
   type ClaimedSaga,
@@ -12,13 +14,11 @@ import {
   readEvents,
   readHeld,
   release,
-} from './claim.ts'
-import type { Guard } from './journal-statements.ts'
+} from '../journal/claim.ts'
+import type { Guard } from '../journal/journal-statements.ts'
+import type { SagaRow } from '../journal/rows.ts'
 import { guardOf, type Partitions } from './partitions.ts'
-import { isNotApplied } from './retry-policy.ts'
-import type { SagaRow } from './rows.ts'
 import type { AnySaga } from './runner-options.ts'
-import type { SagaRun } from './saga-run.ts'
 import type { SagasInMemory } from './sagas-in-memory.ts'
 import { wakeMisdated } from './wake-misdated.ts'
 

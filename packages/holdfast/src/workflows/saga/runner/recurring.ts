@@ -1,10 +1,10 @@
 import { Cron } from 'croner'
-import { type Check, isName, isObject, show } from '../core/arguments.ts'
-import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
-import { isPermanent } from '../core/errors.ts'
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { Life } from '../worker/background.ts'
+import { isPermanent } from '../../../core/errors/errors.ts'
+import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
+import { type Check, isName, isObject, show } from '../../../core/validation/arguments.ts'
+import type { Life } from '../../../primitives/worker/background.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
 import type { AnySaga } from './runner-options.ts'
 
 /** A saga that starts on a schedule. Each scheduled time is called a tick. */

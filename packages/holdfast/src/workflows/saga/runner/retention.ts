@@ -1,9 +1,9 @@
-import { type Sql, sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
-import type { OwnTransaction } from '../store/transaction.ts'
-import type { Life } from '../worker/background.ts'
-import { every } from '../worker/every.ts'
-import type { Barriers } from './barriers.ts'
+import type { Life } from '../../../primitives/worker/background.ts'
+import { every } from '../../../primitives/worker/every.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import type { OwnTransaction } from '../../../store/transaction/transaction.ts'
+import type { Barriers } from '../execution/barriers.ts'
 import type { AnySaga } from './runner-options.ts'
 
 const EVERY_MS = 60_000

@@ -1,6 +1,6 @@
 import * as v from 'valibot'
-import { checkArguments } from '../core/arguments.ts'
-import type { Logger } from '../core/log.ts'
+import type { Logger } from '../../../core/diagnostics/log.ts'
+import { checkArguments } from '../../../core/validation/arguments.ts'
 import {
   abortSignal,
   count,
@@ -11,10 +11,10 @@ import {
   resolveOptions,
   storedName,
   valueThat,
-} from '../core/option-schemas.ts'
-import { OWNER_LABEL_MAX } from '../lease/owner.ts'
+} from '../../../core/validation/option-schemas.ts'
+import { OWNER_LABEL_MAX } from '../../../primitives/lease/owner.ts'
+import type { Saga } from '../saga.ts'
 import { type Recurring, recurringChecks } from './recurring.ts'
-import type { Saga } from './saga.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: sagas of any input and output
 export type AnySaga = Saga<any, any>

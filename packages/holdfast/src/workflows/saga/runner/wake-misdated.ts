@@ -1,6 +1,6 @@
-import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
-import { sql } from '../store/sql.ts'
-import type { Store } from '../store/store.ts'
+import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
 
 const BATCH = 1_000
 

@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as driver from '@platformatic/kafka'
 import { afterAll, describe, onTestFinished } from 'vitest'
-import { type KafkaBroker, type KafkaOptions, kafka } from '../../src/broker/kafka/index.ts'
-import { type KafkaServerOptions, kafkaIsMissing, ownKafka } from '../support/kafka.ts'
-import type { OwnServer } from '../support/servers.ts'
+import { type KafkaServerOptions, kafkaIsMissing, ownKafka } from '../../../../../../test/support/kafka.ts'
+import type { OwnServer } from '../../../../../../test/support/servers.ts'
+import { type KafkaBroker, type KafkaOptions, kafka } from '../../../../src/messaging/broker/kafka/index.ts'
 
 /**
  * Describes a suite with its own cluster. Without Java the suite is skipped, with the reason in its title.

@@ -1,5 +1,5 @@
-import { setUpOn } from '../broker/set-up.ts'
-import { describeBrokerContract } from '../contracts/broker.ts'
+import { describeBrokerContract } from '../../../../../../test/contracts/broker.ts'
+import { setUpOn } from '../set-up.ts'
 import { describeKafka } from './cluster.ts'
 
 await describeKafka('one node', {}, (node) => {

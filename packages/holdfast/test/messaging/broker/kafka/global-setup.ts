@@ -1,5 +1,5 @@
-import { openRunFolder } from '../support/run-folder.ts'
-import { stopSharedServers } from '../support/servers.ts'
+import { openRunFolder } from '../../../../../../test/support/run-folder.ts'
+import { stopSharedServers } from '../../../../../../test/support/servers.ts'
 
 export default function setup(): () => void {
   const folder = openRunFolder()

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { metadataV12 } from '@platformatic/kafka'
 import { expect, it } from 'vitest'
-import type { Message } from '../../src/broker/index.ts'
-import { byKey, firstsByKey, messages } from '../contracts/broker/messages.ts'
-import { publishUntilStored } from '../contracts/broker/publish.ts'
-import { readAll } from '../contracts/broker/read.ts'
-import type { OwnServer } from '../support/servers.ts'
-import { until } from '../support/wait.ts'
+import { byKey, firstsByKey, messages } from '../../../../../../test/contracts/broker/messages.ts'
+import { publishUntilStored } from '../../../../../../test/contracts/broker/publish.ts'
+import { readAll } from '../../../../../../test/contracts/broker/read.ts'
+import type { OwnServer } from '../../../../../../test/support/servers.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import type { Message } from '../../../../src/messaging/broker/index.ts'
 import { asOperator, describeKafka, open, whileFrozen } from './cluster.ts'
 
 await describeKafka('three nodes', { nodes: 3 }, (...nodes) => {

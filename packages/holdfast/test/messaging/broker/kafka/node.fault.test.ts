@@ -5,14 +5,20 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import zlib from 'node:zlib'
 import * as driver from '@platformatic/kafka'
 import { expect, it, vi } from 'vitest'
-import type { Broker, Message } from '../../src/broker/index.ts'
-import { kafka } from '../../src/broker/kafka/index.ts'
-import { byKey, firstsByKey, message, messages, randomTopic } from '../contracts/broker/messages.ts'
-import { publishAll, publishUntilStored } from '../contracts/broker/publish.ts'
-import { readAll, readPartition } from '../contracts/broker/read.ts'
-import { startDemo } from '../demo/start-demo.ts'
-import { findBinary } from '../support/servers.ts'
-import { until } from '../support/wait.ts'
+import {
+  byKey,
+  firstsByKey,
+  message,
+  messages,
+  randomTopic,
+} from '../../../../../../test/contracts/broker/messages.ts'
+import { publishAll, publishUntilStored } from '../../../../../../test/contracts/broker/publish.ts'
+import { readAll, readPartition } from '../../../../../../test/contracts/broker/read.ts'
+import { startDemo } from '../../../../../../test/demo/start-demo.ts'
+import { findBinary } from '../../../../../../test/support/servers.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import type { Broker, Message } from '../../../../src/messaging/broker/index.ts'
+import { kafka } from '../../../../src/messaging/broker/kafka/index.ts'
 import { asOperator, createTopic, describeKafka, hostOf, open, setOffset, whileFrozen } from './cluster.ts'
 
 const { signal } = new AbortController()

@@ -3,12 +3,12 @@ import { type Store, silentLog, sql } from 'holdfast'
 import { directBroker, type Message, partitionOf } from 'holdfast/broker'
 import { createOutbox, type OutboundMessage, type RelayOptions } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
-import { deferred } from '../../src/core/deferred.ts'
-import { HoldfastError } from '../../src/core/errors.ts'
-import { OUTBOX_PARTITIONS } from '../../src/outbox/tables.ts'
-import { storeKinds } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
-import { countRows, neighbor, useStore } from './stores.ts'
+import { storeKinds } from '../../../../../../test/support/stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { HoldfastError } from '../../../../src/core/errors/errors.ts'
+import { deferred } from '../../../../src/core/time/deferred.ts'
+import { OUTBOX_PARTITIONS } from '../../../../src/messaging/outbox/tables.ts'
+import { countRows, neighbor, useStore } from '../stores.ts'
 
 describe.each(storeKinds)('blocked work on %s', (kind) => {
   let store: Store

@@ -1,7 +1,7 @@
 import type { PublishResult } from 'holdfast/broker'
 import { describe, expect, it } from 'vitest'
-import { classifyPublishResults } from '../../src/outbox/failures.ts'
-import type { ReadyRow } from '../../src/outbox/relay-statements.ts'
+import { classifyPublishResults } from '../../../../src/messaging/outbox/relay/failures.ts'
+import type { ReadyRow } from '../../../../src/messaging/outbox/relay/relay-statements.ts'
 
 /**
  * Classifies a batch that is written like `'a+ a! b?'`. Each word is one message. Its first character is the

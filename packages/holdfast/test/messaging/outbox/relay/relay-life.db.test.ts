@@ -7,9 +7,9 @@ import { createOutbox, type Relay, type RelayOptions } from 'holdfast/outbox'
 import { allTables } from 'holdfast/tables'
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { openStoreAt, type StoreAt } from '../support/store-at.ts'
-import { freshStore, storeKinds } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
+import { openStoreAt, type StoreAt } from '../../../../../../test/support/store-at.ts'
+import { freshStore, storeKinds } from '../../../../../../test/support/stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
 
 let opened: StoreAt
 let store: Store

@@ -3,11 +3,11 @@ import { type Store, sql } from 'holdfast'
 import { listLeases } from 'holdfast/lease'
 import { createOutbox } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
-import { type Fixture, startFixture } from '../support/process.ts'
-import { isStopped } from '../support/process-killer.ts'
-import type { StoreKind } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
-import { countRows, useStore } from './stores.ts'
+import { type Fixture, startFixture } from '../../../../../../test/support/process.ts'
+import { isStopped } from '../../../../../../test/support/process-killer.ts'
+import type { StoreKind } from '../../../../../../test/support/stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { countRows, useStore } from '../stores.ts'
 
 /** The leases are short, because the tests wait for takeovers. */
 const TTL_MS = 1_000
@@ -51,7 +51,7 @@ function prepare(kind: StoreKind, ttlMs: number): Scenario {
   })
 
   const start: Scenario['start'] = (failpoints = '', env = {}): Fixture<{ event: string; owner: string }> =>
-    startFixture(new URL('./fixtures/relay-process.ts', import.meta.url), {
+    startFixture(new URL('../fixtures/relay-process.ts', import.meta.url), {
       args: [kind, at, String(ttlMs)],
       env: { HOLDFAST_FAILPOINTS: failpoints, ...env },
     })

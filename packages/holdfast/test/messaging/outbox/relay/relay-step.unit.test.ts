@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { nextRelayStep, type RelayState } from '../../src/outbox/relay-step.ts'
+import { nextRelayStep, type RelayState } from '../../../../src/messaging/outbox/relay/relay-step.ts'
 
 const never = Number.POSITIVE_INFINITY
 

@@ -4,12 +4,12 @@ import type { Store } from 'holdfast'
 import { type Broker, directBroker, type Message } from 'holdfast/broker'
 import { createOutbox, deadLetters, type Outbox, type RelayOptions } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
-import { HoldfastError } from '../../src/core/errors.ts'
-import { LINGER_MS } from '../../src/core/poll-interval.ts'
-import { openStoreAt } from '../support/store-at.ts'
-import { storeKinds } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
-import { countRows, neighbor, useStore } from './stores.ts'
+import { openStoreAt } from '../../../../../../test/support/store-at.ts'
+import { storeKinds } from '../../../../../../test/support/stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { HoldfastError } from '../../../../src/core/errors/errors.ts'
+import { LINGER_MS } from '../../../../src/core/time/poll-interval.ts'
+import { countRows, neighbor, useStore } from '../stores.ts'
 
 describe.each(storeKinds)('relay on %s', (kind) => {
   let store: Store

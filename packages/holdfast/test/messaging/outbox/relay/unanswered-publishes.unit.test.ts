@@ -1,5 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import { limitBatch, recordAnswered, recordUnanswered } from '../../src/outbox/unanswered-publishes.ts'
+import {
+  limitBatch,
+  recordAnswered,
+  recordUnanswered,
+} from '../../../../src/messaging/outbox/relay/unanswered-publishes.ts'
 
 const rows = (...ids: string[]) => ids.map((message_id) => ({ message_id }))
 const noLimit = () => ({ batchMax: Number.POSITIVE_INFINITY, suspects: new Map() })

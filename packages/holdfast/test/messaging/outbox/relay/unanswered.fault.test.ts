@@ -2,9 +2,9 @@ import { type Clock, type Store, silentLog, systemClock } from 'holdfast'
 import { type Broker, directBroker, type Message } from 'holdfast/broker'
 import { createOutbox, deadLetters, type Outbox } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
-import { storeKinds } from '../support/stores.ts'
-import { until } from '../support/wait.ts'
-import { neighbor, useStore } from './stores.ts'
+import { storeKinds } from '../../../../../../test/support/stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { neighbor, useStore } from '../stores.ts'
 
 describe.each(storeKinds)('messages without a reply on %s', (kind) => {
   let store: Store

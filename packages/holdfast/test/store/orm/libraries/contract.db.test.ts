@@ -1,4 +1,4 @@
-/** `npm test` covers the libraries in devDependencies. `npm run test:libraries` covers all supported ones. */
+/** `npm test` covers the libraries in devDependencies. `npm run test:long -- --project libraries` covers all supported ones. */
 import { randomUUID } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { migrate, type Store, silentLog } from 'holdfast'
@@ -14,11 +14,11 @@ import { storeQueue } from 'holdfast/store-queue'
 import { allTables } from 'holdfast/tables'
 import { mergeVersioned, readVersioned, updateVersioned } from 'holdfast/version'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { deferred } from '../../src/core/deferred.ts'
-import { addRelay } from '../../src/outbox/wake.ts'
-import type { Foreign } from '../../src/store/libraries/watch.ts'
-import { tempFolder } from '../support/files.ts'
-import { freshStore, storeKinds } from '../support/stores.ts'
+import { tempFolder } from '../../../../../../test/support/files.ts'
+import { freshStore, storeKinds } from '../../../../../../test/support/stores.ts'
+import { deferred } from '../../../../src/core/time/deferred.ts'
+import { addRelay } from '../../../../src/messaging/outbox/wake.ts'
+import type { Foreign } from '../../../../src/store/orm/watch.ts'
 import { type Library, libraries, loader } from './libraries.ts'
 
 type Name = keyof typeof libraries

@@ -1,6 +1,6 @@
 /** A common interface for all libraries. Pools have size 1, so a call that needs a second connection hangs. */
 import { createRequire } from 'node:module'
-import type { Foreign } from '../../src/store/libraries/watch.ts'
+import type { Foreign } from '../../../../src/store/orm/watch.ts'
 
 type Work = (tx: Foreign) => Promise<unknown>
 
@@ -25,7 +25,10 @@ export interface Library {
  */
 export function loader(version: string): NodeJS.Require {
   return createRequire(
-    new URL(version === 'root' ? '../../package.json' : `${version}/package.json`, import.meta.url),
+    new URL(
+      version === 'root' ? '../../../../../../package.json' : `${version}/package.json`,
+      import.meta.url,
+    ),
   )
 }
 

@@ -2,12 +2,12 @@ import { migrate, type Store, sql } from 'holdfast'
 import { saga } from 'holdfast/saga'
 import { sqlite } from 'holdfast/sqlite'
 import { describe, expect, it } from 'vitest'
-import { judgeSagas, readSagaFacts } from '../../src/cli/doctor/sagas.ts'
-import { readInFlight } from '../../src/saga/in-flight.ts'
-import { openSqlite } from '../support/sqlite.ts'
-import { until } from '../support/wait.ts'
-import { reusedStores as stores } from './reused.ts'
-import { startRunner } from './stores.ts'
+import { openSqlite } from '../../../../../../test/support/sqlite.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { judgeSagas, readSagaFacts } from '../../../../src/cli/doctor/sagas.ts'
+import { readInFlight } from '../../../../src/workflows/saga/admin/in-flight.ts'
+import { reusedStores as stores } from '../reused.ts'
+import { startRunner } from '../stores.ts'
 
 const fine = saga('fine', async (s) => s.step('one', () => 1))
 const stuck = saga('stuck', async (s) => {

@@ -7,17 +7,17 @@ import { postgres } from 'holdfast/postgres'
 import { type HttpCall, type SagaContext, saga } from 'holdfast/saga'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { z } from 'zod'
+import { type FreshPool, freshPool } from '../../../../../../test/support/postgres.ts'
+import { until } from '../../../../../../test/support/wait.ts'
 import {
   accountStep,
   frameworks,
   prepareAccounts,
   readAccount,
   serveAccounts,
-} from '../participant/account-step.ts'
-import type { Service } from '../participant/listen.ts'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
-import { until } from '../support/wait.ts'
-import { type OpenedStore, quick, startRunner, stores } from './stores.ts'
+} from '../../participant/account-step.ts'
+import type { Service } from '../../participant/listen.ts'
+import { type OpenedStore, quick, startRunner, stores } from '../stores.ts'
 
 let journal: OpenedStore
 let database: FreshPool

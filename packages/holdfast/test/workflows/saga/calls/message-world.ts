@@ -6,7 +6,7 @@ import { createInbox } from 'holdfast/inbox'
 import { createOutbox, type Outbox } from 'holdfast/outbox'
 import { createParticipant, type StepPhase } from 'holdfast/participant'
 import { deliverReply, MESSAGE_HEADERS, type MessageCall, replyToSaga, type Saga, saga } from 'holdfast/saga'
-import type { Broker } from '../../src/broker/index.ts'
+import type { Broker } from '../../../../src/messaging/broker/index.ts'
 
 export interface Topics {
   readonly orders: string

@@ -3,8 +3,8 @@
  * failpoint and then kills itself. In mode `stop`, it pauses itself at one failpoint.
  */
 import { failpoints } from 'holdfast/testing'
-import type { Addresses } from '../two-phase/stores.ts'
-import { startRunner } from './stores.ts'
+import type { Addresses } from '../../two-phase/stores.ts'
+import { startRunner } from '../stores.ts'
 import { moveSaga, openTwoPhase, running } from './two-phase-saga.ts'
 
 const { at, mode, points } = JSON.parse(process.argv[2] as string) as {

@@ -3,8 +3,8 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { type OwnTransaction, type Store, sql } from 'holdfast'
 import { type Saga, type SagaContext, saga } from 'holdfast/saga'
 import type { TwoPhase } from 'holdfast/two-phase'
-import { type Addresses, coordinatorOf, openStores, type Place, type Stores } from '../two-phase/stores.ts'
-import { quick } from './stores.ts'
+import { type Addresses, coordinatorOf, openStores, type Place, type Stores } from '../../two-phase/stores.ts'
+import { quick } from '../stores.ts'
 
 export interface TwoPhaseWorld extends Stores {
   readonly twoPhase: TwoPhase

@@ -3,11 +3,11 @@ import { createServer } from 'node:http'
 import { type Store, sql } from 'holdfast'
 import { type SagaContext, saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
-import { deferred } from '../../src/core/deferred.ts'
-import { listen } from '../participant/listen.ts'
-import { until } from '../support/wait.ts'
-import { reusedStores as stores } from './reused.ts'
-import { effectsOf, journalOf, quick, startRunner } from './stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { deferred } from '../../../../src/core/time/deferred.ts'
+import { listen } from '../../participant/listen.ts'
+import { reusedStores as stores } from '../reused.ts'
+import { effectsOf, journalOf, quick, startRunner } from '../stores.ts'
 
 const refused = (message: string) =>
   Object.assign(new Error(message), { final: true, outcome: 'not-applied' })

@@ -1,9 +1,9 @@
 import { type OwnTransaction, sql } from 'holdfast'
 import { saga } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
-import { until } from '../support/wait.ts'
-import { reusedStores as stores } from './reused.ts'
-import { effectsOf, journalOf, quick, startRunner } from './stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { reusedStores as stores } from '../reused.ts'
+import { effectsOf, journalOf, quick, startRunner } from '../stores.ts'
 
 const note = (tx: OwnTransaction, id: string, what: string) =>
   tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)

@@ -2,9 +2,9 @@
 import { HoldfastError, type Store, sql, systemClock } from 'holdfast'
 import { saga } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
-import { until } from '../support/wait.ts'
-import { reusedStores as stores } from './reused.ts'
-import { gate, startRunner } from './stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { reusedStores as stores } from '../reused.ts'
+import { gate, startRunner } from '../stores.ts'
 
 const noReply = () => Promise.reject(new Error('no reply'))
 const inAnHour = { baseMs: 3_600_000, capMs: 3_600_000 }

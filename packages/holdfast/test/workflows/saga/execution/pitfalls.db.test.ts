@@ -3,10 +3,10 @@ import { sql } from 'holdfast'
 import { createParticipant } from 'holdfast/participant'
 import { saga } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
-import { deferred } from '../../src/core/deferred.ts'
-import { until } from '../support/wait.ts'
-import { reusedStores as stores } from './reused.ts'
-import { effectsOf, quick, startRunner } from './stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { deferred } from '../../../../src/core/time/deferred.ts'
+import { reusedStores as stores } from '../reused.ts'
+import { effectsOf, quick, startRunner } from '../stores.ts'
 
 describe.each(stores)('pitfalls on $name', ({ open }) => {
   it('an input that is not valid JSON is rejected before any effect', async () => {

@@ -1,9 +1,9 @@
 /** A replay, even after a deploy or a fork, sees the same signals, errors and outcomes as the first run. */
 import { checkUpgrade, type SagaContext, saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
-import { until } from '../support/wait.ts'
-import { reusedStores as stores } from './reused.ts'
-import { quick, startRunner } from './stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { reusedStores as stores } from '../reused.ts'
+import { quick, startRunner } from '../stores.ts'
 
 const fail = (message: string) => () => Promise.reject(new Error(message))
 const once = { attemptsMax: 1 }

@@ -2,8 +2,8 @@
 import { createServer, type RequestListener } from 'node:http'
 import { type SagaContext, type SagaRunner, saga } from 'holdfast/saga'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { listen } from '../participant/listen.ts'
-import { type OpenedStore, startRunner, stores } from './stores.ts'
+import { listen } from '../../participant/listen.ts'
+import { type OpenedStore, startRunner, stores } from '../stores.ts'
 
 interface Call {
   readonly url: string

@@ -2,10 +2,10 @@
 import { sql } from 'holdfast'
 import { saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
-import { deferred } from '../../src/core/deferred.ts'
-import { until } from '../support/wait.ts'
-import { reusedStores as stores } from './reused.ts'
-import { quick, startRunner } from './stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { deferred } from '../../../../src/core/time/deferred.ts'
+import { reusedStores as stores } from '../reused.ts'
+import { quick, startRunner } from '../stores.ts'
 
 const refused = () => Object.assign(new Error('no connection'), { outcome: 'not-applied' })
 const notApplied = () => Object.assign(new Error('the bank says no'), { outcome: 'not-applied', final: true })

@@ -4,9 +4,9 @@ import { postgres } from 'holdfast/postgres'
 import { saga } from 'holdfast/saga'
 import { failpoints } from 'holdfast/testing'
 import { afterEach, expect, it } from 'vitest'
-import { HoldfastError } from '../../src/core/errors.ts'
-import { freshPool } from '../support/postgres.ts'
-import { startRunner, stores } from './stores.ts'
+import { freshPool } from '../../../../../../test/support/postgres.ts'
+import { HoldfastError } from '../../../../src/core/errors/errors.ts'
+import { startRunner, stores } from '../stores.ts'
 
 afterEach(() => failpoints.reset())
 

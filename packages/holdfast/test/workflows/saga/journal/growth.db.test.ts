@@ -4,10 +4,10 @@
 import { type Store, sql } from 'holdfast'
 import { type SagaContext, saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
-import { judgeSagas, readSagaFacts } from '../../src/cli/doctor/sagas.ts'
-import { until } from '../support/wait.ts'
-import { gate, startRunner, stores } from './stores.ts'
-import { addTrigger } from './trace.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { judgeSagas, readSagaFacts } from '../../../../src/cli/doctor/sagas.ts'
+import { gate, startRunner, stores } from '../stores.ts'
+import { addTrigger } from '../trace.ts'
 
 const times = <T>(length: number, make: (i: number) => Promise<T>) =>
   Promise.all(Array.from({ length }, (_, i) => make(i)))

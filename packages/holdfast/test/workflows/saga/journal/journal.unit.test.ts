@@ -2,10 +2,10 @@
 import { type Sql, type Store, sql } from 'holdfast'
 import { postgresDialect } from 'holdfast/postgres'
 import { describe, expect, it } from 'vitest'
-import { silentLog } from '../../src/core/log.ts'
-import { Journal, type JournalWriter } from '../../src/saga/journal.ts'
-import type { Guard } from '../../src/saga/journal-statements.ts'
-import type { CallRow } from '../../src/saga/rows.ts'
+import { silentLog } from '../../../../src/core/diagnostics/log.ts'
+import { Journal, type JournalWriter } from '../../../../src/workflows/saga/journal/journal.ts'
+import type { Guard } from '../../../../src/workflows/saga/journal/journal-statements.ts'
+import type { CallRow } from '../../../../src/workflows/saga/journal/rows.ts'
 
 interface Sent {
   /** The entries of the statement, each named `SAGA#NUMBER`. */

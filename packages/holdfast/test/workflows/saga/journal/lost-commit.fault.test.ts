@@ -5,8 +5,8 @@ import { postgres } from 'holdfast/postgres'
 import { saga, sagaOperations } from 'holdfast/saga'
 import pg from 'pg'
 import { expect, it } from 'vitest'
-import { tcpProxy } from '../support/tcp-proxy.ts'
-import { effectsOf, quick, startRunner, stores } from './stores.ts'
+import { tcpProxy } from '../../../../../../test/support/tcp-proxy.ts'
+import { effectsOf, quick, startRunner, stores } from '../stores.ts'
 
 const [, onPostgres] = stores as [unknown, (typeof stores)[number]]
 

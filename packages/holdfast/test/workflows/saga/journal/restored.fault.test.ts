@@ -2,10 +2,10 @@
 import { type Store, sql } from 'holdfast'
 import { type SagaContext, saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
-import { deferred } from '../../src/core/deferred.ts'
-import { until } from '../support/wait.ts'
-import { note } from './program.ts'
-import { effectsOf, gate, keepStateAt, startRunner, stores } from './stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { deferred } from '../../../../src/core/time/deferred.ts'
+import { note } from '../program.ts'
+import { effectsOf, gate, keepStateAt, startRunner, stores } from '../stores.ts'
 
 const LONG_LEASE = { ttlMs: 120_000 }
 const write = (s: SagaContext, store: Store, what: string) =>

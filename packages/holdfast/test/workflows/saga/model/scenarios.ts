@@ -1,6 +1,6 @@
 import type { Rules, Scenario } from './world.ts'
 
-/** The protocol that src/saga implements. */
+/** The protocol that packages/holdfast/src/workflows/saga implements. */
 export const PROTOCOL: Rules = {
   recordsBegin: true,
   compensatesUnknown: true,

@@ -3,10 +3,10 @@ import { sql } from 'holdfast'
 import { deliverReply, MESSAGE_HEADERS, sagaOperations } from 'holdfast/saga'
 import { testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
-import { startFixture } from '../support/process.ts'
-import { until } from '../support/wait.ts'
-import { effectsOf, type OpenedStore, startRunner, stores } from './stores.ts'
-import { askSaga, tripSaga } from './trip.ts'
+import { startFixture } from '../../../../../../test/support/process.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { effectsOf, type OpenedStore, startRunner, stores } from '../stores.ts'
+import { askSaga, tripSaga } from '../trip.ts'
 
 const PROCESS = new URL('./step-process.ts', import.meta.url)
 

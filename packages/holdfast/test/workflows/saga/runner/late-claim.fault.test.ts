@@ -4,9 +4,9 @@ import { type Store, sql } from 'holdfast'
 import { saga, sagaRunner } from 'holdfast/saga'
 import { failpoints } from 'holdfast/testing'
 import { afterEach, expect, it } from 'vitest'
-import { openStoreAt } from '../support/store-at.ts'
-import { until } from '../support/wait.ts'
-import { startRunner, stores } from './stores.ts'
+import { openStoreAt } from '../../../../../../test/support/store-at.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { startRunner, stores } from '../stores.ts'
 
 async function lowestEpoch(store: Store): Promise<number> {
   const [row] = await store.read<{ epoch: unknown }>(

@@ -5,11 +5,11 @@
 import { type Store, sql } from 'holdfast'
 import { saga } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
-import type { HeldLease } from '../../src/lease/index.ts'
-import { claim, markRead, readEvents, release } from '../../src/saga/claim.ts'
-import { until } from '../support/wait.ts'
-import { note } from './program.ts'
-import { effectsOf, gate, journalOf, keepStateAt, startRunner, stores } from './stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import type { HeldLease } from '../../../../src/primitives/lease/index.ts'
+import { claim, markRead, readEvents, release } from '../../../../src/workflows/saga/journal/claim.ts'
+import { note } from '../program.ts'
+import { effectsOf, gate, journalOf, keepStateAt, startRunner, stores } from '../stores.ts'
 
 /** The former runner does not renew its leases during the test, so it does not notice the loss. */
 const UNAWARE = { ttlMs: 600_000, pollMs: 60_000 }

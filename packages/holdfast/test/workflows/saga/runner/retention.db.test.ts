@@ -4,12 +4,12 @@ import { type Clock, type Store, sql, systemClock } from 'holdfast'
 import { saga } from 'holdfast/saga'
 import { sqlite } from 'holdfast/sqlite'
 import { describe, expect, it } from 'vitest'
-import { Barriers } from '../../src/saga/barriers.ts'
-import { pruneBarriers, purgeEnded } from '../../src/saga/retention.ts'
-import { openSqlite } from '../support/sqlite.ts'
-import { until } from '../support/wait.ts'
-import { reusedStores as stores } from './reused.ts'
-import { quick, startRunner } from './stores.ts'
+import { openSqlite } from '../../../../../../test/support/sqlite.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { Barriers } from '../../../../src/workflows/saga/execution/barriers.ts'
+import { pruneBarriers, purgeEnded } from '../../../../src/workflows/saga/runner/retention.ts'
+import { reusedStores as stores } from '../reused.ts'
+import { quick, startRunner } from '../stores.ts'
 
 const once = async (s: { step(name: string, work: () => number): Promise<number> }) => s.step('work', () => 1)
 const done = saga('done', once)

@@ -4,8 +4,8 @@
  */
 import { sagaRunner } from 'holdfast/saga'
 import { armFailpointsFromEnv } from 'holdfast/testing'
-import { openStoreAt, type StoreAt } from '../support/store-at.ts'
-import { askSaga, type TripServices, tickSaga, tripSaga } from './trip.ts'
+import { openStoreAt, type StoreAt } from '../../../../../../test/support/store-at.ts'
+import { askSaga, type TripServices, tickSaga, tripSaga } from '../trip.ts'
 
 const {
   own,

@@ -1,10 +1,10 @@
 /** Tests how cancellation, timeouts, `s.pivot`, `s.race` and runner shutdown affect a running saga. */
 import { type ForwardContext, type SagaContext, saga } from 'holdfast/saga'
 import { describe, expect, expectTypeOf, it } from 'vitest'
-import { deferred } from '../../src/core/deferred.ts'
-import { until } from '../support/wait.ts'
-import { reusedStores as stores } from './reused.ts'
-import { quick, startRunner } from './stores.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { deferred } from '../../../../src/core/time/deferred.ts'
+import { reusedStores as stores } from '../reused.ts'
+import { quick, startRunner } from '../stores.ts'
 
 /** Resolves with the abort reason when the signal aborts. */
 const aborted = (signal: AbortSignal) =>

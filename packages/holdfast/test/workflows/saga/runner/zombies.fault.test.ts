@@ -5,14 +5,14 @@
 import { type Store, sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { prepareAccounts, readAccount, serveAccounts } from '../participant/account-step.ts'
-import type { Service } from '../participant/listen.ts'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
-import { startFixture } from '../support/process.ts'
-import { isStopped } from '../support/process-killer.ts'
-import { until } from '../support/wait.ts'
-import { effectsOf, startRunner, stores } from './stores.ts'
-import { tripSaga } from './trip.ts'
+import { type FreshPool, freshPool } from '../../../../../../test/support/postgres.ts'
+import { startFixture } from '../../../../../../test/support/process.ts'
+import { isStopped } from '../../../../../../test/support/process-killer.ts'
+import { until } from '../../../../../../test/support/wait.ts'
+import { prepareAccounts, readAccount, serveAccounts } from '../../participant/account-step.ts'
+import type { Service } from '../../participant/listen.ts'
+import { effectsOf, startRunner, stores } from '../stores.ts'
+import { tripSaga } from '../trip.ts'
 
 const PROCESS = new URL('./step-process.ts', import.meta.url)
 

@@ -3,7 +3,7 @@
  * affected items, and watches the progress.
  */
 import { useEffect, useState } from 'preact/hooks'
-import type { ActionPlan } from '../../../operations/model.ts'
+import type { ActionPlan } from '../../../api/model.ts'
 import { type ApiResult, call } from '../api.ts'
 import { capitalized, duration, formatCounted } from '../format.ts'
 import { Facts } from '../parts/basics.tsx'

@@ -1,6 +1,6 @@
 import { createContext } from 'preact'
 import { useContext, useState } from 'preact/hooks'
-import type { ActionName, ActionRequest } from '../../../operations/model.ts'
+import type { ActionName, ActionRequest } from '../../../api/model.ts'
 import type { Parent } from '../parts/basics.tsx'
 import { ActionDialog } from './action-dialog.tsx'
 import { ACTION_WORDS } from './words.ts'

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
-import type { ActionName, LetterFilter, Page, SagaSelection } from '../../../operations/model.ts'
+import type { ActionName, LetterFilter, Page, SagaSelection } from '../../../api/model.ts'
 import { amount } from '../format.ts'
 import type { Selection } from '../parts/table.tsx'
 import { ActionButton } from './actions.tsx'

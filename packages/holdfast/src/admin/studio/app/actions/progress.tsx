@@ -1,5 +1,5 @@
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { ActionBatch, ActionPlan, ItemResult, Totals } from '../../../operations/model.ts'
+import type { ActionBatch, ActionPlan, ItemResult, Totals } from '../../../api/model.ts'
 import { type ApiFailure, call } from '../api.ts'
 import { amount, capitalized } from '../format.ts'
 import { Badge, type Tone } from '../parts/basics.tsx'

@@ -1,4 +1,4 @@
-import type { ActionName } from '../../../operations/model.ts'
+import type { ActionName } from '../../../api/model.ts'
 
 interface Words {
   readonly verb: string

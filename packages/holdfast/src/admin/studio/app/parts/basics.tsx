@@ -1,5 +1,5 @@
 import type { ComponentChildren } from 'preact'
-import type { Content } from '../../../operations/model.ts'
+import type { Content } from '../../../api/model.ts'
 import { ageOf, duration, indented } from '../format.ts'
 import { currentRoute, href } from '../route.ts'
 import { SECTIONS } from '../sections.ts'

@@ -1,4 +1,4 @@
-import type { Count } from '../../../operations/model.ts'
+import type { Count } from '../../../api/model.ts'
 import { amount } from '../format.ts'
 
 /** Draws a small line chart. Renders nothing if all values are equal. */

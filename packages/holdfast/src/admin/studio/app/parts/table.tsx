@@ -1,5 +1,5 @@
 import type { ComponentChildren } from 'preact'
-import type { Page } from '../../../operations/model.ts'
+import type { Page } from '../../../api/model.ts'
 import { amount, formatCounted } from '../format.ts'
 import { currentRoute, hrefWith } from '../route.ts'
 import { Empty } from './states.tsx'

@@ -1,4 +1,4 @@
-import type { LetterDetails } from '../../../operations/model.ts'
+import type { LetterDetails } from '../../../api/model.ts'
 import { Remedies } from '../actions/actions.tsx'
 import { formatError } from '../format.ts'
 import { Breadcrumb, Facts, Headline, Panel, Payload, Time } from '../parts/basics.tsx'

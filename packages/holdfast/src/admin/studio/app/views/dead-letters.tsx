@@ -1,4 +1,4 @@
-import type { Groups, Letter, LetterFilter, LetterGroup } from '../../../operations/model.ts'
+import type { Groups, Letter, LetterFilter, LetterGroup } from '../../../api/model.ts'
 import { Bulk } from '../actions/bulk.tsx'
 import { duration, formatError } from '../format.ts'
 import { Badge, Heading, Panel, Time } from '../parts/basics.tsx'

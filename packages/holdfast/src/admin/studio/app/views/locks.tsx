@@ -1,4 +1,4 @@
-import type { HeldLockView, LeaseView, LockEntryView } from '../../../operations/model.ts'
+import type { HeldLockView, LeaseView, LockEntryView } from '../../../api/model.ts'
 import { ActionButton } from '../actions/actions.tsx'
 import { duration, formatCounted } from '../format.ts'
 import { Heading, Panel } from '../parts/basics.tsx'

@@ -1,4 +1,4 @@
-import type { Now, Warning } from '../../../operations/model.ts'
+import type { Now, Warning } from '../../../api/model.ts'
 import { type Figures, figuresOf } from '../figures.ts'
 import { amount, capitalized, duration } from '../format.ts'
 import { Heading, Panel, type Tone } from '../parts/basics.tsx'

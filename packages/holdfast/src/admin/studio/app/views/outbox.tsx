@@ -4,7 +4,7 @@ import type {
   MessageState,
   OutboxView,
   WaitingMessage,
-} from '../../../operations/model.ts'
+} from '../../../api/model.ts'
 import { amount, capitalized, duration } from '../format.ts'
 import { Breadcrumb, Facts, Heading, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
 import { Chips, SearchBox } from '../parts/filters.tsx'

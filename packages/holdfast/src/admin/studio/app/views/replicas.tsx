@@ -1,4 +1,4 @@
-import type { ConflictSelection, ConflictSummary } from '../../../operations/model.ts'
+import type { ConflictSelection, ConflictSummary } from '../../../api/model.ts'
 import { amount, duration } from '../format.ts'
 import { Breadcrumb, Facts, Heading, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
 import { Chips, SearchBox } from '../parts/filters.tsx'

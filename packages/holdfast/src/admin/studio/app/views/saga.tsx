@@ -1,4 +1,4 @@
-import type { SagaLetter, SagaStory } from '../../../operations/model.ts'
+import type { SagaLetter, SagaStory } from '../../../api/model.ts'
 import { ActionButton, Remedies } from '../actions/actions.tsx'
 import { formatError } from '../format.ts'
 import { Breadcrumb, Facts, Headline, Panel, Payload, Time, type Tone } from '../parts/basics.tsx'

@@ -6,7 +6,7 @@ import type {
   SagaStateName,
   SagaSummary,
   SagaWait,
-} from '../../../operations/model.ts'
+} from '../../../api/model.ts'
 import { Bulk } from '../actions/bulk.tsx'
 import { amount, duration, sum } from '../format.ts'
 import { Badge, Heading, Time, type Tone } from '../parts/basics.tsx'

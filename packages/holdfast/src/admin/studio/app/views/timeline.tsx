@@ -1,4 +1,4 @@
-import type { SagaStory, TimelineEntry } from '../../../operations/model.ts'
+import type { SagaStory, TimelineEntry } from '../../../api/model.ts'
 import { capitalized, duration, formatCounted } from '../format.ts'
 import { Payload, Time, type Tone } from '../parts/basics.tsx'
 import { Bar } from '../parts/charts.tsx'

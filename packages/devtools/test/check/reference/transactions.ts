@@ -11,14 +11,14 @@ import {
   parseText,
   type TransactionHistory,
   TransactionHistoryBuilder,
-} from '../../src/history/index.ts'
-import type { TruthSet } from '../truth.ts'
+} from '../../../src/check/index.ts'
+import type { ReferenceSet } from './reference-set.ts'
 
 const LADDER = ['none', 'read-committed', 'read-atomic', 'causal'] as const
 /** A search that takes longer than this counts as a disagreement. */
 const LIMIT_MS = 60_000
 
-export function transactionSets(shared: string): TruthSet[] {
+export function transactionSets(shared: string): ReferenceSet[] {
   return [
     {
       name: 'AWDIT: read committed, read atomic, causal',

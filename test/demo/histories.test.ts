@@ -1,5 +1,5 @@
 /**
- * Checks Holdfast with its own history checkers: `npm run prove [-- ORDERS]`.
+ * Checks Holdfast with its own history checkers.
  *
  * Runs the demo under heavy faults, and builds two kinds of history by reading its databases directly:
  * - Bank: all balances, read repeatedly while processes are killed. The total must never change.
@@ -9,53 +9,52 @@
  * duplicated orders, which proves that the checks can detect these failures.
  */
 import { spawn, spawnSync } from 'node:child_process'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { openReadOnly, type ReadOnly } from '../examples/food-delivery/audit/read-only.ts'
-import type { HistoryEvent } from '../src/history/index.ts'
+import { expect, it } from 'vitest'
+import { openReadOnly, type ReadOnly } from '../../examples/food-delivery/audit/read-only.ts'
+import type { HistoryEvent } from '../../packages/devtools/src/check/index.ts'
+import { tempFolder } from '../support/files.ts'
 
-const orders = process.argv[2] ?? '200'
-const main = fileURLToPath(new URL('../dist/cli/main.js', import.meta.url))
-const demoMain = fileURLToPath(new URL('../dist/examples/food-delivery/main.js', import.meta.url))
+const ORDERS = '200'
+const main = fileURLToPath(new URL('../../packages/holdfast/dist/cli/main.js', import.meta.url))
+const demoMain = fileURLToPath(new URL('../../dist/examples/food-delivery/main.js', import.meta.url))
 const READ_EVERY_MS = 20
 
-let passed = true
-for (const version of ['holdfast', 'naive'] as const) {
-  const folder = mkdtempSync(join(tmpdir(), 'holdfast-prove-'))
-  try {
-    const { bank, total } = await runDemo(version, folder)
-    const files = {
-      bank: write(folder, 'bank.jsonl', bank),
-      'orders placed': write(folder, 'placed.jsonl', await placed(folder, version)),
-      'orders dispatched': write(folder, 'dispatched.jsonl', await dispatched(folder, version)),
-    }
-    const verdicts = [
-      check('bank', files.bank, ['--model', 'bank', '--total', String(total)]),
-      check('orders placed', files['orders placed'], ['--model', 'delivery']),
-      check('orders dispatched', files['orders dispatched'], ['--model', 'delivery']),
-    ]
-    const [money, ...deliveries] = verdicts.map(({ types }) => types)
-    const good =
-      version === 'holdfast'
-        ? verdicts.every(({ verdict }) => verdict === 'valid')
-        : money?.includes('wrong-total') &&
-          deliveries.some((types) => types.includes('lost') || types.includes('duplicated'))
-    console.log(`${good ? 'ok    ' : 'FAILED'} ${version} (${orders} orders)`)
-    passed &&= good === true
-  } finally {
-    rmSync(folder, { recursive: true, force: true, maxRetries: 5 })
+it('records only valid histories with Holdfast', async () => {
+  const valid = { verdict: 'valid', types: [] }
+  expect(await verdictsOf('holdfast')).toEqual({ bank: valid, placed: valid, dispatched: valid })
+})
+
+it('records a wrong total, and lost or duplicated orders, without Holdfast', async () => {
+  const { bank, placed, dispatched } = await verdictsOf('naive')
+  expect(bank.types).toContain('wrong-total')
+  expect([...placed.types, ...dispatched.types]).toContainEqual(expect.stringMatching(/^(lost|duplicated)$/))
+})
+
+async function verdictsOf(version: 'holdfast' | 'naive') {
+  using folder = tempFolder('histories')
+  const { path } = folder
+  const { bank, total } = await runDemo(version, path)
+  const delivery = ['--model', 'delivery']
+  return {
+    bank: check('bank', write(path, 'bank.jsonl', bank), ['--model', 'bank', '--total', String(total)]),
+    placed: check('orders placed', write(path, 'placed.jsonl', await placed(path, version)), delivery),
+    dispatched: check(
+      'orders dispatched',
+      write(path, 'dispatched.jsonl', await dispatched(path, version)),
+      delivery,
+    ),
   }
 }
-process.exit(passed ? 0 : 1)
 
 async function runDemo(
   version: 'holdfast' | 'naive',
   folder: string,
 ): Promise<{ bank: HistoryEvent[]; total: number }> {
-  const args = ['--only', version, '--orders', orders, '--faults', 'heavy', '--keep', folder]
+  const args = ['--only', version, '--orders', ORDERS, '--faults', 'heavy', '--keep', folder]
   const demo = spawn(process.execPath, [demoMain, ...args], { stdio: ['ignore', 'ignore', 'inherit'] })
   let ended = false
   const exit = new Promise<number | null>((resolve) =>

@@ -1,17 +1,17 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { checkHistory } from '../../src/history/index.ts'
-import type { TruthCase, TruthSet } from '../truth.ts'
+import { checkHistory } from '../../../src/check/index.ts'
+import type { ReferenceCase, ReferenceSet } from './reference-set.ts'
 
 /** Porcupine's test data: Jepsen's etcd logs (one register each) and key-value logs of up to 50 clients. */
-export function linearizabilitySets(shared: string): TruthSet[] {
+export function linearizabilitySets(shared: string): ReferenceSet[] {
   return [
     porcupine(shared, 'porcupine, etcd logs', 'jepsen-etcd', 'cas-register'),
     porcupine(shared, 'porcupine, key-value logs', 'kv', 'kv'),
   ]
 }
 
-function porcupine(shared: string, name: string, folder: string, model: 'cas-register' | 'kv'): TruthSet {
+function porcupine(shared: string, name: string, folder: string, model: 'cas-register' | 'kv'): ReferenceSet {
   return {
     name,
     folder: `porcupine/${folder}`,
@@ -28,7 +28,7 @@ function porcupine(shared: string, name: string, folder: string, model: 'cas-reg
   }
 }
 
-function caseOf(path: string, name: string, expected: boolean, model: 'cas-register' | 'kv'): TruthCase {
+function caseOf(path: string, name: string, expected: boolean, model: 'cas-register' | 'kv'): ReferenceCase {
   return {
     name,
     expected: expected ? 'valid' : 'invalid',

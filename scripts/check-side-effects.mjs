@@ -1,0 +1,71 @@
+/**
+ * Reports code outside the command line that writes to the console, reads the environment or exits the
+ * process, and production code that sets its own timers.
+ */
+import { locate, sourceOf } from './sources.mjs'
+import { filesUnder, PACKAGES } from './tool.mjs'
+
+const PRODUCTION = 'packages/holdfast/src/'
+
+/** The command lines, the entry point of a child process, and the browser app. */
+const PROGRAMS = /^packages\/\w+\/src\/(cli\/|hunt\/agent\/main\.ts|admin\/studio\/app\/)/
+
+/**
+ * Background work must use the timers and back-off of primitives/worker, so that it all starts, retries and
+ * stops in the same way. The files in TIMING_FILES are exempt, because they only retry or time out a single call.
+ */
+const TIMING_FOLDERS = /^(core|primitives\/worker|testing)\//
+const TIMING_FILES = {
+  'store/transaction/run-transaction.ts': 'retries one transaction',
+  'store/transaction/deadline.ts': 'limits one transaction',
+  'store/sqlite/sqlite-join.ts': 'waits for the end of one transaction',
+  'store/listener.ts': 'reopens the connection for notifications',
+  'store/postgres/postgres-urgent.ts': 'retries one connection, for which statements wait',
+  'concurrency/optimistic/merge.ts': 'retries one update',
+  'concurrency/lock/acquire.ts': 'retries one acquire',
+  'concurrency/lock/withdraw.ts': 'retries one withdrawal',
+  'concurrency/lock/renewal.ts': 'renews one lock, which often lives for milliseconds',
+  'workflows/saga/execution/active-calls.ts': 'ends one sleep of a saga',
+  'workflows/saga/execution/single-attempt.ts': 'limits one attempt',
+  'workflows/saga/calls/transaction.ts': 'retries one call',
+  'workflows/saga/execution/execute.ts': 'limits the code of one aborted saga',
+  'workflows/saga/journal/journal.ts': 'retries one batch of calls, for which their sagas wait',
+  'workflows/saga/execution/late-attempts.ts': 'forgets one abandoned attempt',
+  'workflows/saga/execution/retry-policy.ts': 'retries one call',
+  'workflows/saga/execution/saga-run.ts': 'parks one saga',
+  'workflows/saga/execution/cancellation.ts': 'cancels one saga at its deadline',
+  'workflows/saga/start.ts': 'retries one start',
+  'workflows/two-phase/two-phase.ts': 'retries one two-phase transaction',
+  'workflows/two-phase/coordinator.ts': 'retries one decision',
+}
+
+const mayTime = (path) => TIMING_FOLDERS.test(path) || path in TIMING_FILES
+
+const RULES = [
+  {
+    pattern: /\bconsole\s*\./g,
+    reason: 'only cli may use the console; use the injected log',
+    isExempt: (path) => path === `${PRODUCTION}core/diagnostics/log.ts`,
+  },
+  {
+    pattern: /\bprocess\s*\.\s*(?:env|exit|argv)\b/g,
+    reason: 'only cli may use process.env, process.exit and process.argv',
+    isExempt: () => false,
+  },
+  {
+    pattern: /\b(?:setTimeout|setInterval|backoffMs)\b|\bnode:timers\b/g,
+    reason: 'timers and back-off belong to primitives/worker',
+    isExempt: (path) => !path.startsWith(PRODUCTION) || mayTime(path.slice(PRODUCTION.length)),
+  },
+]
+
+for (const path of PACKAGES.flatMap((folder) => filesUnder(`${folder}/src`, '.ts'))) {
+  if (PROGRAMS.test(path)) continue
+  const text = sourceOf(path)
+  for (const { pattern, reason } of RULES.filter(({ isExempt }) => !isExempt(path))) {
+    for (const { index } of text.matchAll(pattern)) {
+      console.error(`${locate(path, text, index)}  ${reason}`)
+      process.exitCode = 1
+    }
+  }
+}

@@ -1,0 +1,33 @@
+/** `npm run example -- NAME [options]` builds if needed, and runs an example. */
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { buildIfStale, root } from './tool.mjs'
+
+const EXAMPLES = {
+  'food-delivery': [
+    'dist/examples/food-delivery/main.js',
+    'four services that are killed as they take orders',
+  ],
+  bank: ['dist/examples/bank/main.js', 'lost updates on a busy account, and their remedies'],
+  travel: ['dist/examples/travel/main.js', 'a saga that survives a crash'],
+  'paused-holder': ['dist/examples/paused-holder/main.js', 'a process that outlives its lock'],
+  thriftpy: ['dist/examples/thriftpy/main.js', 'three Python services'],
+  studio: ['scripts/studio/main.ts', 'the dashboard of a shop with stuck orders'],
+  nestjs: ['scripts/apps/main.ts', 'an application with NestJS and TypeORM', 'nestjs'],
+  fastify: ['scripts/apps/main.ts', 'an application with Fastify and Drizzle', 'fastify'],
+  express: ['scripts/apps/main.ts', 'an application with Express and Prisma', 'express'],
+}
+
+const [name, ...args] = process.argv.slice(2)
+if (!Object.hasOwn(EXAMPLES, name)) {
+  const lines = Object.entries(EXAMPLES).map(([known, [, summary]]) => `  ${known.padEnd(15)}${summary}`)
+  console.error(['Usage: npm run example -- NAME [options]', '', ...lines].join('\n'))
+  process.exit(64)
+}
+
+buildIfStale()
+const [file, , ...fixed] = EXAMPLES[name]
+if (file.endsWith('.ts')) await import('tsx')
+// The example runs in this process, so that it receives signals directly.
+process.argv.splice(1, Number.POSITIVE_INFINITY, join(root, file), ...fixed, ...args)
+await import(pathToFileURL(process.argv[1]).href)

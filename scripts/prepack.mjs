@@ -1,0 +1,12 @@
+/** Runs in a package's folder before `npm pack`. Builds, and copies the shared files that the package ships. */
+import { cpSync, rmSync } from 'node:fs'
+import { basename, join } from 'node:path'
+import { buildIfStale, root } from './tool.mjs'
+
+const SHARED = { holdfast: ['LICENSE', 'README.md', 'CHANGELOG.md', 'docs'], devtools: ['LICENSE'] }
+
+buildIfStale()
+for (const path of SHARED[basename(process.cwd())]) {
+  rmSync(path, { recursive: true, force: true })
+  cpSync(join(root, path), path, { recursive: true })
+}

@@ -1,0 +1,20 @@
+/**
+ * `node scripts/test.mjs PROJECT,... [arguments of Vitest]` builds if needed, and runs these projects of
+ * vitest.config.ts. `--project NAME` among the arguments replaces them.
+ */
+import { tsImport } from 'tsx/esm/api'
+import { buildIfStale, run } from './tool.mjs'
+
+const [defaults, ...args] = process.argv.slice(2)
+const projects = args.some((arg) => arg.startsWith('--project'))
+  ? []
+  : defaults.split(',').map((name) => `--project=${name}`)
+
+buildIfStale()
+let node = process.execPath
+if (/--project[= ]libraries\b/.test(args.join(' '))) {
+  // Some of these libraries need a newer Node than Holdfast does.
+  const { nodeBinary } = await tsImport('../test/support/node-binary.ts', import.meta.url)
+  node = nodeBinary('24')
+}
+process.exit(run(node, ['node_modules/vitest/vitest.mjs', 'run', ...projects, ...args]))

@@ -1,0 +1,27 @@
+/**
+ * Installs the drivers for clients/python in a virtual environment. Set PYTHON to choose the interpreter. The
+ * tests read the virtual environment's interpreter from HOLDFAST_TEST_PYTHON.
+ */
+import { execFileSync } from 'node:child_process'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { root } from '../support/checkout.ts'
+
+export default function setup(): void {
+  const base = process.env.PYTHON ?? 'python3'
+  const venv = join(root, '.cache', 'python')
+  const python = join(venv, process.platform === 'win32' ? 'Scripts' : 'bin', 'python')
+  const requirements = join(root, 'clients/python/requirements-test.txt')
+
+  const stamp = join(venv, 'installed.txt')
+  const wanted = `${base}\n${readFileSync(requirements, 'utf8')}`
+  if (!existsSync(stamp) || readFileSync(stamp, 'utf8') !== wanted) {
+    const install = ['-m', 'pip', 'install', '--quiet', '--no-compile', '--requirement', requirements]
+    execFileSync(base, ['-m', 'venv', '--clear', venv], { stdio: 'inherit' })
+    execFileSync(python, install, { stdio: 'inherit' })
+    writeFileSync(stamp, wanted)
+  }
+
+  process.env.HOLDFAST_TEST_PYTHON = python
+  process.env.PYTHONPATH = join(root, 'clients/python/src')
+}
