@@ -36,7 +36,7 @@ export async function requestLock(
   { waitMs, signal, observer }: LockWaitOptions,
 ): Promise<HeldLock | undefined> {
   throwIfAborted(signal)
-  const { engine, log, tenures } = keeper
+  const { engine, log, leaseDeadlines } = keeper
   const { clock } = engine
   const queueing = { wait: waitMs > 0 }
   const endMs = clock.monotonic() + waitMs
@@ -88,7 +88,7 @@ export async function requestLock(
         if (reply.kind === 'held') {
           if (signal?.aborted) break
           const lock = new KeptLock(keeper, request, reply, observer)
-          if (tenures.watch(lock)) return lock
+          if (leaseDeadlines.watch(lock)) return lock
           pauseMs = 0 // The grant arrived after its deadline.
         } else if (reply.kind === 'refused') return undefined
         else if (reply.kind === 'full')

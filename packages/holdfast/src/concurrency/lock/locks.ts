@@ -20,8 +20,8 @@ import {
   resolveOptions,
   storedName,
 } from '../../core/validation/option-schemas.ts'
+import { LeaseDeadlines } from '../../primitives/lease/lease-deadline.ts'
 import { uniqueOwner } from '../../primitives/lease/owner.ts'
-import { Tenures } from '../../primitives/lease/tenure.ts'
 import { isStore } from '../../store/arguments.ts'
 import type { Store } from '../../store/store.ts'
 import { type LockWaitOptions, requestLock } from './acquire.ts'
@@ -155,7 +155,7 @@ class EngineLocks implements Locks {
   constructor(engine: LockEngine, owner: string, log: Log) {
     this.engine = engine
     this.#owner = owner
-    this.#keeper = { engine, log, tenures: new Tenures(engine.clock) }
+    this.#keeper = { engine, log, leaseDeadlines: new LeaseDeadlines(engine.clock) }
   }
 
   acquire(name: string, options?: AcquireLockOptions): Promise<ExclusiveLock>
@@ -213,7 +213,7 @@ class EngineLocks implements Locks {
   }
 
   async close(): Promise<void> {
-    await Promise.all(this.#keeper.tenures.clear().map((lock) => lock[Symbol.asyncDispose]()))
+    await Promise.all(this.#keeper.leaseDeadlines.clear().map((lock) => lock[Symbol.asyncDispose]()))
     await this.engine.close()
   }
 

@@ -2,9 +2,9 @@
  * Renews a held lock, and decides when it is lost.
  *
  * The holder's process renews its locks automatically. All locks of one `createLocks` share a timer
- * (`Tenures`). When a third of `ttlMs` has passed, the timer calls `onDue`, which sends `engine.renew`. A
- * renewal times out after another third of `ttlMs`. Failed renewals are retried with back-off until the
- * deadline.
+ * (`LeaseDeadlines`). When a third of `ttlMs` has passed, the timer calls `onDue`, which sends
+ * `engine.renew`. A renewal times out after another third of `ttlMs`. Failed renewals are retried with
+ * back-off until the deadline.
  *
  * The deadline (`usableUntilMs`) is 90% of `ttlMs` after the last successful request or renewal was sent. It
  * is measured on the local monotonic clock. The holder therefore stops before the engine can expire the lock.
@@ -19,8 +19,8 @@
  * within `ttlMs`.
  *
  * A process can be paused between `isHeld` and a write, while another process acquires the lock. Only `fence`
- * can refuse that write. The base class `Tenure`, which leases use too, implements the deadline and the
- * signal.
+ * can refuse that write. The base class `LeaseDeadline`, which leases use too, implements the deadline and
+ * the signal.
  */
 
 import { asOwnWork } from '../../core/diagnostics/channels.ts'
@@ -28,7 +28,7 @@ import type { Log } from '../../core/diagnostics/log.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { within } from '../../core/time/timer.ts'
-import { Tenure, type Tenures } from '../../primitives/lease/tenure.ts'
+import { LeaseDeadline, type LeaseDeadlines } from '../../primitives/lease/lease-deadline.ts'
 import type { Grant, LockEngine, LockMode, LockRequest } from './engine.ts'
 import { nonRetryableError } from './errors.ts'
 import type { HeldLock } from './held-lock.ts'
@@ -39,11 +39,11 @@ import { LOCK_REPLY_TIMEOUT_MS } from './withdraw.ts'
 export interface LockKeeper {
   readonly engine: LockEngine
   readonly log: Log
-  readonly tenures: Tenures<KeptLock>
+  readonly leaseDeadlines: LeaseDeadlines<KeptLock>
 }
 
 /** A held lock. It renews itself after a third of its time to live, and retries until its deadline. */
-export class KeptLock extends Tenure implements HeldLock {
+export class KeptLock extends LeaseDeadline implements HeldLock {
   readonly name: string
   readonly mode: LockMode
   readonly holder: string
@@ -57,7 +57,7 @@ export class KeptLock extends Tenure implements HeldLock {
   #releasing: Promise<boolean> | undefined
 
   constructor(keeper: LockKeeper, request: LockRequest, grant: Grant, observer: LockObserver | undefined) {
-    super(keeper.tenures, grant)
+    super(keeper.leaseDeadlines, grant)
     this.name = request.name
     this.mode = request.mode
     this.holder = request.holder
@@ -94,7 +94,7 @@ export class KeptLock extends Tenure implements HeldLock {
   }
 
   async #renew(): Promise<void> {
-    const { engine, log, tenures } = this.#keeper
+    const { engine, log, leaseDeadlines } = this.#keeper
     const { clock } = engine
     try {
       const renewal = await within(clock, Math.ceil(this.ttlMs / 3), engine.renew(this.#request))
@@ -112,7 +112,7 @@ export class KeptLock extends Tenure implements HeldLock {
       if (this.#observer !== undefined) this.#observer.failed(error)
       else if (this.#failures === 1) log.warn('could not renew a lock; retrying', { lock: this.name, error })
     }
-    tenures.watch(this)
+    leaseDeadlines.watch(this)
   }
 
   async #release(): Promise<boolean> {

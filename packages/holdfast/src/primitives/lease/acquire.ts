@@ -6,9 +6,9 @@ import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { Transaction } from '../../store/transaction/transaction.ts'
 import { type GrantedRow, type Lease, toLease } from './lease.ts'
+import { TTL_MIN_MS } from './lease-deadline.ts'
 import { limitDeadlines } from './limit-deadlines.ts'
 import { OWNER_LABEL_MAX, ownerInProcess } from './owner.ts'
-import { TTL_MIN_MS } from './tenure.ts'
 
 export const leaseTtlMs = durationMs({ min: TTL_MIN_MS })
 

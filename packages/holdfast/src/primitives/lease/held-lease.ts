@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Lease, LeaseRef } from './lease.ts'
-import { Tenure, type Tenures } from './tenure.ts'
+import { LeaseDeadline, type LeaseDeadlines } from './lease-deadline.ts'
 
 /** A lease that `keepLeases` holds and renews. */
 export interface HeldLease extends LeaseRef {
@@ -21,14 +21,14 @@ export interface HeldLease extends LeaseRef {
 }
 
 /** A held lease with the methods that `KeptLeases` needs to extend and end it. */
-export class KeptLease extends Tenure implements HeldLease {
+export class KeptLease extends LeaseDeadline implements HeldLease {
   readonly scope: string
   readonly name: string
   readonly owner: string
   readonly epoch: bigint
 
-  constructor(lease: Lease, tenures: Tenures<KeptLease>) {
-    super(tenures, lease)
+  constructor(lease: Lease, leaseDeadlines: LeaseDeadlines<KeptLease>) {
+    super(leaseDeadlines, lease)
     this.scope = lease.scope
     this.name = lease.name
     this.owner = lease.owner

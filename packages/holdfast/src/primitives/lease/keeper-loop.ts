@@ -27,12 +27,12 @@ import type { Life } from '../worker/background.ts'
 import { acquireAll } from './acquire.ts'
 import { type HeldLease, KeptLease } from './held-lease.ts'
 import { type Lease, toLease } from './lease.ts'
+import { LeaseDeadlines } from './lease-deadline.ts'
 import { limitDeadlines } from './limit-deadlines.ts'
 import { raiseEpoch } from './raise-epoch.ts'
 import { planRebalance, type RebalancePlan } from './rebalance.ts'
 import { releaseLease, releaseOwned } from './release.ts'
 import { type LeaseRow, readLeases, renewOwned } from './renew.ts'
-import { Tenures } from './tenure.ts'
 
 export interface LeaseCallbacks {
   /** Called for each acquired lease. Start the work here, but do not wait for it to finish. */
@@ -65,7 +65,7 @@ export class KeptLeases {
   readonly #options: KeptLeasesOptions & { readonly renewEveryMs: number; readonly lookEveryMs: number }
   readonly #membersScope: string
   readonly #leases = new Map<string, KeptLease>()
-  readonly #tenures: Tenures<KeptLease>
+  readonly #leaseDeadlines: LeaseDeadlines<KeptLease>
   readonly #leaving = new Map<string, Promise<void>>()
   /** The last epoch that was passed to `onGained`, by lease name. */
   readonly #announced = new Map<string, bigint>()
@@ -80,7 +80,7 @@ export class KeptLeases {
     const { lookEveryMs = Math.min(1_000, renewEveryMs) } = options
     this.#life = life
     this.#store = store
-    this.#tenures = new Tenures(life.clock)
+    this.#leaseDeadlines = new LeaseDeadlines(life.clock)
     this.#options = { ...options, ttlMs, renewEveryMs, lookEveryMs }
     this.#membersScope = `${options.scope}/members`
   }
@@ -103,7 +103,7 @@ export class KeptLeases {
     if (failure === undefined) await this.#leave()
     this.#ended.abort()
     await renewing
-    for (const lease of this.#tenures.clear()) lease.end('its keeper has stopped', failure?.error)
+    for (const lease of this.#leaseDeadlines.clear()) lease.end('its keeper has stopped', failure?.error)
     await this.#release([this.#options.scope, this.#membersScope])
     if (failure !== undefined) throw failure.error
   }
@@ -257,10 +257,10 @@ export class KeptLeases {
   #gain(lease: Lease): void {
     if (this.#isStopping || this.#leases.has(lease.name)) return
     const { onGained, onLost } = this.#options
-    const held = new KeptLease(lease, this.#tenures)
+    const held = new KeptLease(lease, this.#leaseDeadlines)
     this.#announced.set(lease.name, lease.epoch)
     // If the reply arrived after the lease's deadline, the next round releases the lease and retries.
-    if (!this.#tenures.watch(held)) return
+    if (!this.#leaseDeadlines.watch(held)) return
     this.#leases.set(lease.name, held)
     held.signal.addEventListener(
       'abort',

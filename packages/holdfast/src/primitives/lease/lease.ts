@@ -1,4 +1,4 @@
-import { ROUNDING_MS } from './tenure.ts'
+import { ROUNDING_MS } from './lease-deadline.ts'
 
 /** Identifies a lease and its epoch. */
 export interface LeaseRef {

@@ -1,7 +1,7 @@
 import type { Clock } from 'holdfast'
 import { describe, expect, it } from 'vitest'
 import { KeptLease } from '../../../src/primitives/lease/held-lease.ts'
-import { Tenures } from '../../../src/primitives/lease/tenure.ts'
+import { LeaseDeadlines } from '../../../src/primitives/lease/lease-deadline.ts'
 
 /** A clock whose timers never fire. It simulates a paused process that has just resumed. */
 function stopped(): Clock & { atMs: number } {
@@ -21,7 +21,7 @@ const lease = { scope: 's', name: 'n', owner: 'o', epoch: 3n, ttlMs: 1_000, vali
 describe('a held lease', () => {
   it('counts as lost when a tenth of ttlMs remains, even if no timer has fired', () => {
     const clock = stopped()
-    const held = new KeptLease(lease, new Tenures(clock))
+    const held = new KeptLease(lease, new LeaseDeadlines(clock))
     clock.atMs = 899
     expect([held.isHeld(), held.signal.aborted]).toEqual([true, false])
     clock.atMs = 900
@@ -35,7 +35,7 @@ describe('a held lease', () => {
 
   it('is extended by a timely renewal, and never shortened', () => {
     const clock = stopped()
-    const held = new KeptLease(lease, new Tenures(clock))
+    const held = new KeptLease(lease, new LeaseDeadlines(clock))
     held.renewed({ ...lease, validUntilMs: 2_000 })
     held.renewed({ ...lease, validUntilMs: 1_500 })
     expect(held.usableUntilMs).toBe(1_900)
@@ -47,7 +47,7 @@ describe('a held lease', () => {
 
   it('is not revived by a renewal that comes after its deadline', () => {
     const clock = stopped()
-    const held = new KeptLease(lease, new Tenures(clock))
+    const held = new KeptLease(lease, new LeaseDeadlines(clock))
     clock.atMs = 950
     held.renewed({ ...lease, validUntilMs: 5_000 })
     expect(held.isHeld()).toBe(false)

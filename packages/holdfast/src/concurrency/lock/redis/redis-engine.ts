@@ -9,7 +9,7 @@ import {
   storedName,
   TIMER_MAX_MS,
 } from '../../../core/validation/option-schemas.ts'
-import { ROUNDING_MS, TTL_MIN_MS } from '../../../primitives/lease/tenure.ts'
+import { ROUNDING_MS, TTL_MIN_MS } from '../../../primitives/lease/lease-deadline.ts'
 import type {
   Grant,
   LockEngine,

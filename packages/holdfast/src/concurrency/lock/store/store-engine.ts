@@ -9,7 +9,7 @@ import {
   resolveOptions,
   TIMER_MAX_MS,
 } from '../../../core/validation/option-schemas.ts'
-import { ROUNDING_MS, TTL_MIN_MS } from '../../../primitives/lease/tenure.ts'
+import { ROUNDING_MS, TTL_MIN_MS } from '../../../primitives/lease/lease-deadline.ts'
 import { FailureLogLimiter } from '../../../primitives/worker/failure-log-limiter.ts'
 import { isStore } from '../../../store/arguments.ts'
 import { channelOf, NotificationListener, type OpenListenClient } from '../../../store/listener.ts'

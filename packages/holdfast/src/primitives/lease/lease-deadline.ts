@@ -1,13 +1,14 @@
 /**
- * A tenure is the holder's local view of a lease or lock: it lasts until a deadline, which renewals extend.
+ * A `LeaseDeadline` is the holder's local view of a lease or lock: it lasts until a deadline, which renewals
+ * extend.
  *
  * held ── renewed before the deadline ──► held
  * held ── deadline passed, taken over, or released ──► ended (final; `signal` fires)
  *
- * Invariant: a tenure ends in this process before it can expire on the server. The deadline is therefore on
- * the monotonic clock, and counts from just before the request was sent. A timer alone is not enough, because
- * a process that was paused can run other code before its timers fire. So `isHeld` reads the clock, and a
- * late renewal is ignored.
+ * Invariant: a `LeaseDeadline` ends in this process before it can expire on the server. The deadline is
+ * therefore on the monotonic clock, and counts from just before the request was sent. A timer alone is not
+ * enough, because a process that was paused can run other code before its timers fire. So `isHeld` reads the
+ * clock, and a late renewal is ignored.
  */
 import type { Clock } from '../../core/time/clock.ts'
 import { type Alarm, after } from '../../core/time/timer.ts'
@@ -25,17 +26,20 @@ export const TTL_MIN_MS = 50
  */
 const RESERVE = 0.1
 
-export abstract class Tenure {
+export abstract class LeaseDeadline {
   readonly ttlMs: number
-  readonly #tenures: Tenures<Tenure>
+  readonly #leaseDeadlines: LeaseDeadlines<LeaseDeadline>
   #usableUntilMs: number
   /** Created on first use, because most callers never read `signal` and creating its error is expensive. */
   #lost: AbortController | undefined
   #ended: { readonly reason: string; readonly options: ErrorOptions } | undefined
   #failure: unknown
 
-  constructor(tenures: Tenures<Tenure>, grant: { readonly ttlMs: number; readonly validUntilMs: number }) {
-    this.#tenures = tenures
+  constructor(
+    leaseDeadlines: LeaseDeadlines<LeaseDeadline>,
+    grant: { readonly ttlMs: number; readonly validUntilMs: number },
+  ) {
+    this.#leaseDeadlines = leaseDeadlines
     this.ttlMs = grant.ttlMs
     this.#usableUntilMs = this.#usable(grant.validUntilMs)
   }
@@ -64,7 +68,7 @@ export abstract class Tenure {
   }
 
   isHeld(): boolean {
-    if (this.#tenures.clock.monotonic() >= this.#usableUntilMs)
+    if (this.#leaseDeadlines.clock.monotonic() >= this.#usableUntilMs)
       this.end('it was not renewed in time', this.#failure)
     return this.#ended === undefined
   }
@@ -83,7 +87,7 @@ export abstract class Tenure {
   end(reason: string, cause?: unknown): void {
     if (this.#ended !== undefined) return
     this.#ended = { reason, options: cause === undefined ? {} : { cause } }
-    this.#tenures.delete(this)
+    this.#leaseDeadlines.delete(this)
     this.#fireIfEnded()
   }
 
@@ -97,7 +101,7 @@ export abstract class Tenure {
 }
 
 /** The leases or locks that one owner holds. They share one timer, which keeps short-lived locks cheap. */
-export class Tenures<T extends Tenure> {
+export class LeaseDeadlines<T extends LeaseDeadline> {
   readonly clock: Clock
   readonly #held = new Set<T>()
   #alarmAtMs = Number.POSITIVE_INFINITY
@@ -111,15 +115,15 @@ export class Tenures<T extends Tenure> {
    * Schedules a check of the lease or lock at its `dueAtMs`. Returns false if it is no longer held. Call this
    * method again if `dueAtMs` moves to an earlier time.
    */
-  watch(tenure: T): boolean {
-    if (!tenure.isHeld()) return false
-    this.#held.add(tenure)
-    this.#setAlarm(tenure.dueAtMs)
+  watch(leaseDeadline: T): boolean {
+    if (!leaseDeadline.isHeld()) return false
+    this.#held.add(leaseDeadline)
+    this.#setAlarm(leaseDeadline.dueAtMs)
     return true
   }
 
-  delete(tenure: T): void {
-    this.#held.delete(tenure)
+  delete(leaseDeadline: T): void {
+    this.#held.delete(leaseDeadline)
   }
 
   /** Stops the timer and returns all held leases or locks. The caller must end them. */
@@ -142,9 +146,9 @@ export class Tenures<T extends Tenure> {
 
   #visit(): void {
     this.#alarmAtMs = Number.POSITIVE_INFINITY
-    for (const tenure of [...this.#held]) {
-      if (this.clock.monotonic() >= tenure.dueAtMs && tenure.isHeld()) tenure.onDue?.()
-      this.watch(tenure)
+    for (const leaseDeadline of [...this.#held]) {
+      if (this.clock.monotonic() >= leaseDeadline.dueAtMs && leaseDeadline.isHeld()) leaseDeadline.onDue?.()
+      this.watch(leaseDeadline)
     }
   }
 }
