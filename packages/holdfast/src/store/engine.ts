@@ -1,6 +1,6 @@
 import type { Dialect, Isolation, LockStrength, LockWait } from './dialect.ts'
+import type { BorrowedClient } from './orm/borrowed-client.ts'
 import type { LibraryLink } from './orm/link.ts'
-import type { Loan } from './orm/loan.ts'
 import type { Sql, SqlValue } from './sql/sql.ts'
 import type { Deadline } from './transaction/deadline.ts'
 import type { PreparedEnd, PreparedEngine } from './transaction/prepared.ts'
@@ -92,7 +92,7 @@ export interface Session extends Statements {
   commitWith?(last: Statement): Promise<StatementResult>
   rollback(): Promise<void>
   /** Returns the object for `tx.client`. */
-  lend?(loan: Loan): object
+  lend?(borrowed: BorrowedClient): object
   /** If the last statement sent through `tx.client` failed, this is its error as a HoldfastError. */
   readonly lentFailure?: unknown
   /**

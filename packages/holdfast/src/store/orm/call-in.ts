@@ -9,9 +9,9 @@ import { finished, StatementPromise, unwrap } from '../transaction/statement-pro
 import { runSteps, type Steps } from '../transaction/steps.ts'
 import { SyncScope } from '../transaction/sync-scope.ts'
 import type { AnyTransaction, SyncTransaction, Transaction } from '../transaction/transaction.ts'
+import { borrowedClients } from './borrowed-client.ts'
 import { findTransaction } from './find.ts'
 import type { DetectedTransaction } from './link.ts'
-import { loans } from './loan.ts'
 import { enterGate } from './membership.ts'
 import { onlyStore, type StoreNeed } from './open-stores.ts'
 
@@ -49,13 +49,13 @@ export function callIn<T>(
   if (isTransaction(given) === true) return (async () => body(given as Transaction))()
   const found = findTransaction(given)
   if (found === undefined) return Promise.reject(unknownTransaction(options.subject, given))
-  const loan = loans.get(found.client)
-  if (loan === undefined) return joinIn(given, found, options, body)
-  const { owner } = loan
+  const borrowed = borrowedClients.get(found.client)
+  if (borrowed === undefined) return joinIn(given, found, options, body)
+  const { owner } = borrowed
   // If the library has a savepoint open, run the call inside that savepoint. Delayed writes are an exception:
   // they stay in the outer transaction's queue to preserve their order.
   const joined = () => joinIn(given, found, { ...options, store: owner.store }, body)
-  return owner.track(loan.hasSavepoint && !options.queues ? joined : () => body(owner), true)
+  return owner.track(borrowed.hasSavepoint && !options.queues ? joined : () => body(owner), true)
 }
 
 /** Like `callIn`, but `steps` is a generator, so it can also run in a synchronous SQLite transaction. */

@@ -3,11 +3,11 @@
  * `test/store/orm/libraries` runs it with the oldest and the newest supported version of each.
  */
 import type { DialectName } from '../dialect.ts'
+import { borrowedClients } from './borrowed-client.ts'
 import { isPg, isSyncSqlite, ofDriver, sendToSqlite } from './drivers.ts'
 import type { CommitGate } from './gate.ts'
 import { ofKysely } from './kysely.ts'
 import { type DetectedTransaction, type LibraryLink, noTransaction, unsupportedDriver } from './link.ts'
-import { loans } from './loan.ts'
 import { ofPrisma } from './prisma.ts'
 import { type Foreign, watch } from './watch.ts'
 
@@ -48,7 +48,7 @@ function ofMikroOrm(em: Foreign): DetectedTransaction {
 
 function ofTypeOrm(runner: Foreign): DetectedTransaction {
   const library = 'TypeORM'
-  if (loans.has(runner?.databaseConnection)) return ofDriver(library, runner.databaseConnection)
+  if (borrowedClients.has(runner?.databaseConnection)) return ofDriver(library, runner.databaseConnection)
   if (!runner?.isTransactionActive || runner.isReleased) throw noTransaction(library)
   const dialect = dialectOf(library, runner.driver.options.type)
   if (dialect === 'postgres') return ofDriver(library, runner.databaseConnection)
@@ -107,7 +107,7 @@ const endedDrizzle = new WeakSet<object>()
 function ofDrizzle(tx: Foreign): DetectedTransaction {
   const { client } = tx.session
   const isTransaction = typeof tx.rollback === 'function'
-  if (isTransaction ? endedDrizzle.has(tx) : !loans.has(client)) throw noTransaction('Drizzle')
+  if (isTransaction ? endedDrizzle.has(tx) : !borrowedClients.has(client)) throw noTransaction('Drizzle')
   const found = ofDriver('Drizzle', client)
   if (isTransaction && found.dialect === 'postgres') trackTransactionEnds(Object.getPrototypeOf(tx))
   return found

@@ -1,9 +1,9 @@
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import type { Engine, Membership } from '../engine.ts'
 import type { StatementPromise } from '../transaction/statement-promise.ts'
+import { borrowedClients } from './borrowed-client.ts'
 import type { GateCall } from './gate.ts'
 import { type LibraryLink, noTransaction } from './link.ts'
-import { loans } from './loan.ts'
 
 /** Registers a Holdfast call with a library's transaction, so that COMMIT waits for the call to finish. */
 export function enterGate(
@@ -61,10 +61,10 @@ export function enterGate(
     },
     doom(cause) {
       call.isDoomed = true
-      loans.get(link?.client)?.owner.doom(cause)
+      borrowedClients.get(link?.client)?.owner.doom(cause)
     },
     afterCommit(hook) {
-      ;(loans.get(link?.client)?.owner ?? link?.gate)?.afterCommit(hook)
+      ;(borrowedClients.get(link?.client)?.owner ?? link?.gate)?.afterCommit(hook)
     },
   }
 }

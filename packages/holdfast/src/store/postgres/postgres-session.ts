@@ -1,12 +1,12 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { BeginOptions, Session, Statement, StatementResult } from '../engine.ts'
-import type { Loan } from '../orm/loan.ts'
+import type { BorrowedClient } from '../orm/borrowed-client.ts'
 import type { PreparedEnd } from '../transaction/prepared.ts'
 import { DelayedBegin } from './postgres-begin.ts'
+import { PostgresBorrowedClient } from './postgres-borrowed-client.ts'
 import { cancelStatement } from './postgres-cancel.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { type RequestPhase, reasonOfLoss } from './postgres-errors.ts'
-import { LentClient } from './postgres-lent-client.ts'
 import { endPrepared } from './postgres-prepared.ts'
 import { PostgresStatements, resultOf, type StatementOptions } from './postgres-statements.ts'
 
@@ -45,8 +45,8 @@ export class PostgresSession extends PostgresStatements implements Session {
     this.#leave = leave
   }
 
-  lend(loan: Loan): object {
-    return new LentClient(loan, this.#client, async (config, values) => {
+  lend(borrowed: BorrowedClient): object {
+    return new PostgresBorrowedClient(borrowed, this.#client, async (config, values) => {
       try {
         const [, result] = await Promise.all([
           this.#begin.isSent || this.enqueue(() => this.#begin.sendAlone()),

@@ -1,8 +1,8 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Statement, StatementResult, Statements, SyncMembership } from '../engine.ts'
+import { borrowedClients } from '../orm/borrowed-client.ts'
 import { transactionEndedError } from '../orm/gate.ts'
 import { type LibraryLink, noTransaction } from '../orm/link.ts'
-import { loans } from '../orm/loan.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 import { fromSqlite, SqliteConnection, toSqlite } from './sqlite-connection.ts'
 import { translateSqliteError } from './sqlite-errors.ts'
@@ -73,7 +73,7 @@ export function adoptSqliteSync(db: SqliteDatabaseLike, prefix: string): SyncMem
     },
     leave,
     afterCommit(hook) {
-      const owner = loans.get(db)?.owner
+      const owner = borrowedClients.get(db)?.owner
       if (owner === undefined) afterEnd(db, hook)
       else owner.afterCommit(hook)
     },

@@ -1,13 +1,13 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { BeginOptions, RowLockRequest, Session, Statement, StatementResult } from '../engine.ts'
-import { type Loan, NOT_BEGUN } from '../orm/loan.ts'
+import { type BorrowedClient, NOT_BEGUN } from '../orm/borrowed-client.ts'
 import { expiryOf } from '../transaction/deadline.ts'
 import type { Row } from '../transaction/transaction.ts'
+import { borrowSqliteClient } from './sqlite-borrowed-client.ts'
 import { inTransaction } from './sqlite-client.ts'
 import type { SqliteConnection } from './sqlite-connection.ts'
 import type { SqliteEngine } from './sqlite-engine.ts'
 import { isBusy, isFull, translateSqliteError } from './sqlite-errors.ts'
-import { lendSqlite } from './sqlite-lent-client.ts'
 import { toLockStatement } from './sqlite-lock.ts'
 
 interface HeldConnection {
@@ -70,10 +70,10 @@ export class SqliteSession implements Session {
     return this.#runOpen(statement).rows
   }
 
-  lend(loan: Loan): object {
+  lend(borrowed: BorrowedClient): object {
     this.#tryBeginSync()
     if (this.#open === undefined) throw new HoldfastError('TRANSACTION_STATE', { reason: NOT_BEGUN })
-    return lendSqlite(this.#open.connection.db, loan)
+    return borrowSqliteClient(this.#open.connection.db, borrowed)
   }
 
   commit(): void | Promise<void> {

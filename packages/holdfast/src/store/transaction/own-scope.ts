@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Session } from '../engine.ts'
-import { Loan, loans } from '../orm/loan.ts'
+import { BorrowedClient, borrowedClients } from '../orm/borrowed-client.ts'
 import type { Store } from '../store.ts'
 import type { Deadline } from './deadline.ts'
 import { Scope } from './scope.ts'
@@ -32,11 +32,11 @@ export class OwnScope extends Scope implements OwnTransaction {
   get client(): object {
     if (this.#client !== undefined) return this.#client
     this.assertOpen()
-    const loan = new Loan(this)
-    this.#client = this.#session.lend?.(loan)
+    const borrowed = new BorrowedClient(this)
+    this.#client = this.#session.lend?.(borrowed)
     if (this.#client === undefined)
       throw new HoldfastError('UNSUPPORTED', { reason: 'this store has no tx.client' })
-    loans.set(this.#client, loan)
+    borrowedClients.set(this.#client, borrowed)
     return this.#client
   }
 
@@ -51,7 +51,7 @@ export class OwnScope extends Scope implements OwnTransaction {
 
   protected override assertComplete(): void {
     super.assertComplete()
-    if (this.#client === undefined || !loans.get(this.#client)?.hasBegun) return
+    if (this.#client === undefined || !borrowedClients.get(this.#client)?.hasBegun) return
     throw new HoldfastError('TRANSACTION_STATE', {
       reason: 'a transaction on tx.client is still open; await it',
     })

@@ -1,19 +1,19 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
+import type { BorrowedClient } from '../orm/borrowed-client.ts'
 import { controlOf } from '../orm/control.ts'
-import type { Loan } from '../orm/loan.ts'
 import type { Foreign } from '../orm/watch.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 
 /** Creates `tx.client` for SQLite. It wraps the connection, and throws if used after the transaction. */
-export function lendSqlite(db: SqliteDatabaseLike, loan: Loan): object {
+export function borrowSqliteClient(db: SqliteDatabaseLike, borrowed: BorrowedClient): object {
   function checked<T>(use: () => T): T {
-    loan.owner.assertOpen()
+    borrowed.owner.assertOpen()
     if (!inTransaction(db)) throw new HoldfastError('TRANSACTION_ABORTED', undefined)
     try {
       return use()
     } catch (error) {
       // If the error made SQLite roll back, reject later statements so that they do not autocommit.
-      if (!inTransaction(db)) loan.owner.doom(error)
+      if (!inTransaction(db)) borrowed.owner.doom(error)
       throw error
     }
   }
@@ -34,7 +34,7 @@ export function lendSqlite(db: SqliteDatabaseLike, loan: Loan): object {
   }
 
   function exec(text: string) {
-    checked(() => db.exec(loan.replace(text) ?? text))
+    checked(() => db.exec(borrowed.replace(text) ?? text))
     return { changes: 0, lastInsertRowid: 0 }
   }
 

@@ -1,6 +1,6 @@
 import { EventEmitter } from 'node:events'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { Loan } from '../orm/loan.ts'
+import type { BorrowedClient } from '../orm/borrowed-client.ts'
 import type { Foreign } from '../orm/watch.ts'
 
 type SendQuery = (config: unknown, values?: unknown) => Promise<unknown>
@@ -10,15 +10,15 @@ type SendQuery = (config: unknown, values?: unknown) => Promise<unknown>
  * driver's results and errors are passed on unchanged. Statements go through the transaction's queue, so they
  * run after BEGIN and never after the transaction has ended.
  */
-export class LentClient extends EventEmitter {
+export class PostgresBorrowedClient extends EventEmitter {
   readonly readyForQuery = true
-  readonly #loan: Loan
+  readonly #borrowed: BorrowedClient
   readonly #client: Foreign
   readonly #send: SendQuery
 
-  constructor(loan: Loan, client: Foreign, send: SendQuery) {
+  constructor(borrowed: BorrowedClient, client: Foreign, send: SendQuery) {
     super()
-    this.#loan = loan
+    this.#borrowed = borrowed
     this.#client = client
     this.#send = send
   }
@@ -29,13 +29,13 @@ export class LentClient extends EventEmitter {
         reason: 'tx.client cannot run streams; use DECLARE and FETCH',
       })
     const callback = typeof rest.at(-1) === 'function' ? rest.pop() : config?.callback
-    const sent = this.#loan.owner.statement(() => {
+    const sent = this.#borrowed.owner.statement(() => {
       const text = config?.text ?? config
       const failed = (error: unknown): never => {
-        this.#loan.failed(text)
+        this.#borrowed.failed(text)
         throw error
       }
-      const replaced = this.#loan.replace(text)
+      const replaced = this.#borrowed.replace(text)
       if (replaced === undefined)
         return this.#send(config?.callback ? { ...config, callback: undefined } : config, rest[0]).catch(
           failed,
@@ -43,7 +43,7 @@ export class LentClient extends EventEmitter {
       return this.#send(replaced).then(
         (result) => (Array.isArray(result) ? result[0] : result),
         (error) => {
-          this.#loan.hasBegun = true // the library sends ROLLBACK next
+          this.#borrowed.hasBegun = true // the library sends ROLLBACK next
           failed(error)
         },
       )

@@ -3,8 +3,8 @@ import { refuseTransactionControl } from '../sql/forbidden-statements.ts'
 import type { OwnScope } from '../transaction/own-scope.ts'
 import { type Control, controlOf } from './control.ts'
 
-/** Maps each `tx.client` to the `Loan` that connects it to its Holdfast transaction. */
-export const loans = new WeakMap<object, Loan>()
+/** Maps each `tx.client` to the `BorrowedClient` that connects it to its Holdfast transaction. */
+export const borrowedClients = new WeakMap<object, BorrowedClient>()
 
 /**
  * The error text if `tx.client` is used before SQLite's write lock is acquired. After this error,
@@ -28,7 +28,7 @@ interface Savepoint {
  * Lets a database library run statements in a Holdfast transaction through `tx.client`. If the library begins
  * its own transaction, that transaction becomes a savepoint.
  */
-export class Loan {
+export class BorrowedClient {
   readonly owner: OwnScope
   /** True if the library has sent BEGIN and has not yet sent COMMIT or ROLLBACK. */
   hasBegun = false
