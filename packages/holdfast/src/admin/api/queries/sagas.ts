@@ -1,5 +1,5 @@
 /**
- * Counts and lists sagas. The queries use the indexed, generated column `standing`. For an unfinished saga it
+ * Counts and lists sagas. The queries use the indexed, generated column `status`. For an unfinished saga it
  * contains the state and the `SagaWait`, as in `running/timer`. For an ended saga it contains only the state.
  */
 
@@ -32,26 +32,26 @@ import { allOf, type BoundedReader, capped } from '../paging/reader.ts'
 import { type PageRequest, RANGES_MAX, readPage, type Scan } from '../paging/scan.ts'
 import { withoutHolder } from './unattended.ts'
 
-type GroupColumn = 'standing' | 'name'
+type GroupColumn = 'status' | 'name'
 
 const ALL: Grouping<GroupColumn> = {
   table: 'saga',
-  columns: ['standing', 'name'],
+  columns: ['status', 'name'],
   order: 'started_at_ms',
-  partial: sql`standing is not null`,
+  partial: sql`status is not null`,
   time: 'started_at_ms',
 }
-export const UNFINISHED: Grouping<GroupColumn> = { ...ALL, includes: (standing) => standing.includes('/') }
+export const UNFINISHED: Grouping<GroupColumn> = { ...ALL, includes: (status) => status.includes('/') }
 
 export async function groupSagas(reader: BoundedReader, grouping = ALL): Promise<Groups<SagaGroup>> {
   const { groups, hasMore } = await countGroups(reader, grouping)
   const split: Group<GroupColumn>[] = []
   for (const group of groups)
-    split.push(...(group.key.standing.endsWith('/step') ? await splitInMemory(reader, group) : [group]))
+    split.push(...(group.key.status.endsWith('/step') ? await splitInMemory(reader, group) : [group]))
   return {
-    groups: mergeGroups(reader, split, ['name', 'standing']).map(({ key, count, oldestAgeMs }) => ({
+    groups: mergeGroups(reader, split, ['name', 'status']).map(({ key, count, oldestAgeMs }) => ({
       name: key.name,
-      ...parseStanding(key.standing),
+      ...parseStatus(key.status),
       count,
       oldestAgeMs,
     })),
@@ -71,7 +71,7 @@ async function splitInMemory(
   const rows = await store.read<{ wait: string; n: unknown; at_ms: unknown }>(
     sql`select wait, count(*) as n, min(started_at_ms) as at_ms from (
         select started_at_ms, case when ${failureOf(store)} is null then 'step' else 'retry' end as wait from ${store.table('saga')} as s
-        where standing = ${key.standing} and name = ${key.name} order by started_at_ms limit ${countMax + 1}
+        where status = ${key.status} and name = ${key.name} order by started_at_ms limit ${countMax + 1}
       ) as held group by wait`,
   )
   const { isCapped } = capped(
@@ -79,7 +79,7 @@ async function splitInMemory(
     countMax,
   )
   return rows.map(({ wait, n, at_ms }) => ({
-    key: { ...key, standing: key.standing.replace('step', wait) },
+    key: { ...key, status: key.status.replace('step', wait) },
     count: { value: Math.min(Number(n), countMax), isCapped },
     marked: 0,
     oldestAgeMs: Math.max(0, nowMs - Number(at_ms)),
@@ -119,15 +119,15 @@ export async function summarizeSagas(
   ids: readonly string[],
 ): Promise<SagaSummary[]> {
   if (ids.length === 0) return []
-  const rows = await store.read<InfoRow & WhyRow & { standing: string }>(
-    selectSagas(store, { ids }, [sql`standing`, whyColumns(store)]),
+  const rows = await store.read<InfoRow & WhyRow & { status: string }>(
+    selectSagas(store, { ids }, [sql`status`, whyColumns(store)]),
   )
   return rows
     .sort((a, b) => ids.indexOf(a.id) - ids.indexOf(b.id))
     .map((row) => {
       const info = toInfo(row)
       const { id, name, state, startedAtMs, endedAtMs, dueAtMs, parentId, cancelRequested } = info
-      const { waitsFor } = parseStanding(row.standing)
+      const { waitsFor } = parseStatus(row.status)
       return {
         id,
         name,
@@ -162,10 +162,10 @@ export function isSelected(
   { waitsFor, search: _, olderThanMs: __, ...fields }: SagaSelection,
   states?: readonly SagaStateName[],
 ): Sql {
-  const standing = sql`case when standing like '%/step' and ${failureOf(store)} is not null then '/retry' else standing end`
+  const status = sql`case when status like '%/step' and ${failureOf(store)} is not null then '/retry' else status end`
   return allOf(
     filterSql(store, fields),
-    waitsFor && sql`${standing} like ${`%/${waitsFor}`}`,
+    waitsFor && sql`${status} like ${`%/${waitsFor}`}`,
     states && store.dialect.isOneOf(sql`state`, 'text', states),
   )
 }
@@ -200,13 +200,13 @@ function shownReason({ store }: BoundedReader): Sql {
       ? sql`cast(${error} as json) ->> 'message'`
       : sql`${error} ->> 'message'`
   return sql`case when state not in ('running', 'undoing') and reason like '{%' then ${messageOf(sql`reason`)}
-    when standing like '%/retry' or standing like '%/step' then coalesce(reason, '') || ' ' || coalesce(${messageOf(failureOf(store))}, '')
+    when status like '%/retry' or status like '%/step' then coalesce(reason, '') || ' ' || coalesce(${messageOf(failureOf(store))}, '')
     else reason end`
 }
 
 /**
  * Returns the index ranges to scan for the filter, or undefined if there are too many. Each range covers one
- * saga name and one value of the column `standing`, such as `running/timer`.
+ * saga name and one value of the column `status`, such as `running/timer`.
  */
 async function findRanges(
   reader: BoundedReader,
@@ -215,8 +215,8 @@ async function findRanges(
 ): Promise<Sql[] | undefined> {
   const { keys, hasMore } = await findKeys(reader, {
     ...ALL,
-    includes(standing) {
-      const found = parseStanding(standing)
+    includes(status) {
+      const found = parseStatus(status)
       const mayWait =
         waitsFor === undefined ||
         found.waitsFor === waitsFor ||
@@ -228,14 +228,14 @@ async function findRanges(
     .filter((key) => key.name === (name ?? key.name))
     .map((key) =>
       allOf(
-        sql`standing = ${key.standing} and name = ${key.name}`,
-        key.standing.endsWith('/step') && waitsFor && isSelected(reader, { waitsFor }),
+        sql`status = ${key.status} and name = ${key.name}`,
+        key.status.endsWith('/step') && waitsFor && isSelected(reader, { waitsFor }),
       ),
     )
   return hasMore || ranges.length > RANGES_MAX ? undefined : ranges
 }
 
-function parseStanding(standing: string): Pick<SagaGroup, 'state' | 'waitsFor'> {
-  const [state, waitsFor = null] = standing.split('/') as [SagaStateName, SagaWait?]
+function parseStatus(status: string): Pick<SagaGroup, 'state' | 'waitsFor'> {
+  const [state, waitsFor = null] = status.split('/') as [SagaStateName, SagaWait?]
   return { state, waitsFor }
 }

@@ -21,7 +21,7 @@ const PRIORITY_MS = '1000000000000'
  * - `held_epoch`: the lease epoch of the runner that has the saga in memory, or null.
  * - `queued`: the saga is due but waits for a free slot under its concurrency limit.
  * - `poll_at_ms`: the time at which a runner must load the saga. Generated from the columns above.
- * - `standing`: a summary for operators that combines the saga's state with the reason why it waits. For
+ * - `status`: a summary for operators that combines the saga's state with the reason why it waits. For
  *   example, `running/signal` is a running saga that waits for a signal. An ended saga has only its state,
  *   such as `completed`. The column's expression depends on the descriptions that calls pass to `run.wait`.
  *   Its index has a WHERE clause only to keep the query planner from using it for the runners' statements.
@@ -69,7 +69,7 @@ export const sagaTables: TableSet = {
     when events > 0 then 0
     when begun = 0 and due_at_ms <= started_at_ms then due_at_ms - priority * ${PRIORITY_MS}
     else due_at_ms end) ${dialect === 'postgres' ? 'stored' : 'virtual'},
-  standing text generated always as (state || case
+  status text generated always as (state || case
     when ended_at_ms is not null then ''
     when state = 'stuck' then '/operator'
     when held_epoch is not null then '/step'
@@ -86,7 +86,7 @@ export const sagaTables: TableSet = {
         `create index ${index('saga_flow_key')} on ${table('saga')} (name, flow_key) where flow_key is not null and held_epoch is not null`,
         `create index ${index('saga_queued')} on ${table('saga')} (name, started_at_ms) where queued = 1`,
         `create index ${index('saga_stuck')} on ${table('saga')} (name) where state = 'stuck'`,
-        `create index ${index('saga_standing')} on ${table('saga')} (standing, name, started_at_ms, id) where standing is not null`,
+        `create index ${index('saga_status')} on ${table('saga')} (status, name, started_at_ms, id) where status is not null`,
         `create index ${index('saga_ended')} on ${table('saga')} (ended_at_ms) where ended_at_ms is not null`,
         `create table ${table('saga_call')} (
   incarnation ${bigint} not null,

@@ -31,7 +31,7 @@ create table "holdfast_saga" (
     when events > 0 then 0
     when begun = 0 and due_at_ms <= started_at_ms then due_at_ms - priority * 1000000000000
     else due_at_ms end) stored,
-  standing text generated always as (state || case
+  status text generated always as (state || case
     when ended_at_ms is not null then ''
     when state = 'stuck' then '/operator'
     when held_epoch is not null then '/step'
@@ -48,7 +48,7 @@ create index "holdfast_saga_unfinished" on "holdfast_saga" (partition_name, held
 create index "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
 create index "holdfast_saga_queued" on "holdfast_saga" (name, started_at_ms) where queued = 1;
 create index "holdfast_saga_stuck" on "holdfast_saga" (name) where state = 'stuck';
-create index "holdfast_saga_standing" on "holdfast_saga" (standing, name, started_at_ms, id) where standing is not null;
+create index "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
 create index "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
 create table "holdfast_saga_call" (
   incarnation bigint not null,
@@ -114,7 +114,7 @@ create table "holdfast_saga" (
     when events > 0 then 0
     when begun = 0 and due_at_ms <= started_at_ms then due_at_ms - priority * 1000000000000
     else due_at_ms end) virtual,
-  standing text generated always as (state || case
+  status text generated always as (state || case
     when ended_at_ms is not null then ''
     when state = 'stuck' then '/operator'
     when held_epoch is not null then '/step'
@@ -131,7 +131,7 @@ create index "holdfast_saga_unfinished" on "holdfast_saga" (partition_name, held
 create index "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
 create index "holdfast_saga_queued" on "holdfast_saga" (name, started_at_ms) where queued = 1;
 create index "holdfast_saga_stuck" on "holdfast_saga" (name) where state = 'stuck';
-create index "holdfast_saga_standing" on "holdfast_saga" (standing, name, started_at_ms, id) where standing is not null;
+create index "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
 create index "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
 create table "holdfast_saga_call" (
   incarnation integer not null,
