@@ -55,12 +55,12 @@ export function describeUnknownCommits({ describe, it, expect }: TestKit, fixtur
       expect([runs, hooks]).toEqual([1, 0])
     })
 
-    it('prunes only witnesses that are older than olderThanMs', async () => {
+    it('prunes only commit markers that are older than olderThanMs', async () => {
       await fixture.store.transaction((tx) => put(tx, 'a'), { witness: true })
       const month = 30 * 86_400_000
       expect(await pruneWitnesses(fixture.store, { olderThanMs: month + 0.5 })).toBe(0)
       await fixture.store.execute(
-        sql`update ${fixture.store.table('witness')} set decided_at_ms = ${Date.now() - 2 * month}`,
+        sql`update ${fixture.store.table('commit_marker')} set decided_at_ms = ${Date.now() - 2 * month}`,
       )
       expect(await pruneWitnesses(fixture.store, { olderThanMs: month })).toBe(1)
       for (const olderThanMs of [-1, Number.NaN, Number.POSITIVE_INFINITY]) {
@@ -68,7 +68,7 @@ export function describeUnknownCommits({ describe, it, expect }: TestKit, fixtur
       }
     })
 
-    it('rejects resolve if the transaction had no witness', async () => {
+    it('rejects resolve if the transaction had no commit marker', async () => {
       failAt('store.commit.after')
       const error = await fixture.store
         .transaction((tx) => put(tx, 'a'))

@@ -12,13 +12,13 @@ import { noTransactionToLockIn, refuseLockOnlyStatement } from './sql/lock-claus
 import { compileSql, Sql, sql } from './sql/sql.ts'
 import type { Store } from './store.ts'
 import { autocommit } from './transaction/autocommit.ts'
+import { resolveCommitMarker } from './transaction/commit-marker.ts'
+import { commitMarkerPruner } from './transaction/commit-marker-pruner.ts'
 import { preparedTransactions } from './transaction/prepared-transactions.ts'
 import type { StoreContext } from './transaction/run-callback.ts'
 import { runTransaction } from './transaction/run-transaction.ts'
 import { SyncScope } from './transaction/sync-scope.ts'
 import { DEFAULTS, READ_ONLY } from './transaction/transaction-options.ts'
-import { resolveWitness } from './transaction/witness.ts'
-import { witnessPruner } from './transaction/witness-pruner.ts'
 
 /** Options that every adapter accepts. */
 export interface StoreOptions {
@@ -32,11 +32,11 @@ export interface StoreOptions {
    * this time. Older outcomes are deleted as more such transactions commit. Default 604,800,000 (7 days).
    */
   readonly witnessWindowMs?: number | undefined
-  /** Receives a warning if old rows cannot be deleted from the witness table. Default: the console. */
+  /** Receives a warning if old rows cannot be deleted from the commit marker table. Default: the console. */
   readonly log?: Logger | undefined
 }
 
-const WITNESS_WINDOW_MS = 7 * 86_400_000
+const COMMIT_MARKER_WINDOW_MS = 7 * 86_400_000
 
 /** PostgreSQL truncates names to 63 bytes, so a long prefix could make two of Holdfast's names equal. */
 const PREFIX_MAX_BYTES = 32
@@ -58,7 +58,7 @@ export const storeEntries = {
       'at least 1000 milliseconds',
       (value) => Number.isFinite(value) && (value as number) >= 1_000,
     ),
-    WITNESS_WINDOW_MS,
+    COMMIT_MARKER_WINDOW_MS,
   ),
   log,
 } satisfies EntriesOf<StoreOptions>
@@ -70,11 +70,16 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
     hasMethods('engine', engine, 'a database adapter', 'begin', 'adopt', 'close'),
     isObject('options', options),
   )
-  const { prefix = 'holdfast_', schema, clock = systemClock, witnessWindowMs = WITNESS_WINDOW_MS } = options
+  const {
+    prefix = 'holdfast_',
+    schema,
+    clock = systemClock,
+    witnessWindowMs = COMMIT_MARKER_WINDOW_MS,
+  } = options
 
   const context: StoreContext = {
     engine,
-    witnessed: () => pruneOldWitnesses(),
+    onCommitMarker: () => pruneOldCommitMarkers(),
     get store() {
       return store
     },
@@ -146,12 +151,12 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
       }
     },
 
-    resolve: (error) => resolveWitness(store, error, witnessWindowMs),
+    resolve: (error) => resolveCommitMarker(store, error, witnessWindowMs),
     prepared: engine.prepared && preparedTransactions(context, engine.prepared),
     close,
     [Symbol.asyncDispose]: close,
   }
-  const pruneOldWitnesses = witnessPruner(store, witnessWindowMs, toLog(options.log))
+  const pruneOldCommitMarkers = commitMarkerPruner(store, witnessWindowMs, toLog(options.log))
   const removeStore = addOpenStore(store)
   return store
 

@@ -9,7 +9,8 @@ import type { Row } from './transaction/transaction.ts'
 
 /**
  * The interface of a database adapter. It covers only the behavior specific to a database and its driver.
- * `createStore` adds retries, nesting, hooks, timeouts and witnesses. See `dialect.ts` to add a database.
+ * `createStore` adds retries, nesting, hooks, timeouts and commit markers. See `dialect.ts` to add a
+ * database.
  */
 export interface Engine {
   readonly dialect: Dialect

@@ -21,6 +21,8 @@ export {
 } from './migrations/migration-runner.ts'
 export { type CompiledSql, compileSql, Sql, type SqlValue, sql } from './sql/sql.ts'
 export type { Store, TransactionOptions } from './store.ts'
+export { type PruneWitnessesOptions, pruneWitnesses } from './transaction/commit-marker.ts'
+export { storeTables } from './transaction/commit-marker-tables.ts'
 export type {
   EndOptions,
   PreparedEnd,
@@ -43,5 +45,3 @@ export type {
   TransactionBase,
   Where,
 } from './transaction/transaction.ts'
-export { type PruneWitnessesOptions, pruneWitnesses } from './transaction/witness.ts'
-export { storeTables } from './transaction/witness-tables.ts'

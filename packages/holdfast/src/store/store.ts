@@ -24,7 +24,7 @@ export interface TransactionOptions {
   readonly retries?: number | undefined
   readonly signal?: AbortSignal | undefined
   /**
-   * If true, the transaction also inserts a marker row, called a witness. After COMMIT_UNKNOWN,
+   * If true, the transaction also inserts a row, called a commit marker. After COMMIT_UNKNOWN,
    * `store.resolve` uses that row to find out whether the transaction committed.
    */
   readonly witness?: boolean | undefined

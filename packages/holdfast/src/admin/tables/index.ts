@@ -22,7 +22,7 @@ import { leaseTables } from '../../primitives/lease/tables.ts'
 import { replicaTables } from '../../replication/replica/tables.ts'
 import { auditTables } from '../../store/migrations/audit-tables.ts'
 import { type TableSet, withNeeded } from '../../store/migrations/migration-runner.ts'
-import { storeTables } from '../../store/transaction/witness-tables.ts'
+import { storeTables } from '../../store/transaction/commit-marker-tables.ts'
 import { sagaTables } from '../../workflows/saga/journal/tables.ts'
 import { twoPhaseTables } from '../../workflows/two-phase/tables.ts'
 

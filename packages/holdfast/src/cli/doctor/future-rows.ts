@@ -19,7 +19,7 @@ interface StoredTimes {
 }
 
 export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
-  witness: { key: ['id'], past: ['decided_at_ms'] },
+  commit_marker: { key: ['id'], past: ['decided_at_ms'] },
   lease: { key: ['scope', 'name'], near: ['until_ms'], ttl: 'ttl_ms' },
   lock: { key: ['name'], past: ['changed_ms'] },
   effect: { key: ['scope', 'id'], past: ['recorded_at_ms'] },

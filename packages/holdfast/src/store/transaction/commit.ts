@@ -9,7 +9,7 @@
  *   be applied twice. Its `afterCommit` hooks do not run.
  *
  * After COMMIT_UNKNOWN, `store.resolve(error)` returns the final outcome. This requires `witness: true` (see
- * `witness.ts`). Without that option, the application must check its own data or retry idempotently.
+ * `commit-marker.ts`). Without that option, the application must check its own data or retry idempotently.
  */
 import { randomUUID } from 'node:crypto'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
@@ -25,7 +25,7 @@ interface CommitOptions {
   /** True if the transaction consists of one autocommit statement. */
   readonly alone: boolean
   readonly deadline: Deadline
-  /** The id of the witness row, if the transaction writes one. */
+  /** The id of the commit marker, if the transaction writes one. */
   readonly transactionId: string | undefined
 }
 

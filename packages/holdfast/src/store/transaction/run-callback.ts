@@ -20,7 +20,7 @@ export interface StoreContext {
   readonly store: Store
   readonly engine: Engine
   /** Called after each commit of a transaction that used `witness: true`. */
-  readonly witnessed: () => void
+  readonly onCommitMarker: () => void
 }
 
 /** A transaction that is still open after its callback has returned. */

@@ -22,12 +22,12 @@ import { NOT_BEGUN } from '../orm/borrowed-client.ts'
 import type { TransactionOptions } from '../store.ts'
 import { runHooks } from './after-commit.ts'
 import { commitTransaction } from './commit.ts'
+import { writeCommitMarker } from './commit-marker.ts'
 import { Deadline } from './deadline.ts'
 import { isRetriable } from './is-retriable.ts'
 import type { OwnScope } from './own-scope.ts'
 import { runCallback, type StoreContext } from './run-callback.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
-import { writeWitness } from './witness.ts'
 
 export const TRANSACTION_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }
 
@@ -104,7 +104,7 @@ async function runOnce<T>(
   let last: Statement | undefined
   const { session, scope, result } = await runCallback(context, options, run)
   await commitTransaction(context, session, { last, alone, deadline, transactionId })
-  if (transactionId !== undefined) context.witnessed()
+  if (transactionId !== undefined) context.onCommitMarker()
   if (scope.hooks.length > 0) await runHooks(scope, result)
   return result
 
@@ -112,7 +112,7 @@ async function runOnce<T>(
     // An autocommit statement has no separate COMMIT, so the failpoint comes before the statement.
     if (alone) await failpoint('store.commit.before')
     const result = await work(tx, attempt)
-    if (transactionId !== undefined) tx.beforeCommit(writeWitness, transactionId)
+    if (transactionId !== undefined) tx.beforeCommit(writeCommitMarker, transactionId)
     last = await tx.flush()
     if (last === undefined || session.commitWith !== undefined) return result
     await tx.runLast(last)

@@ -146,7 +146,7 @@ describe('a connection failure around COMMIT', () => {
 
   it('resolves to not-applied while the transaction is still open on the server', async () => {
     onCommit = () => {
-      proxy.blackHole() // drops the witness and COMMIT, so the transaction stays open on the server
+      proxy.blackHole() // drops the commit marker and COMMIT, so the transaction stays open on the server
       return undefined
     }
     const error = await attempt({ timeoutMs: 300 })
@@ -156,7 +156,7 @@ describe('a connection failure around COMMIT', () => {
     expect(await ids()).toEqual([])
   })
 
-  it('waits in resolve if the witness is inserted but not yet committed', async () => {
+  it('waits in resolve if the commit marker is inserted but not yet committed', async () => {
     const lost = await database.pool.connect()
     const error = new HoldfastError(
       'COMMIT_UNKNOWN',
@@ -165,7 +165,7 @@ describe('a connection failure around COMMIT', () => {
     )
     await lost.query('begin')
     await lost.query(
-      "insert into holdfast_witness (id, decision, decided_at_ms) values ('slow', 'applied', 1)",
+      "insert into holdfast_commit_marker (id, decision, decided_at_ms) values ('slow', 'applied', 1)",
     )
     const answer = direct.resolve(error)
     await until(async () => (await lockWaits()) === 1, { what: 'resolve to wait for the open transaction' })

@@ -2,16 +2,16 @@ import { asOwnWork } from '../../core/diagnostics/channels.ts'
 import type { Log } from '../../core/diagnostics/log.ts'
 import { isPermanent } from '../../core/errors/errors.ts'
 import type { Store } from '../store.ts'
-import { pruneWitnesses } from './witness.ts'
+import { pruneWitnesses } from './commit-marker.ts'
 
 const EVERY_MIN_MS = 1_000
 const EVERY_MAX_MS = 600_000
 
 /**
- * Returns a rate-limited function that deletes old witness rows in the background. The store has no worker of
- * its own, so it calls this function after each commit with `witness: true`.
+ * Returns a rate-limited function that deletes old commit markers in the background. The store has no worker
+ * of its own, so it calls this function after each commit with `witness: true`.
  */
-export function witnessPruner(store: Store, windowMs: number, log: Log): () => void {
+export function commitMarkerPruner(store: Store, windowMs: number, log: Log): () => void {
   const everyMs = Math.min(EVERY_MAX_MS, Math.max(EVERY_MIN_MS, windowMs / 20))
   let dueMs: number | undefined
   return () => {
@@ -23,7 +23,7 @@ export function witnessPruner(store: Store, windowMs: number, log: Log): () => v
     dueMs = nowMs + everyMs * (0.5 + clock.random())
     if (!due) return
     asOwnWork(() => pruneWitnesses(store, { olderThanMs: windowMs })).catch((error: unknown) => {
-      if (!isPermanent(error)) log.warn('could not delete old witnesses; retrying later', { error })
+      if (!isPermanent(error)) log.warn('could not delete old commit markers; retrying later', { error })
     })
   }
 }

@@ -18,7 +18,7 @@ interface Opened {
 
 const stores: Record<string, () => Promise<Opened>> = {
   async sqlite() {
-    const folder = tempFolder('witness')
+    const folder = tempFolder('commit-marker')
     const made: Store[] = []
     return {
       make(options) {
@@ -38,7 +38,7 @@ const stores: Record<string, () => Promise<Opened>> = {
   },
 }
 
-describe.each(Object.entries(stores))('witnesses on %s', (_, open) => {
+describe.each(Object.entries(stores))('commit markers on %s', (_, open) => {
   let opened: Opened
   let clock: ManualClock
   let store: Store
@@ -54,9 +54,12 @@ describe.each(Object.entries(stores))('witnesses on %s', (_, open) => {
   })
   const write = () => store.transaction((tx) => tx.query(sql`select 1 as one`), { witness: true })
   const count = async () =>
-    Number((await store.query<{ n: number }>(sql`select count(*) as n from ${store.table('witness')}`))[0]?.n)
+    Number(
+      (await store.query<{ n: number }>(sql`select count(*) as n from ${store.table('commit_marker')}`))[0]
+        ?.n,
+    )
 
-  it('logs a warning if old witnesses cannot be deleted', async () => {
+  it('logs a warning if old commit markers cannot be deleted', async () => {
     const lines: string[] = []
     const warn = (message: string) => lines.push(message)
     store = opened.make({ clock, witnessWindowMs: DAY_MS, log: { warn, error: warn } })
@@ -64,10 +67,10 @@ describe.each(Object.entries(stores))('witnesses on %s', (_, open) => {
     await clock.advance(DAY_MS * 2)
     failpoints.arm('store.commit.before', () => Promise.reject(new Error('disk full')), { skip: 1 })
     await write()
-    await expect.poll(() => lines).toEqual(['could not delete old witnesses; retrying later'])
+    await expect.poll(() => lines).toEqual(['could not delete old commit markers; retrying later'])
   })
 
-  it('prunes only expired witnesses after a later transaction', async () => {
+  it('prunes only expired commit markers after a later transaction', async () => {
     await write()
     await clock.advance(DAY_MS / 2)
     await write()
@@ -80,7 +83,7 @@ describe.each(Object.entries(stores))('witnesses on %s', (_, open) => {
     await until(async () => (await count()) === 2, { what: 'the next one to be removed' })
   })
 
-  it('prunes more witnesses than fit in one batch', async () => {
+  it('prunes more commit markers than fit in one batch', async () => {
     const rows = Array.from({ length: 2_500 }, (_, i) => [`w${i}`, 'applied', clock.now() - 2 * DAY_MS])
     const columns = [
       { name: 'id', type: 'text' },
@@ -89,7 +92,7 @@ describe.each(Object.entries(stores))('witnesses on %s', (_, open) => {
     ] as const
     for (let i = 0; i < rows.length; i += 500)
       await store.execute(
-        store.dialect.insertRows(store.table('witness'), columns, rows.slice(i, i + 500) as never),
+        store.dialect.insertRows(store.table('commit_marker'), columns, rows.slice(i, i + 500) as never),
       )
     await write()
     await clock.advance(DAY_MS / 20 + 600_000)

@@ -4,9 +4,9 @@
  * In that case, `commit.ts` discards the connection and throws COMMIT_UNKNOWN, without retrying or running
  * hooks. If the transaction used `witness: true`, the application can call `store.resolve(error)`.
  *
- * Such a transaction inserts a witness row (id, 'applied') just before COMMIT. Reading that row would not be
- * enough: the COMMIT may be delayed in the network and succeed after the read. So `resolve` inserts
- * (id, 'not-applied') instead. The primary key allows only one of the two rows, which makes the result final.
+ * Such a transaction inserts a commit marker (id, 'applied') just before COMMIT. Reading that row would not
+ * be enough: the COMMIT may be delayed in the network and succeed after the read. So `resolve` inserts (id,
+ * 'not-applied') instead. The primary key allows only one of the two rows, which makes the result final.
  */
 import * as v from 'valibot'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
@@ -24,9 +24,9 @@ const COLUMNS = [
   { name: 'decided_at_ms', type: 'bigint' },
 ] as const
 
-export const writeWitness: Flush<string> = async (tx, transactionIds) =>
+export const writeCommitMarker: Flush<string> = async (tx, transactionIds) =>
   tx.store.dialect.insertRows(
-    tx.store.table('witness'),
+    tx.store.table('commit_marker'),
     COLUMNS,
     transactionIds.map((id) => [id, 'applied', tx.store.clock.now()]),
   )
@@ -36,7 +36,7 @@ export const writeWitness: Flush<string> = async (tx, transactionIds) =>
  * succeeds, the transaction can no longer commit, because its own row would be a duplicate. If the
  * transaction inserted its row first, this function waits for it to commit or roll back.
  */
-export async function resolveWitness(
+export async function resolveCommitMarker(
   store: Store,
   error: HoldfastError<'COMMIT_UNKNOWN'>,
   windowMs: number,
@@ -46,16 +46,16 @@ export async function resolveWitness(
   if (!witnessed) {
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'resolve',
-      problems: ['the transaction wrote no witness row; run it with { witness: true }'],
+      problems: ['the transaction wrote no commit marker; run it with { witness: true }'],
     })
   }
-  // Witness rows are deleted after `windowMs`. Rely on them for only half of that time, because the clock of
-  // the deleting process might be ahead.
+  // Commit markers are deleted after `windowMs`. Rely on them for only half of that time, because the clock
+  // of the deleting process might be ahead.
   if (store.clock.now() - atMs > windowMs / 2) throw new HoldfastError('WITNESS_EXPIRED', { transactionId })
   return store.transaction(async (tx) => {
     const inserted = await tx.execute(
       store.dialect.insertRows(
-        store.table('witness'),
+        store.table('commit_marker'),
         COLUMNS,
         [[transactionId, 'not-applied', store.clock.now()]],
         { onConflict: 'ignore' },
@@ -63,12 +63,12 @@ export async function resolveWitness(
     )
     if (inserted === 1) return 'not-applied'
     const [row] = await tx.query<{ decision: 'applied' | 'not-applied' }>(
-      sql`select decision from ${store.table('witness')} where id = ${transactionId}`,
+      sql`select decision from ${store.table('commit_marker')} where id = ${transactionId}`,
     )
     if (row === undefined)
       throw new HoldfastError(
         'STORE_UNAVAILABLE',
-        { reason: 'the witness row was deleted while it was being read' },
+        { reason: 'the commit marker was deleted while it was being read' },
         { outcome: 'unknown' },
       )
     return row.decision
@@ -86,11 +86,12 @@ const PruneWitnessesOptions = v.object({ olderThanMs: ageMs, signal: v.optional(
 export type PruneWitnessesOptions = v.InferInput<typeof PruneWitnessesOptions>
 
 /**
- * Deletes witnesses older than `olderThanMs` by this process's clock, 1,000 rows per transaction. Returns the
- * number of deleted rows. Stores prune automatically, so call this only if your processes are short-lived.
+ * Deletes commit markers older than `olderThanMs` by this process's clock, 1,000 rows per transaction.
+ * Returns the number of deleted rows. Stores prune automatically, so call this only if your processes are
+ * short-lived.
  *
- * Do not delete witnesses too early: `store.resolve` would report a committed transaction as `not-applied`.
- * If you call `resolve` up to one hour after an error, keep them for at least two hours.
+ * Do not delete commit markers too early: `store.resolve` would report a committed transaction as
+ * `not-applied`. If you call `resolve` up to one hour after an error, keep them for at least two hours.
  */
 export async function pruneWitnesses(store: Store, options: PruneWitnessesOptions): Promise<number> {
   checkArguments('pruneWitnesses', isStore(store))
@@ -108,7 +109,7 @@ const PRUNE_ROWS = 1_000
 
 /** Skips locked rows, so that processes that prune concurrently do not block each other. */
 function pruneBatch(store: Store, beforeMs: number, signal: AbortSignal | undefined): Promise<number> {
-  const table = store.table('witness')
+  const table = store.table('commit_marker')
   const old = sql`select id from ${table} where decided_at_ms < ${beforeMs} order by decided_at_ms, id limit ${PRUNE_ROWS}`
   const lock = store.dialect.skipLocked ? store.dialect.forUpdate({ skipLocked: true }) : sql``
   return store.transaction((tx) => tx.execute(sql`delete from ${table} where id in (${old}${lock})`), {

@@ -1,7 +1,7 @@
 import { createTables } from '../migrations/create-tables.ts'
 import type { TableSet } from '../migrations/migration-runner.ts'
 
-/** The table of witness rows, which `store.resolve` uses after the reply to COMMIT was lost. */
+/** The table of commit markers, which `store.resolve` uses after the reply to COMMIT was lost. */
 export const storeTables: TableSet = {
   capability: 'store',
   migrations: [
@@ -9,8 +9,8 @@ export const storeTables: TableSet = {
       revision: 1,
       readableFrom: 1,
       statements: createTables(({ table, index }, { bigint, clustered }) => [
-        `create table ${table('witness')} (id text primary key, decision text not null, decided_at_ms ${bigint} not null)${clustered}`,
-        `create index ${index('witness_decided')} on ${table('witness')} (decided_at_ms)`,
+        `create table ${table('commit_marker')} (id text primary key, decision text not null, decided_at_ms ${bigint} not null)${clustered}`,
+        `create index ${index('commit_marker_decided')} on ${table('commit_marker')} (decided_at_ms)`,
       ]),
     },
   ],
