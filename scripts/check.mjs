@@ -10,7 +10,7 @@ const checks = [
   ['exported names', process.execPath, ['scripts/check-names.mjs']],
   ['build', process.execPath, ['scripts/build.mjs', '--if-stale']],
   ['unused code', 'knip', ['--no-progress', '--treat-config-hints-as-errors']],
-  ['errors page', process.execPath, ['scripts/errors-page.mjs', '--check']],
+  ['errors page', process.execPath, ['--import', 'tsx', 'scripts/errors-page.mjs', '--check']],
   ['packages', process.execPath, ['scripts/check-packages.mjs']],
   ['documentation', process.execPath, ['scripts/check-docs.mjs']],
 ]

@@ -7,9 +7,9 @@ if (args.some((arg) => arg !== 'pictures')) {
   process.exit(64)
 }
 
-buildIfStale()
-runOrExit(process.execPath, ['scripts/errors-page.mjs'])
+runOrExit(process.execPath, ['--import', 'tsx', 'scripts/errors-page.mjs'])
 if (args.includes('pictures')) {
+  buildIfStale()
   for (const script of ['scripts/race-picture.ts', 'scripts/studio/picture.ts']) {
     runOrExit(process.execPath, ['--import', 'tsx', script])
   }

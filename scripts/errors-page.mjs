@@ -1,10 +1,10 @@
 /**
- * Generates the tables in docs/reference/errors.md from `packages/holdfast/src/core/errors/error-table.ts`. Needs a current build.
+ * Generates the tables in docs/reference/errors.md from `packages/holdfast/src/core/errors/error-table.ts`. Needs tsx.
  * With `--check` it changes nothing and fails if the page differs.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { ERROR_SECTIONS } from '../packages/holdfast/dist/core/errors/error-table.js'
+import { ERROR_SECTIONS } from '../packages/holdfast/src/core/errors/error-table.ts'
 import { root } from './tool.mjs'
 
 const path = join(root, 'docs/reference/errors.md')

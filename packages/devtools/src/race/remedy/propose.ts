@@ -240,7 +240,7 @@ function inSeveralTransactions(facts: readonly TransactionUsage[]): string[] {
   return facts.flatMap(({ task, transactions, alone }) => (transactions + alone > 1 ? task : []))
 }
 
-export function restartable(facts: readonly TransactionUsage[]): string[] {
+function restartable(facts: readonly TransactionUsage[]): string[] {
   return facts.flatMap((one) => (one.restartable ? one.task : []))
 }
 

@@ -1,1 +1,0 @@
-export { type DirectBrokerOptions, directBroker } from './direct-broker.ts'
