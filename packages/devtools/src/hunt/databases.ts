@@ -5,7 +5,7 @@ import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { HoldfastError, messageOf } from 'holdfast/internal'
 import type { RawClient } from '../race/postgres/intercept-pg.ts'
-import { dropIndex } from '../race/remedy/unique-index.ts'
+import { dropIndex } from '../race/postgres/unique-index.ts'
 import type { HuntCache } from './cache.ts'
 import {
   type DatabaseState,

@@ -3,10 +3,10 @@ import { CliError, type Invocation, textValue, usageError } from 'holdfast/inter
 import { HuntCache } from '../../hunt/cache.ts'
 import { Databases } from '../../hunt/databases.ts'
 import type { Project } from '../../hunt/launch.ts'
-import { asSearchFailure } from '../race/exit-guard.ts'
-import { EXIT_SIGNALS } from '../race/exit-signals.ts'
-import { databaseNotEmptyError } from '../race/guard-database.ts'
-import { prepareDatabase } from '../race/race-database.ts'
+import { databaseNotEmptyError } from '../database/guard-database.ts'
+import { prepareDatabase } from '../database/race-database.ts'
+import { asSearchFailure } from '../exit-guard.ts'
+import { EXIT_SIGNALS } from '../exit-signals.ts'
 
 export interface HuntSession {
   readonly project: Project

@@ -16,9 +16,12 @@ import {
 import { isRecordedRace } from '../../hunt/race-file.ts'
 import { decodeSchedule, explore, type Race, type RaceOptions, raceHtml } from '../../race/index.ts'
 import { exitIfEventLoopBlocks } from '../../race/scheduler/watchdog.ts'
+import { guardDatabases } from '../database/guard-database.ts'
+import { EMBEDDED, prepareDatabase } from '../database/race-database.ts'
+import { findRacePool, type RacePool } from '../database/race-pool.ts'
+import { formatSearchFailure, withExitGuard } from '../exit-guard.ts'
 import { searchRecorded } from '../hunt/search-recorded.ts'
 import { writePage } from '../write-page.ts'
-import { formatSearchFailure, withExitGuard } from './exit-guard.ts'
 import {
   annotations,
   isFailure,
@@ -27,11 +30,8 @@ import {
   renderRaceResults,
   type SearchFailure,
 } from './format-results.ts'
-import { guardDatabases } from './guard-database.ts'
 import { loadRaces } from './load-races.ts'
-import { EMBEDDED, prepareDatabase } from './race-database.ts'
 import { raceFiles } from './race-files.ts'
-import { findRacePool, type RacePool } from './race-pool.ts'
 
 export const raceCommand: Command = {
   name: 'race',

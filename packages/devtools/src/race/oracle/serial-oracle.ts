@@ -1,6 +1,6 @@
+import { isRefusal, isRefusingResponse } from '../refusal.ts'
 import type { Run } from '../scheduler/scheduler.ts'
 import { type RunOutcome, sameOutcome } from './outcome.ts'
-import { isRefusal, isRefusingResponse } from './refusal.ts'
 
 interface OracleParts {
   readonly names: readonly string[]

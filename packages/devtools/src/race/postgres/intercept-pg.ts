@@ -2,14 +2,10 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { PIPELINED_CONTROL, type PipelinedControl } from 'holdfast/internal'
 import { commitsItself, withoutComments } from '../../sql/statement-writes.ts'
-import { hasSqlState } from '../oracle/refusal.ts'
-import {
-  bypassesOuterTransaction,
-  outerTransactionClient,
-  toSavepointCommand,
-} from '../remedy/one-transaction.ts'
+import { hasSqlState } from '../refusal.ts'
 import type { StatementRewriter, TaskStatement } from '../remedy/statement-rewriters.ts'
 import { currentTask, type DriverClient, outsideTask, type Step, type Task } from '../scheduler/task.ts'
+import { bypassesOuterTransaction, outerTransactionClient, toSavepointCommand } from './one-transaction.ts'
 import { transactionStatus, watchTransactionStatus } from './transaction-status.ts'
 import { type Ordering, sortUnordered } from './unordered-rows.ts'
 

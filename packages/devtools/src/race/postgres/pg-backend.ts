@@ -2,7 +2,6 @@ import { HoldfastError } from 'holdfast/internal'
 import type { RaceBackend } from '../backend.ts'
 import type { Race, ResolvedOptions } from '../race.ts'
 import type { StatementRewriter } from '../remedy/statement-rewriters.ts'
-import { dropIndex } from '../remedy/unique-index.ts'
 import { interceptHttp } from '../sandbox/intercept-http.ts'
 import { watchOutsideTraffic } from '../sandbox/outside-traffic.ts'
 import { virtualise, wallClock } from '../sandbox/virtual-globals.ts'
@@ -15,6 +14,7 @@ import { openControl, poolOf } from './pg-control-connection.ts'
 import { findTables, readSnapshotRows } from './pg-read-rows.ts'
 import { currentTransaction, PgRowRestorer } from './pg-restore-rows.ts'
 import { PgSequences } from './pg-sequences.ts'
+import { dropIndex } from './unique-index.ts'
 
 /** Opens the backend for PostgreSQL. The tasks run in this thread and use the patched `pg` driver. */
 export async function openPgBackend(

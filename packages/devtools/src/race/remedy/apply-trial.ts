@@ -1,10 +1,10 @@
-import { hasSqlState } from '../oracle/refusal.ts'
+import { inOneTransaction, withTaskRetry } from '../postgres/one-transaction.ts'
 import { openControl, poolOf } from '../postgres/pg-control-connection.ts'
+import { createIndex, dropIndex } from '../postgres/unique-index.ts'
 import { markAddedSetup, type Race, type RaceDatabase } from '../race.ts'
+import { hasSqlState } from '../refusal.ts'
 import { currentTask } from '../scheduler/task.ts'
-import { inOneTransaction, withTaskRetry } from './one-transaction.ts'
 import type { Trial } from './propose.ts'
-import { createIndex, dropIndex } from './unique-index.ts'
 
 /** Returns a copy of a race with the trial's transactions, retries and index added. */
 export function applyPgTrial(race: Race, trial: Trial): Race {

@@ -8,10 +8,11 @@ import {
   numberedColumn,
   whyNotPlain,
 } from '../../sql/sql-text.ts'
+import { keyText, type UniqueKey } from '../postgres/unique-index.ts'
 import { accessOf, type RowAccess } from '../report/anomaly.ts'
+import type { RemedyName } from '../report/remedy-result.ts'
 import type { RaceFinding } from '../report/report.ts'
 import type { Step } from '../scheduler/task.ts'
-import type { RemedyName } from './remedy.ts'
 import {
   CheckedVersions,
   LockedReads,
@@ -19,7 +20,6 @@ import {
   type StatementRewriter,
 } from './statement-rewriters.ts'
 import { type TransactionUsage, transactionUsageOf, writes } from './transaction-usage.ts'
-import { keyText, type UniqueKey } from './unique-index.ts'
 
 /** One way to apply a remedy to the tasks. */
 export interface Trial {

@@ -10,9 +10,9 @@ import {
 import * as v from 'valibot'
 import { factsList, htmlPage } from '../../html/html-page.ts'
 import { escapeText } from '../../html/svg-text.ts'
-import { remedyText } from '../remedy/remedy.ts'
 import type { Step } from '../scheduler/task.ts'
 import { changeText, headline } from './difference-text.ts'
+import { remedyText } from './remedy-result.ts'
 import type { RaceFinding, RaceReport } from './report.ts'
 import { isReport } from './report.ts'
 import {

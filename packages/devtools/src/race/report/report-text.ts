@@ -1,8 +1,8 @@
 /** The wording that the terminal report and the HTML report share. */
 
 import { oneLine, plural } from 'holdfast/internal'
-import { remedyText } from '../remedy/remedy.ts'
 import type { Step } from '../scheduler/task.ts'
+import { remedyText } from './remedy-result.ts'
 import type { RaceFinding, RaceReport } from './report.ts'
 import { valueText } from './value-text.ts'
 

@@ -2,12 +2,12 @@ import { type Check, show } from 'holdfast/internal'
 import type { Difference } from '../oracle/difference.ts'
 import type { RunOutcome } from '../oracle/outcome.ts'
 import type { RaceOptions } from '../race.ts'
-import { type RemedyResult, recommended } from '../remedy/remedy.ts'
 import type { WaitEdge } from '../scheduler/scheduler.ts'
 import type { Step } from '../scheduler/task.ts'
 import type { PriorityBound } from '../search/priority-search.ts'
 import type { RefusedTask, TaskActivity } from '../search/work-unit.ts'
 import type { RaceAnomaly } from './anomaly.ts'
+import { type RemedyResult, recommended } from './remedy-result.ts'
 
 /** A finding as `ScheduleRunner` reports it, before the explorer adds its analysis. */
 export interface JudgedFinding {

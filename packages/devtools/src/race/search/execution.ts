@@ -5,11 +5,11 @@ import type { Tables } from '../oracle/outcome.ts'
 import { toPlainValue, withBody } from '../oracle/plain-value.ts'
 import type { Relations } from '../postgres/pg-catalog.ts'
 import { isAddedSetup, type Race, type RaceDatabase, type ResolvedOptions } from '../race.ts'
+import { thrownValueText } from '../report/thrown-value-text.ts'
 import { eventLoopTurn, stayAwake } from '../sandbox/virtual-globals.ts'
 import { seeded } from '../scheduler/random.ts'
 import { type Choose, RaceScheduler, type Run } from '../scheduler/scheduler.ts'
 import { watchdogHeartbeat, watchSpinning } from '../scheduler/watchdog.ts'
-import { thrownValueText } from '../thrown-value-text.ts'
 import { type Footprint, footprintsOf } from './footprint.ts'
 
 export interface ExecutedSchedule {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { RunOutcome } from '../../../src/race/oracle/outcome.ts'
-import { isDatabaseRefusal, isRefusal, isRefusingResponse } from '../../../src/race/oracle/refusal.ts'
 import { SerialOracle } from '../../../src/race/oracle/serial-oracle.ts'
+import { isDatabaseRefusal, isRefusal, isRefusingResponse } from '../../../src/race/refusal.ts'
 
 describe('the serial oracle', () => {
   const outcome = (rows: string, errors: (string | undefined)[] = [undefined, undefined]): RunOutcome => ({

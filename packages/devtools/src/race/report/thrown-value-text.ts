@@ -1,4 +1,4 @@
-import { toPlainValue } from './oracle/plain-value.ts'
+import { toPlainValue } from '../oracle/plain-value.ts'
 
 /** Returns a text for a thrown value that is not an Error. */
 export function thrownValueText(thrown: unknown): string {

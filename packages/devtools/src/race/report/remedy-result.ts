@@ -1,4 +1,4 @@
-import type { RaceAnomaly } from '../report/anomaly.ts'
+import type { RaceAnomaly } from './anomaly.ts'
 
 export type RemedyName =
   | 'row lock'

@@ -18,8 +18,8 @@ import { constants, tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { CliError, EXIT } from 'holdfast/internal/cli'
 import { endsWithThisProcess } from '../../race/scheduler/watchdog.ts'
-import { exitAsCommand } from './exit-guard.ts'
-import { EXIT_SIGNALS } from './exit-signals.ts'
+import { exitAsCommand } from '../exit-guard.ts'
+import { EXIT_SIGNALS } from '../exit-signals.ts'
 
 export interface InstalledPostgres {
   readonly version: string

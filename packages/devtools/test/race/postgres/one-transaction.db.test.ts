@@ -1,7 +1,7 @@
 import type pg from 'pg'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
-import { inOneTransaction, outerTransactionClient } from '../../../src/race/remedy/one-transaction.ts'
+import { inOneTransaction, outerTransactionClient } from '../../../src/race/postgres/one-transaction.ts'
 import { currentTask, Task } from '../../../src/race/scheduler/task.ts'
 
 let db: FreshPool
