@@ -9,9 +9,9 @@ import { allTables } from 'holdfast/tables'
 import { openRunFolder } from '../../test/support/run-folder.ts'
 import { stopSharedServers } from '../../test/support/servers.ts'
 import { until } from '../../test/support/wait.ts'
+import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
-import type { Bench, BenchOptions } from '../main.ts'
 import { type OpenPipe, SERVER_BROKERS, type System } from './systems.ts'
 
 const BATCH = 100

@@ -1,5 +1,5 @@
+import type { Bench } from '../lib/bench.ts'
 import { type BenchTarget, type Sample, toRows } from '../lib/report.ts'
-import type { Bench } from '../main.ts'
 import { measureLinearizability } from './linearizability.ts'
 import { measureRecording } from './recording.ts'
 import { measureTransactions } from './transactions.ts'

@@ -2,8 +2,8 @@ import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import type { BenchOptions } from '../lib/bench.ts'
 import { atMost, type BenchTarget, median, type Sample } from '../lib/report.ts'
-import type { BenchOptions } from '../main.ts'
 
 const child = fileURLToPath(new URL('./linearizability-child.ts', import.meta.url))
 const shared = fileURLToPath(new URL('../../../shared/histories/porcupine', import.meta.url))

@@ -1,8 +1,8 @@
 import { record } from 'holdfast-devtools/check'
+import type { BenchOptions } from '../lib/bench.ts'
 import { perSecond } from '../lib/clients.ts'
 import { atMost, type BenchTarget, median, type Sample } from '../lib/report.ts'
 import { openPool, startServer } from '../lib/server.ts'
-import type { BenchOptions } from '../main.ts'
 
 const CLIENTS = 8
 const ROWS = 1000

@@ -3,8 +3,8 @@ import { closeSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import type { BenchOptions } from '../lib/bench.ts'
 import { atMost, type BenchTarget, median, type Sample } from '../lib/report.ts'
-import type { BenchOptions } from '../main.ts'
 
 const child = fileURLToPath(new URL('./child.ts', import.meta.url))
 

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
+import type { Bench } from '../lib/bench.ts'
 import { atLeast, atMost, median, type Sample, toRows } from '../lib/report.ts'
 import { withDatabase } from '../lib/server.ts'
-import type { Bench } from '../main.ts'
 
 const BUDGET_SECONDS = 60
 const APPLICATIONS = [

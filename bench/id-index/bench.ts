@@ -5,9 +5,9 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { feistel, multiplicative, type Permutation } from 'holdfast/id'
 import { v4, v7 } from 'uuid'
+import type { Bench } from '../lib/bench.ts'
 import { median, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
-import type { Bench } from '../main.ts'
 
 const ROWS = 1_000_000
 const BATCH = 1_000

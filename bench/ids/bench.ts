@@ -3,8 +3,8 @@ import { nanoid } from 'nanoid'
 import Sqids from 'sqids'
 import { ulid } from 'ulid'
 import { v7 } from 'uuid'
+import type { Bench } from '../lib/bench.ts'
 import { atLeast, median, type Sample, toRows } from '../lib/report.ts'
-import type { Bench } from '../main.ts'
 
 /**
  * Measures ids per second on one core. Holdfast generates 64-bit integers, whereas the other libraries

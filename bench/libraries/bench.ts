@@ -4,9 +4,9 @@ import { createOutbox, outboxTables } from 'holdfast/outbox'
 import { postgres } from 'holdfast/postgres'
 import { install } from '../../packages/holdfast/test/store/orm/libraries/install.ts'
 import { libraries, loader } from '../../packages/holdfast/test/store/orm/libraries/libraries.ts'
+import type { Bench } from '../lib/bench.ts'
 import { atMost, median, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
-import type { Bench } from '../main.ts'
 
 const INSERT =
   'insert into holdfast_outbox (name, partition_no, message_id, topic, message_key, payload, headers) values ($1, $2, $3, $4, $5, $6, $7)'

@@ -1,7 +1,7 @@
+import type { Bench } from '../lib/bench.ts'
 import { perSecond } from '../lib/clients.ts'
 import { atLeast, atMost, median, pairedRatio, quantile, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
-import type { Bench } from '../main.ts'
 import { type Gauge, postgresWal, redisCpu } from './gauges.ts'
 import {
   etcdImplementations,

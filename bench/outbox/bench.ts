@@ -1,10 +1,10 @@
 import { fork } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import pg from 'pg'
+import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { Ledger, perSecond, until } from '../lib/clients.ts'
 import { atLeast, atMost, pairedRatio, quantile, type Sample, toRows } from '../lib/report.ts'
 import { withDatabase } from '../lib/server.ts'
-import type { Bench, BenchOptions } from '../main.ts'
 import { standstill, standstillTargets } from './standstill.ts'
 import type { BenchMessage, OpenSystem, OutboxSystem } from './system.ts'
 import {

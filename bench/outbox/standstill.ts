@@ -8,10 +8,10 @@ import { postgres } from 'holdfast/postgres'
 import { storeQueue } from 'holdfast/store-queue'
 import { allTables } from 'holdfast/tables'
 import type { Pool } from 'pg'
+import type { BenchOptions } from '../lib/bench.ts'
 import { until } from '../lib/clients.ts'
 import { atMost, pairedRatio, quantile, type Sample } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
-import type { BenchOptions } from '../main.ts'
 
 interface Scenario {
   readonly name: string

@@ -1,7 +1,7 @@
 import { explore, type RaceDefinition, race } from 'holdfast-devtools'
+import type { Bench } from '../lib/bench.ts'
 import { atLeast, atMost, median, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
-import type { Bench } from '../main.ts'
 import { casesOn, TABLES } from './cases.ts'
 
 const SEEDS = 20

@@ -1,6 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
+import type { Bench } from '../lib/bench.ts'
 import {
   atLeast,
   type BenchOptions,
@@ -11,7 +12,6 @@ import {
   toRows,
 } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
-import type { Bench } from '../main.ts'
 import type { Answer, Job } from './job.ts'
 
 const WORKER = fileURLToPath(new URL('./worker.ts', import.meta.url))

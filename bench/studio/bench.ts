@@ -5,10 +5,10 @@ import { postgres } from 'holdfast/postgres'
 import { storeQueue } from 'holdfast/store-queue'
 import { studio } from 'holdfast/studio'
 import { allTables, migrate } from 'holdfast/tables'
+import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { until } from '../lib/clients.ts'
 import { atMost, pairedRatio, quantile, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
-import type { Bench, BenchOptions } from '../main.ts'
 import { FILTERED, fill, type Read, SEARCHES, VIEWS } from './fill.ts'
 
 const REQUESTS = 21

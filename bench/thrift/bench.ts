@@ -13,10 +13,10 @@ import { listenOnSocket } from '../../packages/holdfast/src/integrations/thrift-
 import { resolveSettings } from '../../packages/holdfast/src/integrations/thrift-server/options.ts'
 import { acquireLock, holdfastStep, releaseLock } from '../../packages/holdfast/src/primitives/thrift/idl.ts'
 import { returnConnection, takeConnection } from '../../packages/holdfast/src/primitives/thrift/pool.ts'
+import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { perSecond, sampleOneAndMany } from '../lib/clients.ts'
 import { atLeast, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
-import type { Bench, BenchOptions } from '../main.ts'
 
 /**
  * Measures the overhead of the Thrift transport. Client and server run in this process and connect over

@@ -2,10 +2,10 @@ import { migrate, sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import { createTwoPhase, twoPhaseTables } from 'holdfast/two-phase'
 import type pg from 'pg'
+import type { Bench } from '../lib/bench.ts'
 import { sampleOneAndMany } from '../lib/clients.ts'
 import { atLeast, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
-import type { Bench } from '../main.ts'
 
 /**
  * Measures a two-phase commit that inserts one row into each of two databases on one server. Holdfast runs

@@ -19,10 +19,10 @@ import { parseJsonLines } from './formats/jsonl.ts'
 import { parsePorcupine } from './formats/porcupine.ts'
 import { decodeUtf8 } from './formats/utf8.ts'
 import { checkLinearizable } from './linearizability/check.ts'
-import type { Model } from './linearizability/model.ts'
+import { type Model, modelOption } from './linearizability/model.ts'
 import { LINEARIZABLE_MODELS, type LinearizableModel } from './linearizability/models.ts'
 import { looksIndependent, pairOperations } from './linearizability/operation.ts'
-import { configurationsMaxOption, expiredOption, modelOption, totalOption } from './options.ts'
+import { configurationsMaxOption, expiredOption, totalOption } from './options.ts'
 import {
   checkTransactions,
   TRANSACTION_MODELS,

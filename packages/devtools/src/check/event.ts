@@ -1,5 +1,8 @@
 import { type Check, show } from 'holdfast/internal'
 
+/** The placeholder for a missing `process` field. Each operation without a process is a separate session. */
+export const NO_PROCESS = 'none'
+
 /**
  * Returns false for Jepsen's special processes `nemesis` (the fault injector) and `log`. Their events appear
  * in the history, but they are not operations of a client.

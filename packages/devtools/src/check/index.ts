@@ -31,7 +31,8 @@ export {
   unorderedQueue,
 } from './linearizability/models.ts'
 export { type Operation, pairOperations } from './linearizability/operation.ts'
-export { type RecordedPool, type Recording, type RecordOptions, record } from './record/record.ts'
+export { type Recording, type RecordOptions, record } from './record/record.ts'
+export type { RecordedPool } from './record/recorded-pool.ts'
 export { drawAnomaly } from './report/draw-anomaly.ts'
 export { type HtmlReportOptions, htmlReport } from './report/html.ts'
 export type { BankOptions } from './transactions/bank.ts'

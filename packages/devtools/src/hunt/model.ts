@@ -1,7 +1,7 @@
 /** The values that `holdfast` and the application's processes exchange. See docs/design/0026-hunt.md. */
 import { createHash } from 'node:crypto'
 import type { RaceOptions, RaceReport } from '../race/index.ts'
-import type { StepStatement } from '../race/search/suggest-preemptions.ts'
+import type { StepStatement } from '../race/scheduler/task.ts'
 import type { DatabaseState } from './database-state.ts'
 
 /** The environment variable that holds the `AgentSettings`. */

@@ -10,12 +10,8 @@
  * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
  */
 
-import {
-  accessesOf,
-  mayTouchSameRow,
-  type StepStatement,
-  type TableAccess,
-} from '../race/search/suggest-preemptions.ts'
+import type { StepStatement } from '../race/scheduler/task.ts'
+import { accessesOf, mayTouchSameRow, type TableAccess } from '../race/search/suggest-preemptions.ts'
 import { PURE_FUNCTIONS } from '../sql/sql-words.ts'
 import { credentialHeaders, withCredentialsOf } from './credentials.ts'
 import { digest, type RecordedCall, requestShape, statementShape } from './model.ts'

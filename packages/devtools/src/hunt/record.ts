@@ -3,7 +3,7 @@
  * database state before each call can be saved.
  */
 import { messageOf } from 'holdfast/internal'
-import type { StepStatement } from '../race/search/suggest-preemptions.ts'
+import type { StepStatement } from '../race/scheduler/task.ts'
 import type { DatabaseState } from './database-state.ts'
 import { launch, orUndefinedAfter, type Project } from './launch.ts'
 import type { CallEnd, CallStart, RecordedCall } from './model.ts'

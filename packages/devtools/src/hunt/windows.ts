@@ -1,4 +1,4 @@
-import type { StepStatement } from '../race/search/suggest-preemptions.ts'
+import type { StepStatement } from '../race/scheduler/task.ts'
 
 const isWrite = (step: StepStatement | undefined): boolean =>
   /^(insert|update|delete|with)\b/i.test(step?.text ?? '')

@@ -1,10 +1,10 @@
 import { openPgBackend } from './postgres/pg-backend.ts'
 import { checkRace, type Race, type RaceOptions, type ResolvedOptions, resolveRaceOptions } from './race.ts'
 import type { Trial } from './remedy/propose.ts'
-import { type Exploration, tryRemedies } from './remedy/try-remedies.ts'
+import { tryRemedies } from './remedy/try-remedies.ts'
 import { type RaceReport, wantsRemedies, withRemedies } from './report/report.ts'
-import { realNow } from './sandbox/virtual-globals.ts'
-import { Explorer } from './search/explorer.ts'
+import { realNow } from './scheduler/real-time.ts'
+import { type Exploration, Explorer } from './search/explorer.ts'
 import { afterEarlierSearches } from './search/one-search-at-a-time.ts'
 import { ScheduleRunner } from './search/schedule-runner.ts'
 

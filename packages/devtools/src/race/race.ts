@@ -17,8 +17,8 @@ import {
 } from 'holdfast/internal'
 import * as v from 'valibot'
 import type { SnapshotRow } from './oracle/outcome.ts'
+import type { StepStatement } from './scheduler/task.ts'
 import { SPIN_MS } from './scheduler/watchdog.ts'
-import type { StepStatement } from './search/suggest-preemptions.ts'
 
 /** The connection that `setup` and `invariant` receive. Tasks do not use it. */
 export interface RaceDatabase {

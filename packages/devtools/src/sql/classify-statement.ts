@@ -1,4 +1,4 @@
-import type { Relation, Relations } from '../race/postgres/pg-catalog.ts'
+import type { Relation, Relations } from './relations.ts'
 import { maskLiterals } from './sql-text.ts'
 import { BEFORE_PARENTHESIS, CLOCK_TEXTS, ORDER_WORDS, PURE_FUNCTIONS, WRITING_WORDS } from './sql-words.ts'
 

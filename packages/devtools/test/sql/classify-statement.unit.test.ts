@@ -3,8 +3,8 @@
  * either conflicts with all statements or disables the skipping.
  */
 import { describe, expect, it } from 'vitest'
-import type { Relation, Relations } from '../../src/race/postgres/pg-catalog.ts'
 import { classifyStatement } from '../../src/sql/classify-statement.ts'
+import type { Relation, Relations } from '../../src/sql/relations.ts'
 
 const plain = (name: string, ...tied: string[]): Relation => ({
   writes: [name, ...tied],

@@ -1,7 +1,6 @@
 import { checkArguments, isText } from 'holdfast/internal'
 import { malformedHistory } from '../errors.ts'
-import { type HistoryEvent, isClient } from '../event.ts'
-import { NO_PROCESS } from '../transactions/formats/from-operations.ts'
+import { type HistoryEvent, isClient, NO_PROCESS } from '../event.ts'
 import { parseExact } from './exact-json.ts'
 import { beginsArray, itemsOf, type JsonItem } from './json-array.ts'
 

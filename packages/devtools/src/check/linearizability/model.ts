@@ -1,3 +1,4 @@
+import { valueThat } from 'holdfast/internal'
 import type { Operation } from './operation.ts'
 
 /** The fields of an operation that a model receives. */
@@ -50,4 +51,11 @@ export interface Model<State = unknown> {
   readOnly?(operation: ModelOperation): boolean
   /** Set to true if the effect of an operation depends on its process, as with locks. Default false. */
   readonly perProcess?: boolean
+}
+
+export function modelOption<Name extends string>(names: readonly Name[]) {
+  return valueThat<Name | Model>(
+    `one of ${names.join(', ')}, or a model of your own`,
+    (value) => names.includes(value as Name) || typeof (value as Model | null)?.step === 'function',
+  )
 }

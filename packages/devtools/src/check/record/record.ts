@@ -8,16 +8,13 @@ import {
   type RecordedResult,
   type SentQuery,
 } from './intercept-query.ts'
-import { findTrackedColumns, readTrackedTables, type TrackedTable } from './tracked-tables.ts'
-
-/** The methods of pg's Pool that the recorder uses. */
-export interface RecordedPool {
-  query(text: string, values?: unknown[]): Promise<{ rows: unknown[] }>
-  // biome-ignore lint/suspicious/noExplicitAny: the type of the client differs between versions of pg
-  on(event: 'acquire', listener: (client: any) => void): unknown
-  // biome-ignore lint/suspicious/noExplicitAny: as above
-  removeListener(event: 'acquire', listener: (client: any) => void): unknown
-}
+import type { RecordedPool } from './recorded-pool.ts'
+import {
+  findTrackedColumns,
+  readTrackedTables,
+  type TrackedTable,
+  type VersionColumns,
+} from './tracked-tables.ts'
 
 interface RecordedClient {
   query(...args: unknown[]): unknown
@@ -28,7 +25,7 @@ export interface RecordOptions {
    * The tables to record, each with a version column that every write must increase. The default key column
    * is `id`. Example: `{ account: 'version', menu: { version: 'revision', key: 'dish' } }`.
    */
-  readonly versions: Readonly<Record<string, string | { readonly version: string; readonly key?: string }>>
+  readonly versions: VersionColumns
 }
 
 export interface Recording {
@@ -48,10 +45,7 @@ export interface Recording {
 type MicroOp = readonly ['r' | 'w', string, number, number]
 
 const Options = v.object({
-  versions: valueThat<RecordOptions['versions']>(
-    'an object',
-    (value) => isObject('versions', value) === true,
-  ),
+  versions: valueThat<VersionColumns>('an object', (value) => isObject('versions', value) === true),
 })
 
 /**

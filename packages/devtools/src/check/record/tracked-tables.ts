@@ -1,6 +1,11 @@
 import { HoldfastError } from 'holdfast/internal'
 import type { RecordedResult } from './intercept-query.ts'
-import type { RecordedPool, RecordOptions } from './record.ts'
+import type { RecordedPool } from './recorded-pool.ts'
+
+/** For each table, the name of its version column, or the names of its version and key columns. */
+export type VersionColumns = Readonly<
+  Record<string, string | { readonly version: string; readonly key?: string }>
+>
 
 /** A recorded table, with the server's numbers (`attnum`) of its key and version columns. */
 export interface TrackedTable {
@@ -15,7 +20,7 @@ export interface TrackedTable {
 /** Looks up the tables in the catalog. Names without a schema are resolved through the search path. */
 export async function readTrackedTables(
   pool: RecordedPool,
-  versions: RecordOptions['versions'],
+  versions: VersionColumns,
 ): Promise<Map<number, TrackedTable>> {
   const wanted = Object.entries(versions).map(([name, given]) => ({
     name,

@@ -1,8 +1,7 @@
 import { differenceOf } from '../../race/oracle/difference.ts'
 import { openPgBackend } from '../../race/postgres/pg-backend.ts'
 import type { Race, ResolvedOptions } from '../../race/race.ts'
-import type { Exploration } from '../../race/remedy/try-remedies.ts'
-import { Explorer } from '../../race/search/explorer.ts'
+import { type Exploration, Explorer } from '../../race/search/explorer.ts'
 import { ScheduleRunner } from '../../race/search/schedule-runner.ts'
 import type { UnitResult, WorkUnit } from '../../race/search/work-unit.ts'
 

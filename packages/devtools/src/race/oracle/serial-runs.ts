@@ -1,8 +1,8 @@
 /** Compares repeated runs of the serial orders, to learn which values vary with time or randomness. */
+
 import { HoldfastError } from 'holdfast/internal'
-import type { ComparisonBaseline } from '../search/work-unit.ts'
 import { describeDifference, findLeftoverState, learnNoise } from './learn-noise.ts'
-import { Noise, outcomeOf, type Snapshot } from './noise.ts'
+import { Noise, type NoiseData, outcomeOf, type Snapshot } from './noise.ts'
 import { sameOutcome } from './outcome.ts'
 
 /**
@@ -12,6 +12,17 @@ import { sameOutcome } from './outcome.ts'
 export interface SerialRuns {
   readonly order: readonly number[]
   readonly runs: readonly Snapshot[]
+}
+
+export interface SerialOutcome {
+  readonly order: readonly number[]
+  readonly snapshot: Snapshot
+}
+
+/** Everything that was learned from the serial orders. All other runs are compared with it. */
+export interface ComparisonBaseline {
+  readonly noise: NoiseData
+  readonly serial: readonly SerialOutcome[]
 }
 
 interface SerialBaseline extends ComparisonBaseline {

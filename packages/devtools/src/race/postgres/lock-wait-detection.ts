@@ -15,8 +15,9 @@
  * After an error, however, the reply arrives before the locks are released: see `PgLockWaitDetector.failed`.
  */
 
-import { deadlockError, type LockWaitDetector, noReplyError, settledWithin } from '../backend.ts'
-import { eventLoopTurn, realNow } from '../sandbox/virtual-globals.ts'
+import { HoldfastError } from 'holdfast/internal'
+import { deadlockError, type LockWaitDetector } from '../scheduler/lock-wait-detector.ts'
+import { eventLoopTurn, realNow } from '../scheduler/real-time.ts'
 import { type DriverClient, type Op, outsideTask, type Task } from '../scheduler/task.ts'
 import type { RawClient } from './intercept-pg.ts'
 import { transactionStatus } from './transaction-status.ts'
@@ -245,4 +246,23 @@ class LockHolders {
     )
     return [...new Set(names)].sort()
   }
+}
+
+/** Waits up to `ms` for the reply, without polling. Returns true if it arrived. */
+function settledWithin(op: Op, ms: number): Promise<boolean> {
+  return new Promise((resolve, reject) => {
+    const end = (): void => {
+      clearTimeout(timer)
+      resolve(op.answer !== undefined)
+    }
+    const timer = setTimeout(end, ms)
+    Promise.resolve(op.settled).then(end, reject)
+  })
+}
+
+/** Returns the error for a statement that timed out although no task was blocking it. */
+function noReplyError(op: Op, ms: number): HoldfastError<'RACE_UNCONTROLLED_AWAIT'> {
+  return new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
+    reason: `"${op.text}" got no answer within ${ms} ms, and no task blocks it: either it is slow (increase stallMs), or it waits for a session that is not one of the tasks`,
+  })
 }

@@ -1,12 +1,14 @@
 import { HoldfastError } from 'holdfast/internal'
-import type { RaceBackend } from '../backend.ts'
-import type { Race, ResolvedOptions } from '../race.ts'
-import type { StatementRewriter } from '../remedy/statement-rewriters.ts'
+import type { Relations } from '../../sql/relations.ts'
+import type { SnapshotRow, Tables } from '../oracle/outcome.ts'
+import type { Race, RaceDatabase, ResolvedOptions } from '../race.ts'
 import { interceptHttp } from '../sandbox/intercept-http.ts'
 import { watchOutsideTraffic } from '../sandbox/outside-traffic.ts'
-import { virtualise, wallClock } from '../sandbox/virtual-globals.ts'
+import { virtualise } from '../sandbox/virtual-globals.ts'
+import type { LockWaitDetector } from '../scheduler/lock-wait-detector.ts'
+import { wallClock } from '../scheduler/real-time.ts'
 import type { DriverClient } from '../scheduler/task.ts'
-import { claimDatabase } from '../search/one-search-at-a-time.ts'
+import { claimDatabase } from './claim-database.ts'
 import { interceptPg, type RawClient } from './intercept-pg.ts'
 import { LockCheckTiming, PgLockWaitDetector } from './lock-wait-detection.ts'
 import { readRelations } from './pg-catalog.ts'
@@ -14,14 +16,49 @@ import { openControl, poolOf } from './pg-control-connection.ts'
 import { findTables, readSnapshotRows } from './pg-read-rows.ts'
 import { currentTransaction, PgRowRestorer } from './pg-restore-rows.ts'
 import { PgSequences } from './pg-sequences.ts'
+import type { StatementRewriter } from './statement-rewriter.ts'
 import { dropIndex } from './unique-index.ts'
+
+/** The rows after a run, with generated ids marked. `value()` marks the ids in a task's result. */
+export interface MarkedRows {
+  readonly rows: readonly SnapshotRow[]
+  value(value: unknown): unknown
+}
+
+/** The database on which a race runs. Its driver is intercepted until `end` is called. */
+export interface PgBackend {
+  /** The connection for `setup` and `invariant`. Tasks do not use it. */
+  readonly db: RaceDatabase
+  /** The clock of the database, in milliseconds since 1970. */
+  nowMs(): number
+  beforeSetup(): Promise<void>
+  /** Called after each `setup`, before the tasks start. */
+  beforeTasks(tables: Tables): Promise<void>
+  /** Called after the serial orders have run. By then the backend knows which sequences the tasks use. */
+  serialOrdersRan(): void
+  /** Used if the race has no `setup`. The first call saves all rows. Later calls and `end` restore them. */
+  restoreRows(): Promise<void>
+  /** Finds the tables to compare. Called after the first `setup`. */
+  findTables(): Promise<Tables>
+  read(tables: Tables): Promise<MarkedRows>
+  /**
+   * Reads the foreign keys, triggers and defaults of the tables. The search needs them to decide which steps
+   * are independent. Returns undefined if statements cannot be analyzed on this database.
+   */
+  readRelations(): Promise<Relations | undefined>
+  /** Creates the lock wait detector for one schedule. */
+  waits(blockedAfterMs: number[]): LockWaitDetector
+  /** Called after the last step of a schedule, before the rows are read. */
+  settle(): Promise<void>
+  end(): Promise<void>
+}
 
 /** Opens the backend for PostgreSQL. The tasks run in this thread and use the patched `pg` driver. */
 export async function openPgBackend(
   race: Race,
   { stallMs, seconds }: Pick<ResolvedOptions, 'stallMs' | 'seconds'>,
   rewriter?: StatementRewriter,
-): Promise<RaceBackend> {
+): Promise<PgBackend> {
   const pool = poolOf(race)
   const control = await openControl(pool, { stallMs })
   try {

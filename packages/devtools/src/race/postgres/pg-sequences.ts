@@ -9,7 +9,7 @@
 
 import { mark } from '../oracle/generated-value-names.ts'
 import { mapLeaves } from '../oracle/value-tree.ts'
-import { wallClock } from '../sandbox/virtual-globals.ts'
+import { wallClock } from '../scheduler/real-time.ts'
 import type { RawClient } from './intercept-pg.ts'
 
 /** The start of the first range. It is below 2^31, because most ids are stored as `int`. */

@@ -3,7 +3,7 @@
  * usually returns such rows in their physical order, which depends on the updates of all earlier schedules.
  */
 import { maskLiterals } from '../../sql/sql-text.ts'
-import { wallClock } from '../sandbox/virtual-globals.ts'
+import { wallClock } from '../scheduler/real-time.ts'
 
 export interface Ordering {
   /** The views with an ORDER BY, as lowercase names without the schema. */

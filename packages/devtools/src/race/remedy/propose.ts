@@ -8,17 +8,13 @@ import {
   numberedColumn,
   whyNotPlain,
 } from '../../sql/sql-text.ts'
+import type { StatementRewriter } from '../postgres/statement-rewriter.ts'
 import { keyText, type UniqueKey } from '../postgres/unique-index.ts'
 import { accessOf, type RowAccess } from '../report/anomaly.ts'
 import type { RemedyName } from '../report/remedy-result.ts'
 import type { RaceFinding } from '../report/report.ts'
 import type { Step } from '../scheduler/task.ts'
-import {
-  CheckedVersions,
-  LockedReads,
-  SerializableTransactions,
-  type StatementRewriter,
-} from './statement-rewriters.ts'
+import { CheckedVersions, LockedReads, SerializableTransactions } from './statement-rewriters.ts'
 import { type TransactionUsage, transactionUsageOf, writes } from './transaction-usage.ts'
 
 /** One way to apply a remedy to the tasks. */

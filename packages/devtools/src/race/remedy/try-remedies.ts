@@ -1,18 +1,13 @@
 import { messageOf } from 'holdfast/internal'
 import { learnNoise } from '../oracle/learn-noise.ts'
 import { Noise } from '../oracle/noise.ts'
+import type { SerialOutcome } from '../oracle/serial-runs.ts'
 import type { Race, RaceOptions } from '../race.ts'
 import type { RemedyResult } from '../report/remedy-result.ts'
 import type { RaceReport } from '../report/report.ts'
-import type { SerialOutcome } from '../search/work-unit.ts'
+import type { Exploration } from '../search/explorer.ts'
 import { applyPgTrial, dropPgIndex } from './apply-trial.ts'
 import { type Proposal, propose, type Trial } from './propose.ts'
-
-/** The result of one search: its report and the outcomes of the serial orders. */
-export interface Exploration {
-  readonly report: RaceReport
-  readonly serial: readonly SerialOutcome[]
-}
 
 type ExploreOnce = (race: Race, options: RaceOptions, trial: Trial | undefined) => Promise<Exploration>
 

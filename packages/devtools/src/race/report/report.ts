@@ -4,8 +4,6 @@ import type { RunOutcome } from '../oracle/outcome.ts'
 import type { RaceOptions } from '../race.ts'
 import type { WaitEdge } from '../scheduler/scheduler.ts'
 import type { Step } from '../scheduler/task.ts'
-import type { PriorityBound } from '../search/priority-search.ts'
-import type { RefusedTask, TaskActivity } from '../search/work-unit.ts'
 import type { RaceAnomaly } from './anomaly.ts'
 import { type RemedyResult, recommended } from './remedy-result.ts'
 
@@ -83,6 +81,37 @@ export interface RaceReport {
     readonly seconds: number
     readonly blockedP50Ms: number | undefined
   }
+}
+
+/** A summary of one task's work in a run. It shows whether the intended code was tested. */
+export interface TaskActivity {
+  readonly task: string
+  /** The number of statements and yield points. */
+  readonly steps: number
+  readonly rowsWritten: number
+  /** The returned value as JSON, or undefined if the task failed. */
+  readonly returned: string | undefined
+  readonly error: string | undefined
+  /** Set if the task failed without throwing: it caught an SQL error or returned an HTTP error status. */
+  readonly caught: string | undefined
+  /** The servers that the task contacted outside the scheduler's control. */
+  readonly outside: readonly string[]
+}
+
+export interface RefusedTask {
+  readonly task: string
+  readonly error: string
+}
+
+/**
+ * The probability that the search missed a race of a given depth. A race has depth n if it needs n conditions
+ * like "step A runs before step B". A lost update has depth 2.
+ */
+export interface PriorityBound {
+  readonly depth: number
+  readonly schedules: number
+  /** The highest possible probability of a miss. Covers only races within `coverage.prioritySteps` steps. */
+  readonly missedAtMost: number
 }
 
 export function wantsRemedies(

@@ -10,14 +10,6 @@ import { isControlledRequest, listensHere } from './intercept-http.ts'
 // biome-ignore lint/suspicious/noExplicitAny: async hooks receive resources of many types
 type Any = any
 
-/** Short local work that finishes by itself. The scheduler waits for it before choosing the next step. */
-export interface NodeAsyncWork {
-  /** The call site that started the work. */
-  readonly began: Error
-  /** False while the resource is idle. */
-  isInFlight(): boolean
-}
-
 /** Network operations that bypass the intercepted driver. */
 const NETWORK = /^(TCPCONNECTWRAP|PIPECONNECTWRAP|UDPSENDWRAP|QUERYWRAP|HTTPCLIENTREQUEST)$/
 /** Operations that finish with a single callback. */

@@ -5,9 +5,9 @@
  */
 import { Socket } from 'node:net'
 import { captureCallSite } from '../scheduler/call-site.ts'
+import { realNow } from '../scheduler/real-time.ts'
 import { currentTask, type Task } from '../scheduler/task.ts'
 import { listensHere } from './intercept-http.ts'
-import { realNow } from './virtual-globals.ts'
 
 /** How long to wait for a reply. Some servers, such as metrics collectors, never send one. */
 const ANSWER_MS = 100

@@ -1,7 +1,7 @@
 /** Provides each task with seeded random numbers, so that a schedule behaves the same in every run. */
 import { createRequire } from 'node:module'
 import { currentTask } from '../scheduler/task.ts'
-import type { Replace } from './virtual-globals.ts'
+import type { Replace } from './replace.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the patches wrap built-in functions with many overloads
 type Any = any

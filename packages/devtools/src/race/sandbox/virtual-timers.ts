@@ -2,7 +2,7 @@
 import { createRequire } from 'node:module'
 import { promisify } from 'node:util'
 import { currentTask, type Op, type Task } from '../scheduler/task.ts'
-import type { Replace } from './virtual-globals.ts'
+import type { Replace } from './replace.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the patches wrap built-in functions with many overloads
 type Any = any

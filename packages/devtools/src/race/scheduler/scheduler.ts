@@ -41,10 +41,10 @@
 
 import { HoldfastError, isHoldfastError, messageOf, toInspectable } from 'holdfast/internal'
 import { writesOrCommits } from '../../sql/statement-writes.ts'
-import { deadlockError, type LockWaitDetector } from '../backend.ts'
 import { isDatabaseRefusal } from '../refusal.ts'
-import { eventLoopTurn, realNow } from '../sandbox/virtual-globals.ts'
 import { callSiteText } from './call-site.ts'
+import { deadlockError, type LockWaitDetector } from './lock-wait-detector.ts'
+import { eventLoopTurn, realNow } from './real-time.ts'
 import { type DriverClient, type Op, outsideTask, type Step, stepOf, Task } from './task.ts'
 import { setRunningTask } from './watchdog.ts'
 

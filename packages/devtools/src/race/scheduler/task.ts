@@ -1,6 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { type PipelinedControl, toInspectable } from 'holdfast/internal'
-import type { NodeAsyncWork } from '../sandbox/node-async-work.ts'
 
 /** Identifies the task that is running. It is set when a task starts and restored in driver callbacks. */
 export const currentTask = new AsyncLocalStorage<Task>()
@@ -87,6 +86,17 @@ export interface Step {
   waitedFor?: readonly string[]
   /** The number of the step after which the wait ended. */
   wokenAfter?: number
+}
+
+/** The fields of a step that show which rows it accesses. */
+export type StepStatement = Pick<Step, 'task' | 'text' | 'values' | 'with'>
+
+/** Short local work that finishes by itself. The scheduler waits for it before choosing the next step. */
+export interface NodeAsyncWork {
+  /** The call site that started the work. */
+  readonly began: Error
+  /** False while the resource is idle. */
+  isInFlight(): boolean
 }
 
 /**

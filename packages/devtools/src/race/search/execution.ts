@@ -1,13 +1,13 @@
 import { HoldfastError, messageOf, toInspectable } from 'holdfast/internal'
-import type { RaceBackend } from '../backend.ts'
+import type { Relations } from '../../sql/relations.ts'
 import type { Snapshot } from '../oracle/noise.ts'
 import type { Tables } from '../oracle/outcome.ts'
 import { toPlainValue, withBody } from '../oracle/plain-value.ts'
-import type { Relations } from '../postgres/pg-catalog.ts'
+import type { PgBackend } from '../postgres/pg-backend.ts'
 import { isAddedSetup, type Race, type RaceDatabase, type ResolvedOptions } from '../race.ts'
 import { thrownValueText } from '../report/thrown-value-text.ts'
-import { eventLoopTurn, stayAwake } from '../sandbox/virtual-globals.ts'
 import { seeded } from '../scheduler/random.ts'
+import { eventLoopTurn, stayAwake } from '../scheduler/real-time.ts'
 import { type Choose, RaceScheduler, type Run } from '../scheduler/scheduler.ts'
 import { watchdogHeartbeat, watchSpinning } from '../scheduler/watchdog.ts'
 import { type Footprint, footprintsOf } from './footprint.ts'
@@ -45,7 +45,7 @@ export class Execution {
   readonly #race: Race
   readonly #options: ExecutionOptions
   readonly #names: readonly string[]
-  readonly #backend: RaceBackend
+  readonly #backend: PgBackend
   /**
    * True once a task has read the current time. The task's behavior may then depend on the time, even if its
    * rows and results do not contain a date.
@@ -54,7 +54,7 @@ export class Execution {
   #tables: Tables | undefined
   #relations: Relations | undefined
 
-  constructor(race: Race, options: ExecutionOptions, backend: RaceBackend) {
+  constructor(race: Race, options: ExecutionOptions, backend: PgBackend) {
     this.#race = race
     this.#names = Object.keys(race.definition.tasks)
     this.#options = options

@@ -16,19 +16,19 @@ import { differenceOf } from '../oracle/difference.ts'
 import { Noise, outcomeOf, type Snapshot } from '../oracle/noise.ts'
 import type { RunOutcome } from '../oracle/outcome.ts'
 import { permutations } from '../oracle/serial-oracle.ts'
-import { learnSerialRuns } from '../oracle/serial-runs.ts'
+import { learnSerialRuns, type SerialOutcome } from '../oracle/serial-runs.ts'
 import type { Race, ResolvedOptions } from '../race.ts'
-import type { Exploration } from '../remedy/try-remedies.ts'
-import type { JudgedFinding, RaceFinding, RaceReport } from '../report/report.ts'
-import { realNow } from '../sandbox/virtual-globals.ts'
+import type { JudgedFinding, RaceFinding, RaceReport, RefusedTask, TaskActivity } from '../report/report.ts'
 import { seedOf } from '../scheduler/random.ts'
+import { realNow } from '../scheduler/real-time.ts'
+import type { StepStatement } from '../scheduler/task.ts'
 import { Findings, findingKindOf } from './findings.ts'
 import { interleavings, PreemptionSearch, type Prefix } from './preemption-search.ts'
 import { PrioritySearch } from './priority-search.ts'
 import { decodeSchedule, isSerialOrder } from './schedule-encoding.ts'
 import type { ScheduleRunner } from './schedule-runner.ts'
-import { type StepStatement, suggestPreemptions } from './suggest-preemptions.ts'
-import type { RefusedTask, SerialOutcome, TaskActivity, UnitResult, WorkUnit } from './work-unit.ts'
+import { suggestPreemptions } from './suggest-preemptions.ts'
+import type { UnitResult, WorkUnit } from './work-unit.ts'
 
 /** Limits the number of schedules that `#shrink` runs to simplify a finding. */
 const SHRINK_TRIES = 300
@@ -39,6 +39,12 @@ interface Planned {
   readonly unit: WorkUnit
   /** The first choices of the schedule. Set only if the schedule comes from `PreemptionSearch`. */
   readonly prefix?: Prefix
+}
+
+/** The result of one search: its report and the outcomes of the serial orders. */
+export interface Exploration {
+  readonly report: RaceReport
+  readonly serial: readonly SerialOutcome[]
 }
 
 export class Explorer {

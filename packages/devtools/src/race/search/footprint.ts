@@ -4,7 +4,7 @@
  * postpone equivalent schedules. See docs/design/0016-sleep-sets.md.
  */
 import { classifyStatement, type StatementEffect } from '../../sql/classify-statement.ts'
-import type { Relations } from '../postgres/pg-catalog.ts'
+import type { Relations } from '../../sql/relations.ts'
 import type { Transition } from '../scheduler/scheduler.ts'
 import type { DriverClient, Op } from '../scheduler/task.ts'
 

@@ -1,16 +1,6 @@
 /** Probabilistic concurrency testing (PCT): random schedules with a known chance of finding simple races. */
+import type { PriorityBound } from '../report/report.ts'
 import type { Choose } from '../scheduler/scheduler.ts'
-
-/**
- * The probability that the search missed a race of a given depth. A race has depth n if it needs n conditions
- * like "step A runs before step B". A lost update has depth 2.
- */
-export interface PriorityBound {
-  readonly depth: number
-  readonly schedules: number
-  /** The highest possible probability of a miss. Covers only races within `coverage.prioritySteps` steps. */
-  readonly missedAtMost: number
-}
 
 const DEPTHS = [2, 3]
 

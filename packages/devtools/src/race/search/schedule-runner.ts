@@ -1,31 +1,24 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError, isHoldfastError } from 'holdfast/internal'
 import { writesOrCommits } from '../../sql/statement-writes.ts'
-import type { RaceBackend } from '../backend.ts'
 import { learnDurations } from '../oracle/detect-durations.ts'
 import { learnNoise } from '../oracle/learn-noise.ts'
 import { Noise, outcomeOf, placeText, type Snapshot } from '../oracle/noise.ts'
 import { type RunOutcome, sameOutcome } from '../oracle/outcome.ts'
 import { toPlainValue } from '../oracle/plain-value.ts'
 import { SerialOracle } from '../oracle/serial-oracle.ts'
+import type { ComparisonBaseline, SerialOutcome } from '../oracle/serial-runs.ts'
+import type { PgBackend } from '../postgres/pg-backend.ts'
 import type { Race } from '../race.ts'
 import { httpStatusOf } from '../refusal.ts'
 import { diagnose } from '../report/anomaly.ts'
-import type { JudgedFinding } from '../report/report.ts'
+import type { JudgedFinding, TaskActivity } from '../report/report.ts'
 import type { Run } from '../scheduler/scheduler.ts'
-import type { Step } from '../scheduler/task.ts'
+import type { Step, StepStatement } from '../scheduler/task.ts'
 import { type ExecutedSchedule, Execution, type ExecutionOptions } from './execution.ts'
 import { follow, serially } from './preemption-search.ts'
 import { encodeSchedule, isSerialOrder, preemptions } from './schedule-encoding.ts'
-import type { StepStatement } from './suggest-preemptions.ts'
-import {
-  type ComparisonBaseline,
-  chooseOf,
-  type SerialOutcome,
-  type TaskActivity,
-  type UnitResult,
-  type WorkUnit,
-} from './work-unit.ts'
+import { chooseOf, type UnitResult, type WorkUnit } from './work-unit.ts'
 
 /** How many serial orders are rerun to confirm a finding. Rerunning all could outlast the search itself. */
 const CHECKED_ORDERS = 6
@@ -50,7 +43,7 @@ const MEANINGFUL = /^(-?\d{1,6}(\.\d+)?|\p{L}{1,16})$|\s/u
  */
 export class ScheduleRunner {
   readonly #race: Race
-  readonly #backend: RaceBackend
+  readonly #backend: PgBackend
   readonly #execution: Execution
   readonly #names: readonly string[]
   readonly #oracle: SerialOracle
@@ -65,7 +58,7 @@ export class ScheduleRunner {
   readonly #confirmed = new Set<string>()
   #noted = 0
 
-  constructor(race: Race, options: ExecutionOptions, backend: RaceBackend) {
+  constructor(race: Race, options: ExecutionOptions, backend: PgBackend) {
     this.#race = race
     this.#backend = backend
     this.#execution = new Execution(race, options, backend)

@@ -2,10 +2,7 @@
  * Suggests the preemptions to try first. Most races need just one: a task reads a row, and another task
  * changes the row before the first task acts on the value.
  */
-import type { Step } from '../scheduler/task.ts'
-
-/** The fields of a step that show which rows it accesses. */
-export type StepStatement = Pick<Step, 'task' | 'text' | 'values' | 'with'>
+import type { StepStatement } from '../scheduler/task.ts'
 
 /** The use of one table by one statement. */
 export interface TableAccess {

@@ -1,14 +1,14 @@
 /** A work unit describes one schedule to run. */
 
-import type { NoiseData, Snapshot } from '../oracle/noise.ts'
+import type { Snapshot } from '../oracle/noise.ts'
 import type { RunOutcome } from '../oracle/outcome.ts'
-import type { JudgedFinding } from '../report/report.ts'
+import type { JudgedFinding, RefusedTask, TaskActivity } from '../report/report.ts'
 import { seeded } from '../scheduler/random.ts'
 import type { Choose } from '../scheduler/scheduler.ts'
+import type { StepStatement } from '../scheduler/task.ts'
 import type { Footprint } from './footprint.ts'
 import { follow, randomWalk, serially, withoutPreemption } from './preemption-search.ts'
 import { byPriority } from './priority-search.ts'
-import type { StepStatement } from './suggest-preemptions.ts'
 
 export type WorkUnit =
   /** `draw` selects the tasks' random numbers. `pauseMs` is a real pause before each step. */
@@ -44,37 +44,6 @@ export interface UnitResult {
   readonly finding: JudgedFinding | undefined
   /** How long it took to detect each lock wait. */
   readonly blockedAfterMs: readonly number[]
-}
-
-/** A summary of one task's work in a run. It shows whether the intended code was tested. */
-export interface TaskActivity {
-  readonly task: string
-  /** The number of statements and yield points. */
-  readonly steps: number
-  readonly rowsWritten: number
-  /** The returned value as JSON, or undefined if the task failed. */
-  readonly returned: string | undefined
-  readonly error: string | undefined
-  /** Set if the task failed without throwing: it caught an SQL error or returned an HTTP error status. */
-  readonly caught: string | undefined
-  /** The servers that the task contacted outside the scheduler's control. */
-  readonly outside: readonly string[]
-}
-
-export interface RefusedTask {
-  readonly task: string
-  readonly error: string
-}
-
-export interface SerialOutcome {
-  readonly order: readonly number[]
-  readonly snapshot: Snapshot
-}
-
-/** Everything that was learned from the serial orders. All other runs are compared with it. */
-export interface ComparisonBaseline {
-  readonly noise: NoiseData
-  readonly serial: readonly SerialOutcome[]
 }
 
 /** Returns the function that chooses the task for each step of the unit. */

@@ -2,8 +2,8 @@
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 import { assertSerializable, explore, race } from '../../../src/race/index.ts'
+import { claimDatabase } from '../../../src/race/postgres/claim-database.ts'
 import { openControl } from '../../../src/race/postgres/pg-control-connection.ts'
-import { claimDatabase } from '../../../src/race/search/one-search-at-a-time.ts'
 
 let db: FreshPool
 beforeAll(async () => {

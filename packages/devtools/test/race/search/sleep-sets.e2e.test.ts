@@ -5,12 +5,13 @@ import { type FreshPool, freshPool, inTransaction } from '../../../../../test/su
 import { explore, type RaceDatabase, type RaceDefinition, race } from '../../../src/race/index.ts'
 import { Noise, outcomeOf } from '../../../src/race/oracle/noise.ts'
 import { openPgBackend } from '../../../src/race/postgres/pg-backend.ts'
-import { type Relations, readRelations } from '../../../src/race/postgres/pg-catalog.ts'
+import { readRelations } from '../../../src/race/postgres/pg-catalog.ts'
 import { diagnose } from '../../../src/race/report/anomaly.ts'
 import { seeded } from '../../../src/race/scheduler/random.ts'
 import { Execution } from '../../../src/race/search/execution.ts'
 import { follow, PreemptionSearch } from '../../../src/race/search/preemption-search.ts'
 import { classifyStatement } from '../../../src/sql/classify-statement.ts'
+import type { Relations } from '../../../src/sql/relations.ts'
 
 let db: FreshPool
 beforeAll(async () => {

@@ -1,6 +1,6 @@
 import { type Check, checkArguments, show as shown } from 'holdfast/internal'
 import { malformedEvent, malformedHistory, placeOfEvent } from '../../errors.ts'
-import { isClient } from '../../event.ts'
+import { isClient, NO_PROCESS } from '../../event.ts'
 import { FAIL, INFO, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'
 import type { Datum } from '../intern.ts'
 
@@ -13,9 +13,6 @@ export interface OperationLike {
   /** The line number in the history file. If it is missing, messages show the operation's index instead. */
   readonly line?: number
 }
-
-/** The placeholder for a missing `process` field. Each operation without a process is a separate session. */
-export const NO_PROCESS = 'none'
 
 const MICRO_OP_MODELS = ['list-append', 'rw-register'] as const
 export type MicroOpModel = (typeof MICRO_OP_MODELS)[number]
