@@ -5,7 +5,7 @@ import type { LocksAndLeases } from './model/locks.ts'
 import type { DeliveryOverview, MessageDetails, MessageQuery, WaitingMessage } from './model/messages.ts'
 import type { FoundItems, Now } from './model/overview.ts'
 import type { ConflictDetails, ConflictSelection, ConflictSummary, ReplicaView } from './model/replicas.ts'
-import type { SagaGroup, SagaSelection, SagaStory, SagaSummary } from './model/sagas.ts'
+import type { SagaDetailsView, SagaGroup, SagaSelection, SagaSummary } from './model/sagas.ts'
 import type { TwoPhaseView } from './model/two-phase.ts'
 
 export type * from './model/actions.ts'
@@ -44,7 +44,7 @@ export interface Operations {
   sagaGroups(): Promise<Groups<SagaGroup> | null>
   /** Lists sagas, newest first. */
   sagas(query?: Query<SagaSelection>): Promise<Page<SagaSummary> | null>
-  saga(id: string): Promise<SagaStory | null>
+  saga(id: string): Promise<SagaDetailsView | null>
 
   /** Lists held locks and leases. Pass `name` to include that lock even if the list is truncated. */
   locks(name?: string): Promise<LocksAndLeases>

@@ -26,7 +26,7 @@ import { readLocksAndLeases } from './queries/locks.ts'
 import { listMessages, PART_OF, showMessage } from './queries/messages.ts'
 import { readDelivery, readNow } from './queries/now.ts'
 import { pageConflicts, readConflict, readReplica } from './queries/replicas.ts'
-import { readSagaStory } from './queries/saga-story.ts'
+import { readSagaDetails } from './queries/saga-details.ts'
 import { groupSagas, readSagaPage } from './queries/sagas.ts'
 import { readTransactions } from './queries/two-phase.ts'
 
@@ -59,7 +59,7 @@ export function createOperations(store: Store, options: OperationsOptions = {}):
     deadLetter: async (id) => read('dead-letter', showLetter, parseTextInput(id)),
     sagaGroups: () => read('saga', groupSagas),
     sagas: async (query) => read('saga', readSagaPage, ...parseQuery(SAGAS, query)),
-    saga: async (id) => readSagaStory(context, parseTextInput(id)),
+    saga: async (id) => readSagaDetails(context, parseTextInput(id)),
     locks: async (name) => readLocksAndLeases(context, name === undefined ? undefined : parseTextInput(name)),
     twoPhase: () => readTransactions(context),
     replicas: () => read('replica', readReplica),

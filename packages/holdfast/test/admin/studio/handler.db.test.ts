@@ -216,9 +216,9 @@ describe('security', () => {
 
   it('redacts data before it leaves the server or is searched', async () => {
     using server = await serve({ redact: () => 'hidden' })
-    const story = await send(readUrl(server.url, 'saga', 'order-1'))
-    expect(story.json().input.text).toContain('hidden')
-    expect(story.text).not.toContain('secret-card')
+    const details = await send(readUrl(server.url, 'saga', 'order-1'))
+    expect(details.json().input.text).toContain('hidden')
+    expect(details.text).not.toContain('secret-card')
     expect((await send(readUrl(server.url, 'find', 'secret-card'))).json().sagas).toEqual([])
   })
 })

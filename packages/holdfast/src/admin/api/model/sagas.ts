@@ -61,7 +61,7 @@ export interface SagaSummary {
   readonly cancelRequested: boolean
 }
 
-export interface SagaStory extends SagaSummary {
+export interface SagaDetailsView extends SagaSummary {
   /** The actions that an operator can take in the saga's current state, most useful first. */
   readonly actions: readonly SagaAction[]
   /** The names of the signals for which the saga waits. */

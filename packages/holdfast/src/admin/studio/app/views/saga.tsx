@@ -1,4 +1,4 @@
-import type { SagaLetter, SagaStory } from '../../../api/model.ts'
+import type { SagaDetailsView, SagaLetter } from '../../../api/model.ts'
 import { ActionButton, Remedies } from '../actions/actions.tsx'
 import { formatError } from '../format.ts'
 import { Breadcrumb, Facts, Headline, Panel, Payload, Time, type Tone } from '../parts/basics.tsx'
@@ -22,13 +22,13 @@ export function SagaScreen({ id }: { id: string }) {
           </Empty>
         }
       >
-        {(saga) => <Story saga={saga} />}
+        {(saga) => <Details saga={saga} />}
       </Loaded>
     </>
   )
 }
 
-function Story({ saga }: { saga: SagaStory }) {
+function Details({ saga }: { saga: SagaDetailsView }) {
   const { id, waitsFor, parentId, actions, deadLetters } = saga
   // Hide replies here, because the timeline already shows them as the results of their calls.
   const signals = saga.signals.filter(({ name }) => !name.startsWith('reply:'))
@@ -91,7 +91,7 @@ function Story({ saga }: { saga: SagaStory }) {
   )
 }
 
-function headlineOf(saga: SagaStory): { tone: Tone; state: string; reason: string } {
+function headlineOf(saga: SagaDetailsView): { tone: Tone; state: string; reason: string } {
   const { title, tone } = statusOf(saga)
   const letter = saga.deadLetters.find(({ retryRequested }) => !retryRequested)
   if (letter === undefined) return { tone, state: title, reason: saga.why }

@@ -1,4 +1,4 @@
-import type { SagaStory, TimelineEntry } from '../../../api/model.ts'
+import type { SagaDetailsView, TimelineEntry } from '../../../api/model.ts'
 import { capitalized, duration, formatCounted } from '../format.ts'
 import { Payload, Time, type Tone } from '../parts/basics.tsx'
 import { Bar } from '../parts/charts.tsx'
@@ -15,7 +15,7 @@ const STATUS: Record<TimelineEntry['status'], [string, Tone]> = {
   confirmed: ['confirmed', 'good'],
 }
 
-export function SagaTimeline({ saga }: { saga: SagaStory }) {
+export function SagaTimeline({ saga }: { saga: SagaDetailsView }) {
   if (saga.timeline.length === 0) return <Empty title="No calls are recorded" />
   return (
     <ol class="timeline">
@@ -26,7 +26,7 @@ export function SagaTimeline({ saga }: { saga: SagaStory }) {
   )
 }
 
-function Call({ entry, saga }: { entry: TimelineEntry; saga: SagaStory }) {
+function Call({ entry, saga }: { entry: TimelineEntry; saga: SagaDetailsView }) {
   const { step, kind, attempts, error, beganAtMs, dueAtMs, childId, result } = entry
   const [status, tone] = STATUS[entry.status]
   const lastMs = saga.endedAtMs ?? saga.nowMs

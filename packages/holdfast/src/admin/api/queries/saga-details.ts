@@ -3,7 +3,7 @@ import { readReason } from '../../../workflows/saga/admin/queries.ts'
 import type { CompensationCause, StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
 import { type CallRow, parseIdentity, STAGE, sagaIdentity } from '../../../workflows/saga/journal/rows.ts'
 import { readReceived } from '../../../workflows/saga/journal/signals.ts'
-import type { ContentOrigin, SagaAction, SagaStory, SagaSummary, TimelineEntry } from '../model.ts'
+import type { ContentOrigin, SagaAction, SagaDetailsView, SagaSummary, TimelineEntry } from '../model.ts'
 import { limited, toContent } from '../paging/content.ts'
 import { type BoundedReader, type Context, numberOrNull } from '../paging/reader.ts'
 import { type AwaitedReply, findSagaLetters } from './saga-letters.ts'
@@ -13,7 +13,7 @@ const CALLS_MAX = 500
 const SIGNALS_MAX = 100
 const RESULT_BYTES_MAX = 16_384
 
-interface StoryRow extends Record<'input' | 'output' | 'reason', string | null> {
+interface DetailsRow extends Record<'input' | 'output' | 'reason', string | null> {
   readonly incarnation: string
   readonly pivots: unknown
   readonly compensations: unknown
@@ -26,21 +26,21 @@ interface Call
     >,
     Record<'due_at_ms' | 'began_at_ms' | 'settled_at_ms' | 'finished_at_ms', unknown> {}
 
-export async function readSagaStory({ read }: Context, id: string): Promise<SagaStory | null> {
+export async function readSagaDetails({ read }: Context, id: string): Promise<SagaDetailsView | null> {
   const found = await read('saga', (reader) => readJournal(reader, id))
   if (found === null) return null
-  const { awaitedReplies, ...story } = found
-  if (awaitedReplies.length === 0) return { ...story, deadLetters: [] }
+  const { awaitedReplies, ...details } = found
+  if (awaitedReplies.length === 0) return { ...details, deadLetters: [] }
   const letters = await read('dead-letter', (reader) => findSagaLetters(reader, id, awaitedReplies))
-  return { ...story, deadLetters: letters ?? [] }
+  return { ...details, deadLetters: letters ?? [] }
 }
 
 async function readJournal(
   reader: BoundedReader,
   id: string,
-): Promise<(Omit<SagaStory, 'deadLetters'> & { awaitedReplies: AwaitedReply[] }) | null> {
+): Promise<(Omit<SagaDetailsView, 'deadLetters'> & { awaitedReplies: AwaitedReply[] }) | null> {
   const [summary] = await summarizeSagas(reader, [id])
-  const [row] = await readStoryRows(reader, id)
+  const [row] = await readDetailsRows(reader, id)
   if (summary === undefined || row === undefined) return null
   const content = (kind: ContentOrigin['kind'], text: string | null) =>
     text === null ? null : toContent(reader, text, { kind, name: summary.name })
@@ -95,7 +95,7 @@ async function readJournal(
 
 function actionsOf(
   { state, waitsFor, cancelRequested }: SagaSummary,
-  row: StoryRow,
+  row: DetailsRow,
   stuck: Partial<StuckReason>,
   awaitedSignals: readonly string[],
 ): SagaAction[] {
@@ -122,7 +122,7 @@ function callStatus(
   return outcome ?? 'begun'
 }
 
-function readStoryRows({ store }: BoundedReader, id: string): Promise<StoryRow[]> {
+function readDetailsRows({ store }: BoundedReader, id: string): Promise<DetailsRow[]> {
   const calls = sql`select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation`
   return store.read(
     sql`select incarnation, reason, ${limited('input')}, ${limited('output')}, (${calls} and kind = 'compensate') as compensations,
@@ -130,7 +130,7 @@ function readStoryRows({ store }: BoundedReader, id: string): Promise<StoryRow[]
   )
 }
 
-function readLastCalls({ store }: BoundedReader, { incarnation }: StoryRow): Promise<Call[]> {
+function readLastCalls({ store }: BoundedReader, { incarnation }: DetailsRow): Promise<Call[]> {
   return store.read(
     sql`select position, stage, kind, step, outcome, ${limited('result', RESULT_BYTES_MAX)}, error, attempts, caller,
         due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
