@@ -39,7 +39,7 @@ afterAll(() => db.drop())
 /** The lease and the lock start as released rows, so that the tasks compete for an existing row. */
 const SETUP = `delete from account; delete from payment; delete from keyless; delete from resource; delete from holdfast_lease;
   delete from holdfast_effect; delete from holdfast_fence; delete from holdfast_lock; delete from holdfast_outbox;
-  delete from holdfast_outbox_later; delete from holdfast_outbox_parked; delete from holdfast_outbox_lane;
+  delete from holdfast_outbox_later; delete from holdfast_outbox_parked; delete from holdfast_outbox_key_queue;
   insert into account values ('a', 100, 1); insert into resource values (1, 0);
   insert into holdfast_lease (scope, name, owner, epoch, until_ms) values ('s', 'job', 'before', 1, 0), ('s', 'other', 'before', 1, 0);
   insert into holdfast_lock (name, token, entries, changed_ms) values ('job', ${AHEAD}, '[]', 9000000000000),
@@ -47,7 +47,7 @@ const SETUP = `delete from account; delete from payment; delete from keyless; de
   insert into holdfast_outbox overriding system value
     values ('o', 0, 1, 0, 'm1', 'paid', 'k', '{}', null);
   insert into holdfast_outbox_parked values ('o', 0, 0, 'key/k', 1, 0, 'm0', 'paid', 'k', '{}', null, null);
-  insert into holdfast_outbox_lane values ('key/k', 'o', 0, 0);
+  insert into holdfast_outbox_key_queue values ('key/k', 'o', 0, 0);
   insert into holdfast_outbox_later (name, partition_no, due_at_ms, message_id, topic, message_key, payload)
     values ('o', 0, 0, 'm2', 'paid', 'k', '{}')`
 
@@ -59,7 +59,7 @@ const READY = {
   message_id: 'm1',
   message_key: 'k',
 } as ReadyRow
-const PARKED = { ...READY, sequence: 0, message_id: 'm0', lane: 'key/k', attempts: 1 }
+const PARKED = { ...READY, sequence: 0, message_id: 'm0', key_queue: 'key/k', attempts: 1 }
 
 beforeAll(async () => {
   const store = postgres(db.pool)
@@ -188,18 +188,20 @@ const guarantees: Record<string, Guarantee> = {
         delayMs: 10,
       } as const
       const record = async () =>
-        (await storeRetry(store, AT, { lanes: ['key/k'], stored: [], failures: [failure] })).length
+        (await storeRetry(store, AT, { keyQueues: ['key/k'], stored: [], failures: [failure] })).length
       return { before: record, successor: record }
     },
     without: FOR_UPDATE,
     breaks: 'lost update',
   },
-  'a newly parked message keeps its lane row although a concurrent retry empties the lane': {
+  'a newly parked message keeps its key queue row although a concurrent retry empties the key queue': {
     tasks: (store) => ({
       park: () => park(store, AT, { failures: [], behind: [READY] }),
-      retry: () => storeRetry(store, AT, { lanes: ['key/k'], stored: [PARKED], failures: [] }),
+      retry: () => storeRetry(store, AT, { keyQueues: ['key/k'], stored: [PARKED], failures: [] }),
     }),
-    invariant: hasOneRow('select from holdfast_outbox_parked join holdfast_outbox_lane using (lane)'),
+    invariant: hasOneRow(
+      'select from holdfast_outbox_parked join holdfast_outbox_key_queue using (key_queue)',
+    ),
     without: FOR_UPDATE,
     breaks: 'write skew',
   },

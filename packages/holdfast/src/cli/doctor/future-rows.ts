@@ -26,7 +26,7 @@ export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
   outbox: { key: ['message_id'], past: ['published_at_ms'] },
   outbox_later: { key: ['message_id'], past: ['published_at_ms'] },
   outbox_parked: { key: ['message_id'], past: ['published_at_ms'] },
-  outbox_lane: { key: ['name', 'lane'], near: ['due_at_ms'] },
+  outbox_key_queue: { key: ['name', 'key_queue'], near: ['due_at_ms'] },
   dead_letter: { key: ['id'], past: ['failed_at_ms'] },
   inbox_attempt: { key: ['scope', 'id'], past: ['started_at_ms'] },
   inbox_parked: { key: ['message_id'], past: ['parked_at_ms'] },

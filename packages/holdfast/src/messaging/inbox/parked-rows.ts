@@ -13,7 +13,7 @@ export interface ParkingPlace {
 }
 
 export interface ParkedWrite {
-  readonly lane: string
+  readonly keyQueue: string
   readonly sequence: bigint
   readonly work: Work
   /** The pause before the next attempt. 0 for a message that only waits behind another one. */
@@ -24,7 +24,7 @@ const COLUMNS = [
   { name: 'scope', type: 'text' },
   { name: 'topic', type: 'text' },
   { name: 'partition_no', type: 'integer' },
-  { name: 'lane', type: 'text' },
+  { name: 'key_queue', type: 'text' },
   { name: 'sequence', type: 'bigint' },
   { name: 'attempt', type: 'integer' },
   { name: 'fault', type: 'text' },
@@ -47,8 +47,8 @@ export async function insertParked(
   if (writes.length === 0) return
   const { store } = tx
   const nowMs = await readNowMs(tx)
-  const rows = writes.map(({ lane, sequence, waitMs, work: { message, attempt, fault, error } }) => [
-    ...[scope, topic, partition, lane, sequence, attempt, fault ?? null, nowMs, nowMs + waitMs],
+  const rows = writes.map(({ keyQueue, sequence, waitMs, work: { message, attempt, fault, error } }) => [
+    ...[scope, topic, partition, keyQueue, sequence, attempt, fault ?? null, nowMs, nowMs + waitMs],
     String(message.publishedAtMs), // other producers may send a number that no integer column accepts
     ...[message.id, message.key, JSON.stringify(message.headers ?? {}), message.payload, error],
   ])
@@ -70,10 +70,10 @@ async function readNowMs(tx: Transaction): Promise<number> {
 export async function updateParked(
   tx: Transaction,
   place: ParkingPlace,
-  { lane, work, waitMs }: ParkedWrite,
+  { keyQueue, work, waitMs }: ParkedWrite,
 ): Promise<void> {
   await tx.execute(
-    sql`update ${tx.store.table('inbox_parked')} set lane = ${lane}, attempt = ${work.attempt},
+    sql`update ${tx.store.table('inbox_parked')} set key_queue = ${keyQueue}, attempt = ${work.attempt},
         error = coalesce(${work.error}, error), due_at_ms = ${tx.store.dialect.nowMs} + ${waitMs}
       where ${matchesIds(tx, place, [work.message.id])}`,
   )
@@ -88,29 +88,29 @@ export async function deleteParked(
   await tx.execute(sql`delete from ${tx.store.table('inbox_parked')} where ${matchesIds(tx, place, ids)}`)
 }
 
-export interface StoredLane {
-  readonly lane: string
+export interface StoredKeyQueue {
+  readonly key_queue: string
   readonly last: string | number | bigint
   /** The time until the next attempt. Negative if the attempt is overdue. */
   readonly wait_ms: SqlValue
 }
 
 /**
- * Returns all lanes of the partition. A lane is the queue of parked messages for one key. `LANES_MAX` in
- * parking.ts limits the number of lanes.
+ * Returns all key queues of the partition. A key queue is the queue of parked messages for one key.
+ * `KEY_QUEUES_MAX` in parking.ts limits the number of key queues.
  */
-export function readLanes(tx: Transaction, place: ParkingPlace): Promise<StoredLane[]> {
-  return tx.query<StoredLane>(
-    sql`select lane, max(sequence) as last, max(due_at_ms) - ${tx.store.dialect.nowMs} as wait_ms
-      from ${tx.store.table('inbox_parked')} where ${matchesPartition(place)} group by lane`,
+export function readKeyQueues(tx: Transaction, place: ParkingPlace): Promise<StoredKeyQueue[]> {
+  return tx.query<StoredKeyQueue>(
+    sql`select key_queue, max(sequence) as last, max(due_at_ms) - ${tx.store.dialect.nowMs} as wait_ms
+      from ${tx.store.table('inbox_parked')} where ${matchesPartition(place)} group by key_queue`,
   )
 }
 
-export async function countLanes(tx: Transaction, place: ParkingPlace): Promise<number> {
-  const [row] = await tx.query<{ lanes: string }>(
-    sql`select count(distinct lane) as lanes from ${tx.store.table('inbox_parked')} where ${matchesPartition(place)}`,
+export async function countKeyQueues(tx: Transaction, place: ParkingPlace): Promise<number> {
+  const [row] = await tx.query<{ key_queues: string }>(
+    sql`select count(distinct key_queue) as key_queues from ${tx.store.table('inbox_parked')} where ${matchesPartition(place)}`,
   )
-  return Number(row?.lanes)
+  return Number(row?.key_queues)
 }
 
 export interface ParkedMessage {
@@ -123,17 +123,17 @@ export interface ParkedMessage {
 }
 
 /**
- * Returns the first parked messages of one lane (usually one key), in order. `isAll` is true if the lane has
- * no further messages.
+ * Returns the first parked messages of one key queue (usually one key), in order. `isAll` is true if the key
+ * queue has no further messages.
  */
 export async function readParked(
   tx: Transaction,
   place: ParkingPlace,
-  { lane, limit }: { readonly lane: string; readonly limit: number },
+  { keyQueue, limit }: { readonly keyQueue: string; readonly limit: number },
 ): Promise<{ messages: ParkedMessage[]; isAll: boolean }> {
   const sizes = await tx.query<{ id: string; bytes: number }>(
     sql`select message_id as id, ${MESSAGE_BYTES} as bytes from ${tx.store.table('inbox_parked')}
-      where ${matchesPartition(place)} and lane = ${lane} order by sequence limit ${limit}`,
+      where ${matchesPartition(place)} and key_queue = ${keyQueue} order by sequence limit ${limit}`,
   )
   const ids = fittingIds(sizes)
   const messages = ids.length === 0 ? [] : await readMessages(tx, place, ids)

@@ -3,24 +3,24 @@
  * and block the whole partition.
  *
  * The consumer inserts a failed message and the later messages of its key into `inbox_parked`, and then
- * acknowledges them. These rows form a lane, which is named after the key. A message that needs no ordering
- * has its own lane, named after its id. A lane is in one of three states:
+ * acknowledges them. These rows form a key queue, which is named after the key. A message that needs no
+ * ordering has its own key queue, named after its id. A key queue is in one of three states:
  *
- * - waiting: the lane waits for the end of the retry pause, and then for a free handler. New messages of the
- *   key are parked too.
- * - resumed: a page of the lane's messages is queued in the scheduler. The transaction that handles a message
- *   deletes its row. After another failure, the lane is waiting again.
+ * - waiting: the key queue waits for the end of the retry pause, and then for a free handler. New messages of
+ *   the key are parked too.
+ * - resumed: a page of the key queue's messages is queued in the scheduler. The transaction that handles a
+ *   message deletes its row. After another failure, the key queue is waiting again.
  * - removed: the last page is queued in the scheduler, and new messages queue behind it in memory.
  *
  * Invariants:
  * - A message is acknowledged only after its row is committed.
- * - No message overtakes a parked message of its lane. Only the lease holder writes rows, and the next holder
- *   reads all lane names before it subscribes.
- * - A lane stays if a message arrives during the read of its last page, because the read may have missed
+ * - No message overtakes a parked message of its key queue. Only the lease holder writes rows, and the next
+ *   holder reads all key queue names before it subscribes.
+ * - A key queue stays if a message arrives during the read of its last page, because the read may have missed
  *   the new row.
  *
- * If a statement fails, the subscription ends. The next subscription rebuilds the lanes and their retry times
- * from the rows.
+ * If a statement fails, the subscription ends. The next subscription rebuilds the key queues and their retry
+ * times from the rows.
  */
 import { setMaxListeners } from 'node:events'
 import { orAbort } from '../../core/time/abort.ts'
@@ -33,13 +33,13 @@ import type { Message } from '../broker/index.ts'
 import { holdLease } from './hold-lease.ts'
 import { PAGE_MAX } from './page.ts'
 import {
-  countLanes,
+  countKeyQueues,
   insertParked,
   type ParkedMessage,
   type ParkedWrite,
   type ParkingPlace,
   readParked,
-  type StoredLane,
+  type StoredKeyQueue,
   updateParked,
 } from './parked-rows.ts'
 import { newWork, type Work } from './work.ts'
@@ -48,19 +48,19 @@ import { newWork, type Work } from './work.ts'
  * The maximum number of keys with parked messages per partition. If more keys fail, their messages wait in
  * memory and count towards `prefetch`.
  */
-const LANES_MAX = 100_000
+const KEY_QUEUES_MAX = 100_000
 
 /**
  * A database restore can bring back deleted rows of `inbox_parked`, so the consumer checks for them at these
  * intervals. The check is expensive while messages are parked, and then runs less often.
  */
-const CHECK_MS = { withoutLanes: 2_000, withLanes: 30_000 }
+const CHECK_MS = { withoutKeyQueues: 2_000, withKeyQueues: 30_000 }
 
-interface ParkedLane {
+interface ParkedKeyQueue {
   readonly name: string
   /** The retry state of the message that failed last. It is cleared when the retry is queued. */
   failed?: { readonly id: string; readonly state: Partial<Work> } | undefined
-  /** True if the lane's first messages may have been in flight during a crash. */
+  /** True if the key queue's first messages may have been in flight during a crash. */
   isSuspect: boolean
   added: number
   alarm?: Alarm
@@ -85,7 +85,7 @@ interface ParkingOptions {
 
 export class Parking {
   readonly #options: ParkingOptions
-  readonly #lanes = new Map<string, ParkedLane>()
+  readonly #keyQueues = new Map<string, ParkedKeyQueue>()
   readonly #closed = new AbortController()
   #unwritten: ParkedWrite[] = []
   /** Resolves when all messages added so far are written, or when `close` has aborted the write. */
@@ -97,7 +97,7 @@ export class Parking {
 
   constructor(options: ParkingOptions) {
     this.#options = options
-    setMaxListeners(0, this.#closed.signal) // one listener for each resumed lane
+    setMaxListeners(0, this.#closed.signal) // one listener for each resumed key queue
     // Derive the first sequence number from the current time. If a restore brings back old rows, they then
     // sort before the new rows.
     this.#sequence = BigInt(Math.trunc(options.store.clock.now())) * 1_000n
@@ -108,11 +108,11 @@ export class Parking {
   }
 
   get size(): number {
-    return this.#lanes.size
+    return this.#keyQueues.size
   }
 
   get isFull(): boolean {
-    return this.#lanes.size >= LANES_MAX
+    return this.#keyQueues.size >= KEY_QUEUES_MAX
   }
 
   /** True if the partition has had parked messages under this lease. A restore can bring those rows back. */
@@ -121,13 +121,13 @@ export class Parking {
   }
 
   start(
-    stored: readonly StoredLane[],
+    stored: readonly StoredKeyQueue[],
     { hasCrashed, wasUsed }: { hasCrashed: boolean; wasUsed: boolean },
   ): void {
-    for (const { lane, last, wait_ms } of stored) {
+    for (const { key_queue: keyQueue, last, wait_ms } of stored) {
       if (BigInt(last) > this.#sequence) this.#sequence = BigInt(last)
       const waitMs = Math.min(Math.max(0, Number(wait_ms)), this.#options.waitMaxMs)
-      this.#open({ name: lane, isSuspect: hasCrashed, added: 0 }, waitMs)
+      this.#open({ name: keyQueue, isSuspect: hasCrashed, added: 0 }, waitMs)
     }
     if (wasUsed) this.#check ??= this.#checkLater(0)
   }
@@ -136,10 +136,12 @@ export class Parking {
    * Parks a new message if a message with the same key or id is already parked. Returns true in that case.
    */
   append(work: Work): boolean {
-    if (this.#lanes.size === 0) return false
-    const lane = this.#lanes.get(laneOf(work.message, false)) ?? this.#lanes.get(laneOf(work.message, true))
-    if (lane !== undefined) this.#add(lane, work)
-    return lane !== undefined
+    if (this.#keyQueues.size === 0) return false
+    const keyQueue =
+      this.#keyQueues.get(keyQueueOf(work.message, false)) ??
+      this.#keyQueues.get(keyQueueOf(work.message, true))
+    if (keyQueue !== undefined) this.#add(keyQueue, work)
+    return keyQueue !== undefined
   }
 
   /**
@@ -149,11 +151,11 @@ export class Parking {
   park(works: readonly Work[], { waitMs, isOrdered }: { waitMs: number; isOrdered: boolean }): void {
     const { message, attempt, storeFailures, counted, hasRow, alone } = works[0] as Work
     const failed = { id: message.id, state: { attempt, storeFailures, counted, hasRow, alone } }
-    const lane = { name: laneOf(message, isOrdered), failed, isSuspect: false, added: 0 }
-    this.#open(lane, waitMs)
+    const keyQueue = { name: keyQueueOf(message, isOrdered), failed, isSuspect: false, added: 0 }
+    this.#open(keyQueue, waitMs)
     for (const [i, work] of works.entries()) {
-      if (i === 0) this.#add(lane, work, Math.ceil(waitMs))
-      else if (!work.isParked) this.#add(lane, work)
+      if (i === 0) this.#add(keyQueue, work, Math.ceil(waitMs))
+      else if (!work.isParked) this.#add(keyQueue, work)
       else work.delivery.ack()
     }
   }
@@ -162,22 +164,22 @@ export class Parking {
   close(): Promise<void> {
     this.#closed.abort()
     this.#check?.cancel()
-    for (const { alarm } of this.#lanes.values()) alarm?.cancel()
+    for (const { alarm } of this.#keyQueues.values()) alarm?.cancel()
     return this.#written
   }
 
-  #open(lane: ParkedLane, waitMs: number): void {
-    this.#lanes.get(lane.name)?.alarm?.cancel()
-    this.#lanes.set(lane.name, lane)
+  #open(keyQueue: ParkedKeyQueue, waitMs: number): void {
+    this.#keyQueues.get(keyQueue.name)?.alarm?.cancel()
+    this.#keyQueues.set(keyQueue.name, keyQueue)
     this.#opened += 1
     if (this.#closed.signal.aborted) return
-    lane.alarm = after(this.#options.store.clock, waitMs, () => void this.#resume(lane))
+    keyQueue.alarm = after(this.#options.store.clock, waitMs, () => void this.#resume(keyQueue))
     this.#check ??= this.#checkLater(0)
   }
 
-  #add(lane: ParkedLane, work: Work, waitMs = 0): void {
-    lane.added += 1
-    this.#unwritten.push({ lane: lane.name, sequence: ++this.#sequence, work, waitMs })
+  #add(keyQueue: ParkedKeyQueue, work: Work, waitMs = 0): void {
+    keyQueue.added += 1
+    this.#unwritten.push({ keyQueue: keyQueue.name, sequence: ++this.#sequence, work, waitMs })
     if (this.#unwritten.length === 1)
       this.#written = this.#written.then(() => this.#write()).catch((error: unknown) => this.#fail(error))
   }
@@ -203,50 +205,52 @@ export class Parking {
   }
 
   /** Retries the parked messages of one key, a page at a time. Stops if a message fails. Never rejects. */
-  async #resume(lane: ParkedLane): Promise<void> {
-    for (let limit = 1; this.#isCurrent(lane); limit = PAGE_MAX) {
+  async #resume(keyQueue: ParkedKeyQueue): Promise<void> {
+    for (let limit = 1; this.#isCurrent(keyQueue); limit = PAGE_MAX) {
       const leave = await this.#options.turns.enter()
       this.#resumed += 1
-      if (this.#isCurrent(lane))
-        await this.#resumePage(lane, limit).catch((error: unknown) => this.#fail(error))
+      if (this.#isCurrent(keyQueue))
+        await this.#resumePage(keyQueue, limit).catch((error: unknown) => this.#fail(error))
       this.#resumed -= 1
       leave()
-      if (limit === PAGE_MAX) lane.isSuspect = false
+      if (limit === PAGE_MAX) keyQueue.isSuspect = false
     }
   }
 
-  async #resumePage(lane: ParkedLane, limit: number): Promise<void> {
-    const { name, added } = lane
+  async #resumePage(keyQueue: ParkedKeyQueue, limit: number): Promise<void> {
+    const { name, added } = keyQueue
     await this.#written
-    const { messages, isAll } = await this.#read((tx) => readParked(tx, this.place, { lane: name, limit }))
-    if (!this.#isCurrent(lane)) return
-    if (isAll && lane.added === added) this.#lanes.delete(name)
+    const { messages, isAll } = await this.#read((tx) =>
+      readParked(tx, this.place, { keyQueue: name, limit }),
+    )
+    if (!this.#isCurrent(keyQueue)) return
+    if (isAll && keyQueue.added === added) this.#keyQueues.delete(name)
     const ends = messages.map((parked) => {
       const ended = deferred<void>()
-      const key = name === laneOf(parked.message, true) ? parked.message.key : null
-      this.#options.resume(key, toWork(parked, lane, ended.resolve))
+      const key = name === keyQueueOf(parked.message, true) ? parked.message.key : null
+      this.#options.resume(key, toWork(parked, keyQueue, ended.resolve))
       return ended.promise
     })
-    lane.failed = undefined
+    keyQueue.failed = undefined
     await orAbort(Promise.all(ends), this.#closed.signal)
   }
 
-  #isCurrent(lane: ParkedLane): boolean {
-    return !this.#closed.signal.aborted && this.#lanes.get(lane.name) === lane
+  #isCurrent(keyQueue: ParkedKeyQueue): boolean {
+    return !this.#closed.signal.aborted && this.#keyQueues.get(keyQueue.name) === keyQueue
   }
 
   #checkLater(waitedMs: number): Alarm {
-    return after(this.#options.store.clock, CHECK_MS.withoutLanes, async () => {
-      const isDue = this.#lanes.size === 0 || waitedMs >= CHECK_MS.withLanes
-      if (isDue) await this.#checkLanes().catch((error: unknown) => this.#fail(error))
+    return after(this.#options.store.clock, CHECK_MS.withoutKeyQueues, async () => {
+      const isDue = this.#keyQueues.size === 0 || waitedMs >= CHECK_MS.withKeyQueues
+      if (isDue) await this.#checkKeyQueues().catch((error: unknown) => this.#fail(error))
       if (!this.#closed.signal.aborted)
-        this.#check = this.#checkLater(isDue ? 0 : waitedMs + CHECK_MS.withoutLanes)
+        this.#check = this.#checkLater(isDue ? 0 : waitedMs + CHECK_MS.withoutKeyQueues)
     })
   }
 
-  async #checkLanes(): Promise<void> {
-    const [known, opened] = [this.#lanes.size + this.#resumed, this.#opened]
-    const stored = await this.#read((tx) => countLanes(tx, this.place))
+  async #checkKeyQueues(): Promise<void> {
+    const [known, opened] = [this.#keyQueues.size + this.#resumed, this.#opened]
+    const stored = await this.#read((tx) => countKeyQueues(tx, this.place))
     if (stored > known + this.#opened - opened)
       throw new Error(
         'the store has parked messages that this consumer does not know about, for example after a failover or a restore',
@@ -268,17 +272,21 @@ export class Parking {
   }
 }
 
-function laneOf({ id, key }: Message, isOrdered: boolean): string {
+function keyQueueOf({ id, key }: Message, isOrdered: boolean): string {
   return isOrdered && key !== null ? `key ${key}` : `id ${id}`
 }
 
-function toWork({ message, fault, attempt, begun }: ParkedMessage, lane: ParkedLane, ack: () => void): Work {
-  const redelivered = lane.isSuspect || begun > 0
+function toWork(
+  { message, fault, attempt, begun }: ParkedMessage,
+  keyQueue: ParkedKeyQueue,
+  ack: () => void,
+): Work {
+  const redelivered = keyQueue.isSuspect || begun > 0
   return {
     ...newWork({ message, fault, delivery: { ack }, redelivered, retried: undefined }),
     isParked: true,
     attempt,
     alone: begun >= attempt, // this attempt has started before but did not finish, which suggests a crash
-    ...(lane.failed?.id === message.id && lane.failed.state),
+    ...(keyQueue.failed?.id === message.id && keyQueue.failed.state),
   }
 }

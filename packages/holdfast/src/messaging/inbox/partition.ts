@@ -12,7 +12,7 @@ import type { Subscription } from '../broker/index.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { type ConsumerSession, closeSession, openSession } from './crash-records.ts'
 import { holdLease } from './hold-lease.ts'
-import { readLanes } from './parked-rows.ts'
+import { readKeyQueues } from './parked-rows.ts'
 import { Parking } from './parking.ts'
 import type { MessageScheduler } from './scheduler.ts'
 import type { MessageSource } from './work.ts'
@@ -113,10 +113,14 @@ export class ConsumerPartition implements LeasedPart {
     const [topic, partition] = [this.#topic, Number(this.#lease.name)]
     const session: ConsumerSession = { scope: this.#lease.scope, partition, owner }
     const place = { scope: `inbox/${group}`, topic, partition }
-    const { lease, hasCrashed, lanes } = await store.transaction(
+    const { lease, hasCrashed, keyQueues } = await store.transaction(
       async (tx) => {
         const lease = await holdLease(tx, this.#lease)
-        return { lease, hasCrashed: await openSession(tx, session), lanes: await readLanes(tx, place) }
+        return {
+          lease,
+          hasCrashed: await openSession(tx, session),
+          keyQueues: await readKeyQueues(tx, place),
+        }
       },
       { isolation: 'read-committed', signal: stop },
     )
@@ -146,7 +150,7 @@ export class ConsumerPartition implements LeasedPart {
       lose: lost.reject,
     }
     scheduler.open(source)
-    parking.start(lanes, { hasCrashed, wasUsed: this.#hasParked })
+    parking.start(keyQueues, { hasCrashed, wasUsed: this.#hasParked })
     let subscription: Subscription | undefined
     try {
       subscription = await broker.subscribe({ topic, group, partition, prefetch, from }, (delivery) =>

@@ -1,7 +1,7 @@
 import type { Life } from '../../primitives/worker/background.ts'
 import type { Delivery, Message } from '../broker/index.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
-import { type Lane, Lanes } from './lanes.ts'
+import { type KeyQueue, KeyQueues } from './key-queues.ts'
 import { toStorableMessage } from './received-message.ts'
 import type { HandlerRunner } from './runner.ts'
 import {
@@ -29,7 +29,7 @@ export class MessageScheduler {
   readonly #life: Life
   readonly #runner: HandlerRunner
   readonly #options: Pick<ResolvedConsumer, 'concurrency' | 'batchSizeMax'>
-  readonly #lanes = new Lanes<Work, MessageSource>()
+  readonly #keyQueues = new KeyQueues<Work, MessageSource>()
   readonly #runningOf = new Map<MessageSource, number>()
   readonly #onSourceIdle = new Map<MessageSource, () => void>()
   #running = 0
@@ -48,7 +48,7 @@ export class MessageScheduler {
 
   /** The number of waiting and running messages. */
   get size(): number {
-    return this.#lanes.size
+    return this.#keyQueues.size
   }
 
   /** The number of running handlers. */
@@ -57,7 +57,7 @@ export class MessageScheduler {
   }
 
   open(source: MessageSource): void {
-    this.#lanes.open(source)
+    this.#keyQueues.open(source)
   }
 
   /**
@@ -65,7 +65,7 @@ export class MessageScheduler {
    * the discarded messages.
    */
   drop(source: MessageSource): Promise<void> {
-    this.#lanes.drop(source)
+    this.#keyQueues.drop(source)
     this.#startHandlers()
     if (!this.#runningOf.has(source)) return Promise.resolve()
     return new Promise((resolve) => this.#onSourceIdle.set(source, resolve))
@@ -94,36 +94,36 @@ export class MessageScheduler {
 
   push(source: MessageSource, key: string | null, work: Work): void {
     this.lastActivityMs = this.#life.clock.monotonic()
-    this.#lanes.push(source, key, work)
+    this.#keyQueues.push(source, key, work)
     this.#startHandlers()
   }
 
   /** Starts handlers up to the concurrency limit, unless the consumer is stopping. */
   #startHandlers(): void {
     while (!this.#life.stopping.aborted && !this.#isExclusive && this.#running < this.#options.concurrency) {
-      const lane = this.#lanes.peek()
-      if (lane === undefined) return
-      if ((lane.queue[0] as Work).alone) {
+      const keyQueue = this.#keyQueues.peek()
+      if (keyQueue === undefined) return
+      if ((keyQueue.items[0] as Work).alone) {
         if (this.#running > 0) return
         this.#isExclusive = true
       }
-      this.#start(lane)
+      this.#start(keyQueue)
     }
   }
 
-  #start(lane: Lane<Work, MessageSource>): void {
-    const source = lane.owner
-    this.#lanes.take(lane)
+  #start(keyQueue: KeyQueue<Work, MessageSource>): void {
+    const source = keyQueue.owner
+    this.#keyQueues.take(keyQueue)
     this.#running += 1
     this.#runningOf.set(source, (this.#runningOf.get(source) ?? 0) + 1)
-    const batch = this.#selectBatch(lane)
+    const batch = this.#selectBatch(keyQueue)
     const works = batch.flatMap((part) => part.works)
     const run =
       works.length > 1
         ? this.#runner.runBatch(source, works)
-        : this.#runner.run(source, lane.queue[0] as Work)
+        : this.#runner.run(source, keyQueue.items[0] as Work)
     run.then((disposition) => {
-      for (const part of batch) this.#end(part.lane, part.works.length, disposition)
+      for (const part of batch) this.#end(part.keyQueue, part.works.length, disposition)
       this.#running -= 1
       this.#isExclusive = false
       this.#ended(source)
@@ -148,66 +148,69 @@ export class MessageScheduler {
    * message. A batch handler gets up to `batchSizeMax` messages, which can have different keys.
    */
   #selectBatch(
-    first: Lane<Work, MessageSource>,
-  ): { lane: Lane<Work, MessageSource>; works: readonly Work[] }[] {
-    const [work] = first.queue as [Work]
+    first: KeyQueue<Work, MessageSource>,
+  ): { keyQueue: KeyQueue<Work, MessageSource>; works: readonly Work[] }[] {
+    const [work] = first.items as [Work]
     const { batchSizeMax } = this.#options
-    if (batchSizeMax === 1 || !mayBatch(work)) return [{ lane: first, works: [work] }]
+    if (batchSizeMax === 1 || !mayBatch(work)) return [{ keyQueue: first, works: [work] }]
     let left = batchSizeMax
-    const part = (lane: Lane<Work, MessageSource>) => {
-      const end = lane.queue.findIndex((w, i) => i === left || !mayBatch(w))
-      const works = lane.queue.slice(0, end === -1 ? undefined : end)
+    const part = (keyQueue: KeyQueue<Work, MessageSource>) => {
+      const end = keyQueue.items.findIndex((w, i) => i === left || !mayBatch(w))
+      const works = keyQueue.items.slice(0, end === -1 ? undefined : end)
       left -= works.length
-      return { lane, works }
+      return { keyQueue, works }
     }
     const batch = [part(first)]
-    for (const lane of this.#lanes.readyOf(first.owner)) {
+    for (const keyQueue of this.#keyQueues.readyOf(first.owner)) {
       if (left === 0) break
-      if (!mayBatch(lane.queue[0] as Work)) continue
-      this.#lanes.take(lane)
-      batch.push(part(lane))
+      if (!mayBatch(keyQueue.items[0] as Work)) continue
+      this.#keyQueues.take(keyQueue)
+      batch.push(part(keyQueue))
     }
     return batch
   }
 
-  #end(lane: Lane<Work, MessageSource>, count: number, disposition: Disposition): void {
+  #end(keyQueue: KeyQueue<Work, MessageSource>, count: number, disposition: Disposition): void {
     switch (disposition.kind) {
       case 'settled':
-        this.#lanes.finish(lane, count)
+        this.#keyQueues.finish(keyQueue, count)
         return
       case 'alone':
-        ;(lane.queue[0] as Work).alone = true
-        this.#lanes.requeue(lane)
+        ;(keyQueue.items[0] as Work).alone = true
+        this.#keyQueues.requeue(keyQueue)
         return
       case 'singly':
-        this.#lanes.requeue(lane)
+        this.#keyQueues.requeue(keyQueue)
         return
       case 'wait':
       case 'aside':
-        this.#retryLater(lane, disposition.waitMs, disposition.kind === 'wait')
+        this.#retryLater(keyQueue, disposition.waitMs, disposition.kind === 'wait')
         return
       case 'dropped':
     }
   }
 
-  #retryLater(lane: Lane<Work, MessageSource>, waitMs: number, blocksKey: boolean): void {
-    if (!this.#lanes.isOpen(lane.owner)) return
-    const { parking } = lane.owner
-    const { isParked, storeFailures } = lane.queue[0] as Work
+  #retryLater(keyQueue: KeyQueue<Work, MessageSource>, waitMs: number, blocksKey: boolean): void {
+    if (!this.#keyQueues.isOpen(keyQueue.owner)) return
+    const { parking } = keyQueue.owner
+    const { isParked, storeFailures } = keyQueue.items[0] as Work
     const isShortOutage = storeFailures > 0 && storeFailures < PARK_FROM_STORE_FAILURES
     if (!isParked && (isShortOutage || parking.isFull)) {
-      this.#wakeLater(blocksKey ? lane : this.#lanes.setAside(lane), waitMs)
+      this.#wakeLater(blocksKey ? keyQueue : this.#keyQueues.setAside(keyQueue), waitMs)
       return
     }
-    const works = this.#lanes.remove(lane, (work, i) => i === 0 || (blocksKey && work.retried === undefined))
-    parking.park(works, { waitMs, isOrdered: blocksKey && lane.key !== null })
+    const works = this.#keyQueues.remove(
+      keyQueue,
+      (work, i) => i === 0 || (blocksKey && work.retried === undefined),
+    )
+    parking.park(works, { waitMs, isOrdered: blocksKey && keyQueue.key !== null })
   }
 
-  #wakeLater(lane: Lane<Work, MessageSource>, waitMs: number): void {
-    this.#lanes.pause(lane)
-    this.#life.clock.sleep(waitMs, lane.owner.signal).then(
+  #wakeLater(keyQueue: KeyQueue<Work, MessageSource>, waitMs: number): void {
+    this.#keyQueues.pause(keyQueue)
+    this.#life.clock.sleep(waitMs, keyQueue.owner.signal).then(
       () => {
-        this.#lanes.wake(lane)
+        this.#keyQueues.wake(keyQueue)
         this.#startHandlers()
       },
       () => {}, // the partition is lost

@@ -40,7 +40,7 @@ export function outboxOf(source: string): string | undefined {
  * - `outbox` holds the messages that are ready. The relay deletes a row when the broker has stored the
  *   message.
  * - `outbox_later` holds delayed messages.
- * - `outbox_parked` and `outbox_lane` hold messages that wait for a retry (parking.ts).
+ * - `outbox_parked` and `outbox_key_queue` hold messages that wait for a retry (parking.ts).
  *
  * The primary key is the only index of `outbox`, because each further index would slow down every publish. On
  * PostgreSQL, the key includes the partition, so that concurrent inserts go to different index pages. SQLite
@@ -68,22 +68,22 @@ ${MESSAGE}
   name text not null,
   partition_no integer not null,
   sequence ${bigint} not null,
-  lane text not null,
+  key_queue text not null,
   attempts integer not null,
   published_at_ms ${bigint} not null,
 ${MESSAGE},
   error text,
   primary key (partition_no, sequence)
 )${QUEUE_SETTINGS[dialect]}`,
-        `create index ${index('outbox_parked_lane')} on ${table('outbox_parked')} (lane, name, sequence)`,
-        `create table ${table('outbox_lane')} (
-  lane text not null,
+        `create index ${index('outbox_parked_key_queue')} on ${table('outbox_parked')} (key_queue, name, sequence)`,
+        `create table ${table('outbox_key_queue')} (
+  key_queue text not null,
   name text not null,
   partition_no integer not null,
   due_at_ms ${bigint} not null,
-  primary key (lane, name)
+  primary key (key_queue, name)
 )${QUEUE_SETTINGS[dialect]}`,
-        `create index ${index('outbox_lane_due')} on ${table('outbox_lane')} (partition_no, name, due_at_ms)`,
+        `create index ${index('outbox_key_queue_due')} on ${table('outbox_key_queue')} (partition_no, name, due_at_ms)`,
       ]),
     },
   ],

@@ -55,10 +55,12 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
       log: silentLog,
     })
     await relay.drainOnce()
-    await misdate('outbox_lane', 'due_at_ms', "lane = 'key/a'")
+    await misdate('outbox_key_queue', 'due_at_ms', "key_queue = 'key/a'")
     handle.mockResolvedValue(undefined)
     expect(await relay.drainOnce()).toBe(1)
-    expect(await store.read('select lane from holdfast_outbox_lane')).toEqual([{ lane: 'key/b' }])
+    expect(await store.read('select key_queue from holdfast_outbox_key_queue')).toEqual([
+      { key_queue: 'key/b' },
+    ])
   })
 
   it('the queue prunes a message with a future timestamp together with the next message', async () => {

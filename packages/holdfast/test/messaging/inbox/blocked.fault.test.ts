@@ -138,7 +138,7 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
     await using _consumer = consume(store, { broker, retry: RARELY }, () => true)
     await until(() => broker.unsettled(topic, 'g') === 0)
     const place = { scope: 'inbox/g', topic, partition: 0 }
-    const page = await store.transaction((tx) => readParked(tx, place, { lane: 'key bad', limit: 100 }))
+    const page = await store.transaction((tx) => readParked(tx, place, { keyQueue: 'key bad', limit: 100 }))
     expect([page.messages.length, page.isAll]).toEqual([4, false])
   })
 

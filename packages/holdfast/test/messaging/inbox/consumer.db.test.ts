@@ -124,15 +124,15 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       ...ledger,
       concurrency: 4,
       handler: async (_tx, { id, key }) => {
-        const lane = key ?? id
-        running.set(lane, (running.get(lane) ?? 0) + 1)
+        const keyQueue = key ?? id
+        running.set(keyQueue, (running.get(keyQueue) ?? 0) + 1)
         most = Math.max(
           most,
           [...running.values()].reduce((a, b) => a + b),
         )
-        mostOfKey = Math.max(mostOfKey, running.get(lane) ?? 0)
+        mostOfKey = Math.max(mostOfKey, running.get(keyQueue) ?? 0)
         if (!store.dialect.singleWriter) await until(() => most >= 4).catch(() => {})
-        running.set(lane, (running.get(lane) ?? 1) - 1)
+        running.set(keyQueue, (running.get(keyQueue) ?? 1) - 1)
       },
     })
     await consumer.drainUntilIdle({ idleMs: 50 })

@@ -32,7 +32,7 @@ export const DELAYED: ByPartition = {
 export const PARKED: Grouping<'partition_no' | 'scope' | 'topic'> = {
   table: 'inbox_parked',
   columns: ['partition_no', 'scope', 'topic'],
-  order: 'lane',
+  order: 'key_queue',
   time: 'parked_at_ms',
 }
 

@@ -3,7 +3,7 @@
  * down publishing. A list therefore reads only the first messages (the "head") of each partition.
  */
 import { partitionOf } from '../../../messaging/broker/partition.ts'
-import { KEY_LANE } from '../../../messaging/outbox/relay/relay-statements.ts'
+import { KEY_QUEUE_PREFIX } from '../../../messaging/outbox/relay/relay-statements.ts'
 import { OUTBOX_PARTITIONS, outboxOf } from '../../../messaging/outbox/tables.ts'
 import { type Sql, type Store, sql } from '../../../store/index.ts'
 import type { MessageAddress } from '../input.ts'
@@ -120,7 +120,7 @@ function selectOf({ table }: Store, state: MessageState): Sql {
       return sql`${outbox}, id as place, due_at_ms as due_ms, ${unfailed} from ${table('outbox_later')}`
     case 'blocked':
       return sql`${outbox}, sequence as place, attempts as failures, error, case when attempts > 0 then
-        (select due_at_ms from ${table('outbox_lane')} as l where l.lane = m.lane and l.name = m.name and due_at_ms > 1) end as due_ms
+        (select due_at_ms from ${table('outbox_key_queue')} as l where l.key_queue = m.key_queue and l.name = m.name and due_at_ms > 1) end as due_ms
         from ${table('outbox_parked')} as m`
     case 'parked':
       return sql`${common}, scope as source, parked_at_ms as since_ms, sequence as place, attempt - 1 as failures, error,
@@ -141,7 +141,7 @@ async function findHeads(reader: BoundedReader, filter: Filter): Promise<Sql[]> 
       .filter((at) => at.scope === (source ?? at.scope) && at.topic === (topic ?? at.topic))
       .map(
         (at) =>
-          sql`partition_no = ${Number(at.partition_no)} and scope = ${at.scope} and topic = ${at.topic} order by lane, sequence`,
+          sql`partition_no = ${Number(at.partition_no)} and scope = ${at.scope} and topic = ${at.topic} order by key_queue, sequence`,
       )
   const home = key === undefined ? undefined : partitionOf(key, OUTBOX_PARTITIONS)
   if (state === 'blocked') {
@@ -149,8 +149,8 @@ async function findHeads(reader: BoundedReader, filter: Filter): Promise<Sql[]> 
     return home === undefined
       ? keys.map((at) => sql`partition_no = ${Number(at.partition_no)} order by sequence`)
       : [
-          sql`lane = ${KEY_LANE + key} order by name, sequence`,
-          sql`partition_no = ${home} and lane <> ${KEY_LANE + key} order by sequence`,
+          sql`key_queue = ${KEY_QUEUE_PREFIX + key} order by name, sequence`,
+          sql`partition_no = ${home} and key_queue <> ${KEY_QUEUE_PREFIX + key} order by sequence`,
         ]
   }
   const grouping = state === 'ready' ? READY : DELAYED

@@ -120,17 +120,17 @@ async function readParkedCounts(store: Store): Promise<ParkedMessages[]> {
   const rows = await read<{
     scope: string
     topic: string
-    lanes: unknown
+    key_queues: unknown
     messages: unknown
     oldest: unknown
   }>(
     store,
-    sql`select scope, topic, count(distinct lane) as lanes, count(*) as messages, ${store.dialect.nowMs} - min(parked_at_ms) as oldest from ${store.table('inbox_parked')} group by scope, topic order by scope, topic`,
+    sql`select scope, topic, count(distinct key_queue) as key_queues, count(*) as messages, ${store.dialect.nowMs} - min(parked_at_ms) as oldest from ${store.table('inbox_parked')} group by scope, topic order by scope, topic`,
   )
   return rows.map((row) => ({
     scope: row.scope,
     topic: row.topic,
-    keys: Number(row.lanes),
+    keys: Number(row.key_queues),
     messages: Number(row.messages),
     oldestAgeMs: Math.max(0, Number(row.oldest)),
   }))

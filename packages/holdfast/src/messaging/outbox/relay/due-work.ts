@@ -15,7 +15,7 @@ import type { Activity } from '../../../primitives/worker/background.ts'
 import { replanned } from '../../../store/sql/replanned.ts'
 import { type SqlValue, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import { advanceLanes, moveInTransaction } from './parking.ts'
+import { advanceKeyQueues, moveInTransaction } from './parking.ts'
 import { clearRouteFailures, type RelayPartition } from './partition.ts'
 import { DUE_POLL_MS } from './polling.ts'
 import type { RelayPublisher } from './publisher.ts'
@@ -150,7 +150,11 @@ export class DueWork {
     const rows = await store.read<DueTimes>(statement)
     const misdated = rows.filter((row) => Number(row.parked_max_ms) > this.#waitMaxMs)
     for (const row of misdated)
-      await advanceLanes(store, { name: outbox.name, partition: Number(row.partition_no) }, this.#waitMaxMs)
+      await advanceKeyQueues(
+        store,
+        { name: outbox.name, partition: Number(row.partition_no) },
+        this.#waitMaxMs,
+      )
     return misdated.length === 0 ? rows : store.read<DueTimes>(statement)
   }
 

@@ -2,23 +2,23 @@
  * Parks messages that cannot be published now, so that they do not delay other messages.
  *
  * Each read starts at the first row of `outbox`, so a row that stays there slows down every later read. The
- * relay therefore moves a refused message to `outbox_parked` and assigns it to a lane. A lane contains the
- * messages of one key in order, or a single message that needs no ordering. Its row in `outbox_lane` stores
- * the time of the next attempt.
+ * relay therefore moves a refused message to `outbox_parked` and assigns it to a key queue. A key queue
+ * contains the messages of one key in order, or a single message that needs no ordering. Its row in
+ * `outbox_key_queue` stores the time of the next attempt.
  *
  * A key is in one of three states:
- * - no lane: its messages are published from `outbox`. A refusal creates a failing lane.
- * - failing lane: when the lane is due, the relay retries only its first message. If that succeeds, the lane
- *   is recovering.
- * - recovering lane: its due time is 0, so it is served before failing lanes, with many messages at a time.
- *   Another refusal makes it a failing lane again.
+ * - no key queue: its messages are published from `outbox`. A refusal creates a failing key queue.
+ * - failing key queue: when the key queue is due, the relay retries only its first message. If that succeeds,
+ *   the key queue is recovering.
+ * - recovering key queue: its due time is 0, so it is served before failing key queues, with many messages at
+ *   a time. Another refusal makes it a failing key queue again.
  *
- * While a lane exists, the relay parks all new messages of its key. The transaction that empties a lane
- * deletes it.
+ * While a key queue exists, the relay parks all new messages of its key. The transaction that empties a key
+ * queue deletes it.
  *
- * Invariant: every parked message has a lane. To ensure this, `park` and `storeRetry` lock the lane before
- * they change its messages. Without the lock, `storeRetry` could delete a lane that looks empty while `park`
- * adds a message to it. That message would never be published.
+ * Invariant: every parked message has a key queue. To ensure this, `park` and `storeRetry` lock the key queue
+ * before they change its messages. Without the lock, `storeRetry` could delete a key queue that looks empty
+ * while `park` adds a message to it. That message would never be published.
  *
  * All of this state is in the store, so a relay has nothing to rebuild after a takeover or a restore.
  */
@@ -34,15 +34,15 @@ import {
   deleteMessages,
   identityColumns,
   identityOfRow,
-  KEY_LANE,
+  KEY_QUEUE_PREFIX,
   MOVED_COLUMNS,
   matchesSequences,
   messageOfOutboxRow,
   type OutboxRowIdentity,
   type PartitionName,
   type ReadyRow,
-  readDueLanes,
-  readLaneMessages,
+  readDueKeyQueues,
+  readKeyQueueMessages,
 } from './relay-statements.ts'
 
 const TIMEOUT_MS = 10_000
@@ -68,9 +68,11 @@ export function moveInTransaction<T>(
   )
 }
 
-/** Describes how to park a message: its lane (the queue in which it waits) and the delay until the retry. */
+/**
+ * Describes how to park a message: its key queue (the queue in which it waits) and the delay until the retry.
+ */
 type Placement = Pick<PublishFailure, 'row' | 'attempts' | 'delayMs'> & {
-  readonly lane: string
+  readonly keyQueue: string
   readonly reason?: string
 }
 
@@ -93,12 +95,12 @@ export function park(
     const failed = failures.filter(({ row }) => isCurrent(row))
     const waiting = behind.filter(isCurrent)
     const placements = [
-      ...waiting.map((row) => ({ row, lane: laneOfKey(row), attempts: 0, delayMs: 0 })),
+      ...waiting.map((row) => ({ row, keyQueue: keyQueueOfKey(row), attempts: 0, delayMs: 0 })),
       ...failed.flatMap(toPlacement),
     ]
     if (placements.length > 0) {
-      await openLanes(tx, at, new Map(placements.map(({ lane, delayMs }) => [lane, delayMs])))
-      await tx.execute(copyToLanes(store, at, placements))
+      await openKeyQueues(tx, at, new Map(placements.map(({ keyQueue, delayMs }) => [keyQueue, delayMs])))
+      await tx.execute(copyToKeyQueues(store, at, placements))
     }
     await tx.execute(deleteMessages(store, at.name, [...failed.map(({ row }) => row), ...waiting]))
     await failpoint('outbox.relay.failures.removed')
@@ -108,25 +110,27 @@ export function park(
 }
 
 interface RetryResult {
-  /** The lanes (queues of parked messages) that were due for this retry. */
-  readonly lanes: readonly string[]
+  /** The key queues (queues of parked messages) that were due for this retry. */
+  readonly keyQueues: readonly string[]
   readonly stored: readonly ReadyRow[]
   readonly failures: readonly PublishFailure[]
 }
 
-/** Stores the result of a retry and deletes unused rows of `outbox_lane`. Returns the stored failures. */
+/**
+ * Stores the result of a retry and deletes unused rows of `outbox_key_queue`. Returns the stored failures.
+ */
 export function storeRetry(
   store: Store,
   at: PartitionName,
-  { lanes, stored, failures }: RetryResult,
+  { keyQueues, stored, failures }: RetryResult,
 ): Promise<readonly PublishFailure[]> {
   return moveInTransaction(store, at, async (tx) => {
     // Compute when each key is due again: immediately (0), unless one of its messages needs another retry.
     const delays = new Map<string, number>()
-    for (const row of [...stored, ...failures.map(({ row }) => row)]) delays.set(row.lane as string, 0)
-    for (const { lane, delayMs } of failures.flatMap(toPlacement)) delays.set(lane, delayMs)
-    const all = new Map([...lanes.map((lane) => [lane, 0] as const), ...delays])
-    await openLanes(tx, at, all)
+    for (const row of [...stored, ...failures.map(({ row }) => row)]) delays.set(row.key_queue as string, 0)
+    for (const { keyQueue, delayMs } of failures.flatMap(toPlacement)) delays.set(keyQueue, delayMs)
+    const all = new Map([...keyQueues.map((keyQueue) => [keyQueue, 0] as const), ...delays])
+    await openKeyQueues(tx, at, all)
     const isCurrent = await lockRows(tx, at, [...stored, ...failures.map(({ row }) => row)])
     const failed = failures.filter(({ row }) => isCurrent(row))
     const dead = failed.filter(({ fate }) => fate === 'dead-letter').map(({ row }) => row)
@@ -135,81 +139,83 @@ export function storeRetry(
     if (finished.length > 0) await tx.execute(deleteParkedSql(store, at, finished))
     if (placements.length > 0) await tx.execute(updateParkedSql(store, at, placements))
     await storeDeadLetters(tx, at, failed)
-    await tx.execute(deleteEmptyLanes(store, at, [...all.keys()]))
-    await tx.execute(postponeLanes(store, at, delays))
+    await tx.execute(deleteEmptyKeyQueues(store, at, [...all.keys()]))
+    await tx.execute(postponeKeyQueues(store, at, delays))
     return failed
   })
 }
 
-const ADVANCED_LANES_MAX = 1_000
+const ADVANCED_KEY_QUEUES_MAX = 1_000
 
 /**
  * Finds retries that are scheduled more than `waitMaxMs` ahead, and makes them due now. Skips locked rows to
  * avoid a deadlock with a running retry.
  */
-export async function advanceLanes(store: Store, at: PartitionName, waitMaxMs: number): Promise<void> {
+export async function advanceKeyQueues(store: Store, at: PartitionName, waitMaxMs: number): Promise<void> {
   const { dialect } = store
-  const lanes = store.table('outbox_lane')
+  const keyQueues = store.table('outbox_key_queue')
   // Use 1 as a due time in the past. The value 0 is reserved for keys whose last retry made progress.
-  const update = sql`update ${lanes} set due_at_ms = 1 where name = ${at.name} and lane in (
-    select lane from ${lanes} where partition_no = ${at.partition} and name = ${at.name} and due_at_ms > (select ${dialect.nowMs} + ${waitMaxMs})
-    limit ${ADVANCED_LANES_MAX}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
+  const update = sql`update ${keyQueues} set due_at_ms = 1 where name = ${at.name} and key_queue in (
+    select key_queue from ${keyQueues} where partition_no = ${at.partition} and name = ${at.name} and due_at_ms > (select ${dialect.nowMs} + ${waitMaxMs})
+    limit ${ADVANCED_KEY_QUEUES_MAX}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
   await moveInTransaction(store, at, (tx) => tx.execute(replanned(update)))
 }
 
 /** Retry batches are small, so that they do not slow down new messages. */
-const RETRY_LANES_MAX = 50
+const RETRY_KEY_QUEUES_MAX = 50
 const RETRY_MESSAGES_MAX = 200
 
 /**
- * Returns the lanes (queues of parked messages) that are due, and the messages to retry.
+ * Returns the key queues (queues of parked messages) that are due, and the messages to retry.
  *
- * Lanes that are still failing form one group of messages, and all other lanes form a second group. The
- * caller splits its byte limit between the groups, so that neither group can block the other.
+ * Key queues that are still failing form one group of messages, and all other key queues form a second group.
+ * The caller splits its byte limit between the groups, so that neither group can block the other.
  */
 export async function readRetry(
   store: Store,
   at: PartitionName,
   batchSize: number,
-): Promise<{ lanes: string[]; groups: ReadyRow[][] }> {
+): Promise<{ keyQueues: string[]; groups: ReadyRow[][] }> {
   const limit = Math.min(RETRY_MESSAGES_MAX, batchSize)
-  const due = await store.read<{ lane: string; due_at_ms: SqlValue }>(
-    readDueLanes(store, at, Math.min(RETRY_LANES_MAX, limit)),
+  const due = await store.read<{ key_queue: string; due_at_ms: SqlValue }>(
+    readDueKeyQueues(store, at, Math.min(RETRY_KEY_QUEUES_MAX, limit)),
   )
-  const lanes = due.map(({ lane }) => lane)
-  const recovering = due.filter((row) => Number(row.due_at_ms) === 0).map(({ lane }) => lane)
-  const failing = lanes.slice(recovering.length)
-  const read = async (lanes: string[], limit: number): Promise<ReadyRow[]> =>
-    lanes.length === 0 ? [] : store.read<ReadyRow>(readLaneMessages(store, { name: at.name, lanes, limit }))
+  const keyQueues = due.map((row) => row.key_queue)
+  const recovering = due.filter((row) => Number(row.due_at_ms) === 0).map((row) => row.key_queue)
+  const failing = keyQueues.slice(recovering.length)
+  const read = async (keyQueues: string[], limit: number): Promise<ReadyRow[]> =>
+    keyQueues.length === 0
+      ? []
+      : store.read<ReadyRow>(readKeyQueueMessages(store, { name: at.name, keyQueues, limit }))
   const first = await read(recovering, Math.floor((limit - failing.length) / recovering.length))
   const groups = [first, await read(failing, 1)].filter((rows) => rows.length > 0)
-  return { lanes, groups: groups.map((rows) => interleaveLanes(rows, lanes)) }
+  return { keyQueues, groups: groups.map((rows) => interleaveKeyQueues(rows, keyQueues)) }
 }
 
 /**
- * Sorts the messages so that one key (lane) cannot use up the caller's byte limit. The small messages at the
- * start of each lane come first. Then the lanes take turns, with one large payload each. The order within a
- * lane is unchanged.
+ * Sorts the messages so that one key queue cannot use up the caller's byte limit. The small messages at the
+ * start of each key queue come first. Then the key queues take turns, with one large payload each. The order
+ * within a key queue is unchanged.
  */
-function interleaveLanes(rows: readonly ReadyRow[], lanes: readonly string[]): ReadyRow[] {
+function interleaveKeyQueues(rows: readonly ReadyRow[], keyQueues: readonly string[]): ReadyRow[] {
   const turns = new Map<string, number>()
   const ranked = rows.map((row) => {
-    const lane = row.lane as string
-    const turn = (turns.get(lane) ?? 0) + (row.large_bytes === null ? 0 : 1)
-    turns.set(lane, turn)
-    return { row, rank: turn === 0 ? 0 : turn * lanes.length + lanes.indexOf(lane) }
+    const keyQueue = row.key_queue as string
+    const turn = (turns.get(keyQueue) ?? 0) + (row.large_bytes === null ? 0 : 1)
+    turns.set(keyQueue, turn)
+    return { row, rank: turn === 0 ? 0 : turn * keyQueues.length + keyQueues.indexOf(keyQueue) }
   })
   return ranked.sort((a, b) => a.rank - b.rank).map(({ row }) => row)
 }
 
-function laneOfKey(row: ReadyRow): string {
-  return KEY_LANE + row.message_key
+function keyQueueOfKey(row: ReadyRow): string {
+  return KEY_QUEUE_PREFIX + row.message_key
 }
 
 function toPlacement({ row, fate, attempts, delayMs, error }: PublishFailure): Placement[] {
   if (fate === 'dead-letter') return []
-  const lane = fate === 'wait' ? (row.lane ?? laneOfKey(row)) : `message/${row.sequence}`
-  return [{ row, lane, attempts, delayMs, reason: describeError(error).reason }]
+  const keyQueue = fate === 'wait' ? (row.key_queue ?? keyQueueOfKey(row)) : `message/${row.sequence}`
+  return [{ row, keyQueue, attempts, delayMs, reason: describeError(error).reason }]
 }
 
 /**
@@ -223,7 +229,7 @@ async function lockRows(
 ): Promise<(row: ReadyRow) => boolean> {
   if (rows.length === 0) return () => false
   const { store } = tx
-  const isParked = rows[0]?.lane !== undefined
+  const isParked = rows[0]?.key_queue !== undefined
   const found = await tx.query<OutboxRowIdentity & Pick<ReadyRow, 'attempts'>>(
     replanned(
       sql`select ${identityColumns(store)}${sql.raw(isParked ? ', attempts' : '')}
@@ -237,42 +243,46 @@ async function lockRows(
 
 type Delays = ReadonlyMap<string, number>
 
-/** Locks the given rows of `outbox_lane` and creates the missing rows. Existing due times do not change. */
-async function openLanes(tx: Transaction, at: PartitionName, delays: Delays): Promise<void> {
+/**
+ * Locks the given rows of `outbox_key_queue` and creates the missing rows. Existing due times do not change.
+ */
+async function openKeyQueues(tx: Transaction, at: PartitionName, delays: Delays): Promise<void> {
   const missing = new Map(delays)
-  for (const { lane } of await tx.query<{ lane: string }>(lockLanes(tx.store, at, [...delays.keys()])))
-    missing.delete(lane)
-  if (missing.size > 0) await tx.execute(insertLanes(tx.store, at, missing))
+  for (const { key_queue: keyQueue } of await tx.query<{ key_queue: string }>(
+    lockKeyQueues(tx.store, at, [...delays.keys()]),
+  ))
+    missing.delete(keyQueue)
+  if (missing.size > 0) await tx.execute(insertKeyQueues(tx.store, at, missing))
 }
 
-function lockLanes(store: Store, at: PartitionName, lanes: readonly string[]): Sql {
+function lockKeyQueues(store: Store, at: PartitionName, keyQueues: readonly string[]): Sql {
   return replanned(
-    sql`select lane from ${store.table('outbox_lane')} where ${isLane(store, at, lanes)} order by lane${store.dialect.forUpdate()}`,
+    sql`select key_queue from ${store.table('outbox_key_queue')} where ${isKeyQueue(store, at, keyQueues)} order by key_queue${store.dialect.forUpdate()}`,
   )
 }
 
-function insertLanes(store: Store, { name, partition }: PartitionName, delays: Delays): Sql {
-  return sql`insert into ${store.table('outbox_lane')} (lane, name, partition_no, due_at_ms)
+function insertKeyQueues(store: Store, { name, partition }: PartitionName, delays: Delays): Sql {
+  return sql`insert into ${store.table('outbox_key_queue')} (key_queue, name, partition_no, due_at_ms)
     select given.id, ${name}, ${partition}, ${dueAtMs(store)} from ${delayRows(store, delays)}`
 }
 
-function postponeLanes(store: Store, at: PartitionName, delays: Delays): Sql {
+function postponeKeyQueues(store: Store, at: PartitionName, delays: Delays): Sql {
   return replanned(
-    sql`update ${store.table('outbox_lane')}
-      set due_at_ms = (select ${dueAtMs(store)} from ${delayRows(store, delays)} where given.id = lane)
-      where ${isLane(store, at, [...delays.keys()])}`,
+    sql`update ${store.table('outbox_key_queue')}
+      set due_at_ms = (select ${dueAtMs(store)} from ${delayRows(store, delays)} where given.id = key_queue)
+      where ${isKeyQueue(store, at, [...delays.keys()])}`,
   )
 }
 
-function deleteEmptyLanes(store: Store, at: PartitionName, lanes: readonly string[]): Sql {
+function deleteEmptyKeyQueues(store: Store, at: PartitionName, keyQueues: readonly string[]): Sql {
   return replanned(
-    sql`delete from ${store.table('outbox_lane')} as l where ${isLane(store, at, lanes)}
-      and (select min(sequence) from ${store.table('outbox_parked')} as m where m.lane = l.lane and m.name = l.name) is null`,
+    sql`delete from ${store.table('outbox_key_queue')} as l where ${isKeyQueue(store, at, keyQueues)}
+      and (select min(sequence) from ${store.table('outbox_parked')} as m where m.key_queue = l.key_queue and m.name = l.name) is null`,
   )
 }
 
-function isLane(store: Store, { name }: PartitionName, lanes: readonly string[]): Sql {
-  return sql`name = ${name} and ${store.dialect.isOneOf(sql`lane`, 'text', lanes)}`
+function isKeyQueue(store: Store, { name }: PartitionName, keyQueues: readonly string[]): Sql {
+  return sql`name = ${name} and ${store.dialect.isOneOf(sql`key_queue`, 'text', keyQueues)}`
 }
 
 function dueAtMs({ dialect }: Store): Sql {
@@ -291,7 +301,7 @@ function delayRows(store: Store, delays: Delays): Sql {
  * Copies messages to `outbox_parked` without loading their payloads. The LIMIT forces one index lookup per
  * row instead of a table scan.
  */
-function copyToLanes(
+function copyToKeyQueues(
   store: Store,
   { name, partition }: PartitionName,
   placements: readonly Placement[],
@@ -302,8 +312,8 @@ function copyToLanes(
     ? sql`lateral (select sequence, ${MOVED_COLUMNS} from ${outbox} where ${isRow} limit 1) as m`
     : sql`${outbox} where ${isRow}`
   return replanned(
-    sql`insert into ${store.table('outbox_parked')} (lane, attempts, error, sequence, ${MOVED_COLUMNS})
-      select given.lane, given.attempts, given.error, sequence, ${MOVED_COLUMNS} from ${placementRows(store, placements)} cross join ${source}`,
+    sql`insert into ${store.table('outbox_parked')} (key_queue, attempts, error, sequence, ${MOVED_COLUMNS})
+      select given.key_queue, given.attempts, given.error, sequence, ${MOVED_COLUMNS} from ${placementRows(store, placements)} cross join ${source}`,
   )
 }
 
@@ -311,7 +321,7 @@ function updateParkedSql(store: Store, { name }: PartitionName, placements: read
   const rows = placements.map(({ row }) => row)
   return replanned(
     sql`update ${store.table('outbox_parked')}
-      set (lane, attempts, error) = (select given.lane, given.attempts, given.error from ${placementRows(store, placements)} where given.id = sequence)
+      set (key_queue, attempts, error) = (select given.key_queue, given.attempts, given.error from ${placementRows(store, placements)} where given.id = sequence)
       where ${matchesSequences(store, name, rows)}`,
   )
 }
@@ -325,13 +335,13 @@ function deleteParkedSql(store: Store, { name }: PartitionName, rows: readonly R
 function placementRows(store: Store, placements: readonly Placement[]): Sql {
   const columns = [
     { name: 'id', type: 'bigint' },
-    { name: 'lane', type: 'text' },
+    { name: 'key_queue', type: 'text' },
     { name: 'attempts', type: 'integer' },
     { name: 'error', type: 'text' },
   ] as const
-  const rows = placements.map(({ row, lane, attempts, reason }): SqlValue[] => [
+  const rows = placements.map(({ row, keyQueue, attempts, reason }): SqlValue[] => [
     row.sequence,
-    lane,
+    keyQueue,
     attempts,
     reason ?? null,
   ])

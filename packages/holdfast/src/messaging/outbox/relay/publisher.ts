@@ -101,13 +101,13 @@ export class RelayPublisher {
     const at = { name: outbox.name, partition: partition.id, signal: partition.signal }
     let hasAdvanced = false
     await this.#onRoute(partition, partition.parked, async () => {
-      const { lanes, groups } = await orAbort(readRetry(store, at, options.batchSize), at.signal)
-      if (lanes.length === 0) return
+      const { keyQueues, groups } = await orAbort(readRetry(store, at, options.batchSize), at.signal)
+      if (keyQueues.length === 0) return
       const reads = groups.map((rows) => withPayloads(this.#context, rows, LARGE_BYTES_MAX / groups.length))
       const whole = (await orAbort(Promise.all(reads), at.signal)).flat()
       const attempt = await this.#attempt(partition, partition.parked, whole)
       if (!partition.lease.isHeld()) return
-      await this.#report(await storeRetry(store, at, { lanes, ...attempt }))
+      await this.#report(await storeRetry(store, at, { keyQueues, ...attempt }))
       hasAdvanced = attempt.stored.length > 0 || attempt.failures.some(({ fate }) => fate === 'dead-letter')
     })
     return hasAdvanced

@@ -3,7 +3,7 @@
  *
  * - `readReady` is the main read. It selects the next messages of the leased partitions from `outbox`.
  * - `readPayloads` fetches the large payloads that other reads omit.
- * - `readDueLanes` and `readLaneMessages` select parked messages for a retry.
+ * - `readDueKeyQueues` and `readKeyQueueMessages` select parked messages for a retry.
  * - `readDueTimes` and `probeOutbox` check whether there is any work.
  * - `deleteMessages` deletes published messages.
  */
@@ -52,7 +52,7 @@ export interface ReadyRow extends OutboxRowIdentity {
   /** 1 if an earlier message with the same key is parked. Only rows of `outbox` have this field. */
   readonly is_behind?: SqlValue
   /** The name of the queue in which a parked message waits. Only rows of `outbox_parked` have this field. */
-  readonly lane?: string
+  readonly key_queue?: string
   readonly attempts?: number
   readonly topic: string
   readonly message_key: string | null
@@ -72,8 +72,8 @@ interface ReadRequest {
   readonly except: readonly OutboxRowIdentity[]
 }
 
-/** The prefix of the `lane` column. For example, messages with the key `a` are parked under `key/a`. */
-export const KEY_LANE = 'key/'
+/** The prefix of the `key_queue` column. For example, messages with the key `a` are parked under `key/a`. */
+export const KEY_QUEUE_PREFIX = 'key/'
 
 /**
  * Payloads above this size in bytes are read separately, a few at a time, so that a batch of them does not
@@ -106,9 +106,9 @@ export function readReady(store: Store, request: ReadRequest): Sql {
   const { name, partitions, limit } = request
   const from = sql`from ${store.table('outbox')}`
   const except = exclusions(store, request.except)
-  const lane = sql`select 1 from ${store.table('outbox_lane')} as l where l.lane = ${KEY_LANE} || message_key and l.name = ${name}`
+  const keyQueue = sql`select 1 from ${store.table('outbox_key_queue')} as l where l.key_queue = ${KEY_QUEUE_PREFIX} || message_key and l.name = ${name}`
   // The EXISTS check runs only once. It saves one lookup per row if no messages are parked.
-  const columns = sql`${identityColumns(store)}, ${READ_COLUMNS}, case when exists (select 1 from ${store.table('outbox_lane')}) then (${lane}) end as is_behind`
+  const columns = sql`${identityColumns(store)}, ${READ_COLUMNS}, case when exists (select 1 from ${store.table('outbox_key_queue')}) then (${keyQueue}) end as is_behind`
   if (!dialect.lateral) {
     const among = dialect.isOneOf(sql.ident('partition_no'), 'integer', partitions)
     return sql`select ${columns} ${from} where name = ${name} and ${among}${except} order by sequence limit ${limit}`
@@ -134,27 +134,27 @@ function served(store: Store, partitions: readonly number[]): Sql {
   return store.dialect.rowsAs('served', [{ name: 'id', type: 'integer' }], rows)
 }
 
-/** Reads the lanes (queues of parked messages) that are due for a retry, the most overdue first. */
-export function readDueLanes(store: Store, { name, partition }: PartitionName, limit: number): Sql {
+/** Reads the key queues (queues of parked messages) that are due for a retry, the most overdue first. */
+export function readDueKeyQueues(store: Store, { name, partition }: PartitionName, limit: number): Sql {
   return replanned(
-    sql`select lane, due_at_ms from ${store.table('outbox_lane')} where partition_no = ${partition} and name = ${name}
+    sql`select key_queue, due_at_ms from ${store.table('outbox_key_queue')} where partition_no = ${partition} and name = ${name}
       and due_at_ms <= (select ${store.dialect.nowMs}) order by due_at_ms limit ${limit}`,
   )
 }
 
-/** Reads the first `limit` parked messages of each lane (usually one key), in order. */
-export function readLaneMessages(
+/** Reads the first `limit` parked messages of each key queue (usually one key), in order. */
+export function readKeyQueueMessages(
   store: Store,
-  { name, lanes, limit }: { name: string; lanes: readonly string[]; limit: number },
+  { name, keyQueues, limit }: { name: string; keyQueues: readonly string[]; limit: number },
 ): Sql {
   const parked = store.table('outbox_parked')
   const due = store.dialect.rowsAs(
     'due',
     [{ name: 'id', type: 'text' }],
-    lanes.map((lane) => [lane]),
+    keyQueues.map((keyQueue) => [keyQueue]),
   )
-  const first = sql`from ${parked} where lane = due.id and name = ${name} order by sequence limit ${limit}`
-  const columns = sql`${identityColumns(store)}, ${READ_COLUMNS}, attempts, lane`
+  const first = sql`from ${parked} where key_queue = due.id and name = ${name} order by sequence limit ${limit}`
+  const columns = sql`${identityColumns(store)}, ${READ_COLUMNS}, attempts, key_queue`
   return replanned(
     store.dialect.lateral
       ? sql`select found.* from ${due} cross join lateral (select ${columns} ${first}) as found order by sequence`
@@ -176,8 +176,8 @@ export function readDueTimes(store: Store, name: string, partitions: readonly nu
   const first = (table: string, order = sql`asc`): Sql =>
     sql`(select due_at_ms from ${store.table(table)} where partition_no = served.id and name = ${name} order by due_at_ms ${order} limit 1) - ${store.dialect.nowMs}`
   return replanned(
-    sql`select served.id as partition_no, ${first('outbox_later')} as delayed_ms, ${first('outbox_lane')} as parked_ms,
-      ${first('outbox_lane', sql`desc`)} as parked_max_ms from ${served(store, partitions)}`,
+    sql`select served.id as partition_no, ${first('outbox_later')} as delayed_ms, ${first('outbox_key_queue')} as parked_ms,
+      ${first('outbox_key_queue', sql`desc`)} as parked_max_ms from ${served(store, partitions)}`,
   )
 }
 
@@ -198,7 +198,7 @@ export function probeOutbox(store: Store, name: string, partitions: readonly num
 
 /** Reads the payloads that were omitted because they are large. All rows are from one table. */
 export function readPayloads(store: Store, name: string, rows: readonly ReadyRow[]): Sql {
-  const table = store.table(rows[0]?.lane === undefined ? 'outbox' : 'outbox_parked')
+  const table = store.table(rows[0]?.key_queue === undefined ? 'outbox' : 'outbox_parked')
   return replanned(
     sql`select ${identityColumns(store)}, payload from ${table} where ${matchesSequences(store, name, rows)}`,
   )

@@ -30,7 +30,7 @@ create table "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
   sequence bigint not null,
-  lane text not null,
+  key_queue text not null,
   attempts integer not null,
   published_at_ms bigint not null,
   message_id text not null,
@@ -41,15 +41,15 @@ create table "holdfast_outbox_parked" (
   error text,
   primary key (partition_no, sequence)
 ) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
-create index "holdfast_outbox_parked_lane" on "holdfast_outbox_parked" (lane, name, sequence);
-create table "holdfast_outbox_lane" (
-  lane text not null,
+create index "holdfast_outbox_parked_key_queue" on "holdfast_outbox_parked" (key_queue, name, sequence);
+create table "holdfast_outbox_key_queue" (
+  key_queue text not null,
   name text not null,
   partition_no integer not null,
   due_at_ms bigint not null,
-  primary key (lane, name)
+  primary key (key_queue, name)
 ) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
-create index "holdfast_outbox_lane_due" on "holdfast_outbox_lane" (partition_no, name, due_at_ms);
+create index "holdfast_outbox_key_queue_due" on "holdfast_outbox_key_queue" (partition_no, name, due_at_ms);
 
 -- sqlite
 create table "holdfast_outbox" (
@@ -80,7 +80,7 @@ create table "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
   sequence integer not null,
-  lane text not null,
+  key_queue text not null,
   attempts integer not null,
   published_at_ms integer not null,
   message_id text not null,
@@ -91,12 +91,12 @@ create table "holdfast_outbox_parked" (
   error text,
   primary key (partition_no, sequence)
 );
-create index "holdfast_outbox_parked_lane" on "holdfast_outbox_parked" (lane, name, sequence);
-create table "holdfast_outbox_lane" (
-  lane text not null,
+create index "holdfast_outbox_parked_key_queue" on "holdfast_outbox_parked" (key_queue, name, sequence);
+create table "holdfast_outbox_key_queue" (
+  key_queue text not null,
   name text not null,
   partition_no integer not null,
   due_at_ms integer not null,
-  primary key (lane, name)
+  primary key (key_queue, name)
 );
-create index "holdfast_outbox_lane_due" on "holdfast_outbox_lane" (partition_no, name, due_at_ms);
+create index "holdfast_outbox_key_queue_due" on "holdfast_outbox_key_queue" (partition_no, name, due_at_ms);

@@ -33,7 +33,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     })
   const figures = () => createOutbox(store).figures()
   const emptied = () =>
-    until(async () => (await figures()).backlog + (await countRows(store, 'outbox_lane')) === 0)
+    until(async () => (await figures()).backlog + (await countRows(store, 'outbox_key_queue')) === 0)
 
   it('parks the backlog of a refused key, and sends it in order while more messages arrive', async () => {
     let isRefused = true
@@ -72,7 +72,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     await relay.drainOnce()
     expect(relay.figures().retries).toBe(501)
     hasRecovered = true
-    await store.execute(sql`update ${store.table('outbox_lane')} set due_at_ms = 1`)
+    await store.execute(sql`update ${store.table('outbox_key_queue')} set due_at_ms = 1`)
     expect(await relay.drainOnce()).toBe(1_000)
     expect(relay.figures().retries).toBeLessThan(1_500)
   })
@@ -97,7 +97,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
       await relay.drainOnce()
       isRefused = false
       await store.execute(
-        sql`update ${store.table('outbox_lane')} set due_at_ms = case when lane = ${`key/${bad}`} then 0 else ${dueAtMs} end`,
+        sql`update ${store.table('outbox_key_queue')} set due_at_ms = case when key_queue = ${`key/${bad}`} then 0 else ${dueAtMs} end`,
       )
       expect(await relay.drainOnce()).toBe(25)
       expect(seen.indexOf('other')).toBeLessThan(12) // the first retry

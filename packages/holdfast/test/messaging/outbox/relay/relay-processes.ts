@@ -184,7 +184,7 @@ export function describeRelayZombies(kind: StoreKind): void {
           await publish(100)
           await emptied()
           expect((await audit()).copies).toBeLessThanOrEqual(IN_FLIGHT_MAX)
-          expect(await countRows(store(), 'outbox_lane')).toBe(0)
+          expect(await countRows(store(), 'outbox_key_queue')).toBe(0)
         },
       )
 
