@@ -21,7 +21,7 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
 
   beforeAll(async () => {
     if (kind === 'sqlite') {
-      const folder = tempFolder('letters')
+      const folder = tempFolder('dead-letters')
       const path = folder.file('shop.db')
       url = `sqlite:${path}`
       // Use the same SQLite library as the command line, which runs in this process.
@@ -149,8 +149,8 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
   it('retry marks a dead letter of an inbox only once', async () => {
     expect((await run('dead-letters retry --source inbox/kitchen')).out).toBe('requeued 1 dead letter\n')
     expect((await run('dead-letters retry --source inbox/kitchen')).out).toBe('requeued 0 dead letters\n')
-    const [letter] = (await run('dead-letters list --source inbox/kitchen --json')).json().letters
-    expect(letter.retryRequested).toBe(true)
+    const [deadLetter] = (await run('dead-letters list --source inbox/kitchen --json')).json().letters
+    expect(deadLetter.retryRequested).toBe(true)
     expect(await store.query(sql`select 1 from ${store.table('outbox')}`)).toEqual([])
   })
 

@@ -21,7 +21,7 @@ it('escapes control characters and line breaks of stored names in every command'
   await store.transaction((tx) =>
     createOutbox(store, { name: BAD }).publish(tx, { topic: BAD, key: BAD, payload: 1 }),
   )
-  const letter = await store.transaction((tx) =>
+  const deadLetter = await store.transaction((tx) =>
     putDeadLetter(tx, {
       source: `inbox/${BAD}`,
       message: { id: BAD, topic: BAD, key: BAD, payload: BAD, headers: { [BAD]: BAD }, publishedAtMs: 5 },
@@ -40,8 +40,8 @@ it('escapes control characters and line breaks of stored names in every command'
     ['locks', 'show', BAD],
     ['locks', 'show', `${BAD}, which does not exist`],
     ['dead-letters', 'list'],
-    ['dead-letters', 'show', letter],
-    ['dead-letters', 'retry', letter, BAD],
+    ['dead-letters', 'show', deadLetter],
+    ['dead-letters', 'retry', deadLetter, BAD],
     ['status'],
     ['status', '--json'],
     ['status', '--max-lag', '0s'],

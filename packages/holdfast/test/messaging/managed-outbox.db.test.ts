@@ -101,8 +101,8 @@ describe.each(storeKinds)('on %s', (kind) => {
     })
     await outbox.start()
     await store.transaction((tx) => outbox.publish(tx, placed('x')))
-    const letter = await until(async () => (await deadLetters(store).list())[0])
-    expect(letter).toMatchObject({ source: 'inbox/a.local', attempts: 2 })
+    const deadLetter = await until(async () => (await deadLetters(store).list())[0])
+    expect(deadLetter).toMatchObject({ source: 'inbox/a.local', attempts: 2 })
   })
 })
 

@@ -17,7 +17,7 @@ import type {
   ActionName,
   ActionRequest,
   ConflictSelection,
-  LetterFilter,
+  DeadLetterViewFilter,
   MessageQuery,
   SagaSelection,
 } from './model.ts'
@@ -33,7 +33,7 @@ const ids = v.optional(
 const olderThanMs = v.optional(durationMs({ min: 0, max: Number.MAX_SAFE_INTEGER }))
 const messageState = oneOf('ready', 'blocked', 'delayed', 'queued', 'parked')
 
-export const LETTERS: EntriesOf<LetterFilter> = {
+export const DEAD_LETTERS: EntriesOf<DeadLetterViewFilter> = {
   ids,
   source: field,
   topic: field,
@@ -114,8 +114,8 @@ const signalName = valueThat(
 )
 
 const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, others?: Entries]>> = {
-  'dead-letters.retry': [{ ...LETTERS, all }],
-  'dead-letters.purge': [{ ...LETTERS, all }],
+  'dead-letters.retry': [{ ...DEAD_LETTERS, all }],
+  'dead-letters.purge': [{ ...DEAD_LETTERS, all }],
   'sagas.retry': [{ ...SAGAS, all }],
   'sagas.skip': [{ ...SAGAS, all }, { result: anything }],
   'sagas.compensate': [{ ...SAGAS, all }],

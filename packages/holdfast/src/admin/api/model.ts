@@ -1,5 +1,10 @@
 import type { ActionBatch, ActionPlan, ActionRequest, AuditEntry } from './model/actions.ts'
-import type { Letter, LetterDetails, LetterFilter, LetterGroup } from './model/dead-letters.ts'
+import type {
+  DeadLetterDetails,
+  DeadLetterGroup,
+  DeadLetterSummary,
+  DeadLetterViewFilter,
+} from './model/dead-letters.ts'
 import type { Groups, Page, Paging } from './model/lists.ts'
 import type { LocksAndLeases } from './model/locks.ts'
 import type { DeliveryOverview, MessageDetails, MessageQuery, WaitingMessage } from './model/messages.ts'
@@ -36,10 +41,10 @@ export interface Operations {
   messages(query: MessageQuery): Promise<Page<WaitingMessage> | null>
   message(id: string): Promise<MessageDetails | null>
 
-  deadLetterGroups(): Promise<Groups<LetterGroup> | null>
+  deadLetterGroups(): Promise<Groups<DeadLetterGroup> | null>
   /** Lists dead letters, newest first. */
-  deadLetters(query?: Query<LetterFilter>): Promise<Page<Letter> | null>
-  deadLetter(id: string): Promise<LetterDetails | null>
+  deadLetters(query?: Query<DeadLetterViewFilter>): Promise<Page<DeadLetterSummary> | null>
+  deadLetter(id: string): Promise<DeadLetterDetails | null>
 
   sagaGroups(): Promise<Groups<SagaGroup> | null>
   /** Lists sagas, newest first. */

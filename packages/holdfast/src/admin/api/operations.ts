@@ -7,7 +7,7 @@ import { actOnBatch, planAction } from './actions/actions.ts'
 import { listAudit } from './actions/audit.ts'
 import {
   CONFLICTS,
-  LETTERS,
+  DEAD_LETTERS,
   MESSAGES,
   parseActor,
   parseAddress,
@@ -20,7 +20,7 @@ import {
 import type { Operations } from './model.ts'
 import { type OperationsOptions, operationsEntries } from './options.ts'
 import { type BoundedReader, createContext } from './paging/reader.ts'
-import { groupLetters, listLetters, showLetter } from './queries/dead-letters.ts'
+import { groupDeadLetters, listDeadLetters, showDeadLetter } from './queries/dead-letters.ts'
 import { find } from './queries/find.ts'
 import { readLocksAndLeases } from './queries/locks.ts'
 import { listMessages, PART_OF, showMessage } from './queries/messages.ts'
@@ -54,9 +54,9 @@ export function createOperations(store: Store, options: OperationsOptions = {}):
       const address = parseAddress(id)
       return address === undefined ? null : read(PART_OF[address[0]], showMessage, address)
     },
-    deadLetterGroups: () => read('dead-letter', groupLetters),
-    deadLetters: async (query) => read('dead-letter', listLetters, ...parseQuery(LETTERS, query)),
-    deadLetter: async (id) => read('dead-letter', showLetter, parseTextInput(id)),
+    deadLetterGroups: () => read('dead-letter', groupDeadLetters),
+    deadLetters: async (query) => read('dead-letter', listDeadLetters, ...parseQuery(DEAD_LETTERS, query)),
+    deadLetter: async (id) => read('dead-letter', showDeadLetter, parseTextInput(id)),
     sagaGroups: () => read('saga', groupSagas),
     sagas: async (query) => read('saga', readSagaPage, ...parseQuery(SAGAS, query)),
     saga: async (id) => readSagaDetails(context, parseTextInput(id)),

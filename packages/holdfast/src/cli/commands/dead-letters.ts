@@ -1,6 +1,6 @@
 import { actOnAll } from '../../admin/api/actions/actions.ts'
 import { exactReader } from '../../admin/api/paging/reader.ts'
-import { listLetters, listWholeLetters } from '../../admin/api/queries/dead-letters.ts'
+import { listDeadLetters, listWholeDeadLetters } from '../../admin/api/queries/dead-letters.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import {
   checkDeadLetterFilter,
@@ -61,11 +61,15 @@ const listCommand: Command = {
     checkDeadLetterFilter('dead-letters list', filter)
     const limit = readLimit(invocation, 50)
     return withStore(invocation, async ({ store }) => {
-      const { items: letters, total, nowMs } = await listWholeLetters(await exactReader(store), filter, limit)
+      const {
+        items: deadLetterList,
+        total,
+        nowMs,
+      } = await listWholeDeadLetters(await exactReader(store), filter, limit)
       return {
         exitCode: EXIT.ok,
-        text: printList(letters, total.value, nowMs),
-        data: { letters, total: total.value },
+        text: printList(deadLetterList, total.value, nowMs),
+        data: { letters: deadLetterList, total: total.value },
       }
     })
   },
@@ -85,15 +89,15 @@ const showCommand: Command = {
   run: (invocation) =>
     withStore(invocation, async ({ store }) => {
       const id = invocation.positionals[0] as string
-      const letter = await deadLetters(store).show(id)
-      if (letter === undefined) {
+      const deadLetter = await deadLetters(store).show(id)
+      if (deadLetter === undefined) {
         throw new CliError(
           'NOT_FOUND',
           EXIT.problem,
           `there is no dead letter "${id}": see "holdfast dead-letters list"`,
         )
       }
-      return { exitCode: EXIT.ok, text: printDetails(letter, store.clock.now()), data: letter }
+      return { exitCode: EXIT.ok, text: printDetails(deadLetter, store.clock.now()), data: deadLetter }
     }),
 }
 
@@ -175,7 +179,7 @@ function bulkCommand({
 async function findMissingIds(store: Store, filter: DeadLetterFilter): Promise<readonly string[]> {
   const { ids } = filter
   if (ids === undefined) return []
-  const { items } = await listLetters(await exactReader(store), filter, { limit: ids.length })
+  const { items } = await listDeadLetters(await exactReader(store), filter, { limit: ids.length })
   const found = new Set(items.map(({ id }) => id))
   return ids.filter((id) => !found.has(id))
 }
@@ -196,9 +200,9 @@ function readFilter(invocation: Invocation): DeadLetterFilter {
 
 const REASON_MAX = 70
 
-function printList(letters: readonly DeadLetter[], total: number, nowMs: number): string[] {
-  if (letters.length === 0) return ['no dead letters']
-  const rows = letters.map((l) => [
+function printList(deadLetterList: readonly DeadLetter[], total: number, nowMs: number): string[] {
+  if (deadLetterList.length === 0) return ['no dead letters']
+  const rows = deadLetterList.map((l) => [
     l.id,
     l.source,
     l.topic,
@@ -208,23 +212,23 @@ function printList(letters: readonly DeadLetter[], total: number, nowMs: number)
     `${l.retryRequested ? '(to be retried) ' : ''}${truncateToLine(l.reason, REASON_MAX)}`,
   ])
   const table = alignColumns([['id', 'source', 'topic', 'key', 'age', 'attempts', 'reason'], ...rows])
-  return total > letters.length
-    ? [...table, '', `showing ${letters.length} of ${total}; raise --limit to see more`]
+  return total > deadLetterList.length
+    ? [...table, '', `showing ${deadLetterList.length} of ${total}; raise --limit to see more`]
     : table
 }
 
-function printDetails(letter: DeadLetter, nowMs: number): string[] {
-  const { payload, stack, headers, publishedAtMs, failedAtMs } = letter
+function printDetails(deadLetter: DeadLetter, nowMs: number): string[] {
+  const { payload, stack, headers, publishedAtMs, failedAtMs } = deadLetter
   const fields = alignColumns([
-    ['id', letter.id],
-    ['source', letter.source],
-    ['topic', letter.topic],
-    ['key', letter.key ?? '-'],
-    ['message id', letter.messageId],
+    ['id', deadLetter.id],
+    ['source', deadLetter.source],
+    ['topic', deadLetter.topic],
+    ['key', deadLetter.key ?? '-'],
+    ['message id', deadLetter.messageId],
     ['published', publishedAtMs === null ? '-' : new Date(publishedAtMs).toISOString()],
     ['failed', `${new Date(failedAtMs).toISOString()} (${printAge(Math.max(0, nowMs - failedAtMs))} ago)`],
-    ['attempts', `${letter.attempts}${letter.retryRequested ? ', to be retried' : ''}`],
-    ['reason', `${letter.reason}${letter.errorCode === null ? '' : ` (${letter.errorCode})`}`],
+    ['attempts', `${deadLetter.attempts}${deadLetter.retryRequested ? ', to be retried' : ''}`],
+    ['reason', `${deadLetter.reason}${deadLetter.errorCode === null ? '' : ` (${deadLetter.errorCode})`}`],
     ...Object.entries(headers).map(([name, value]) => [`header ${name}`, value]),
   ])
   return [

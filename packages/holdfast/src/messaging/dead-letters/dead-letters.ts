@@ -104,7 +104,7 @@ export function deadLetters(store: Store): DeadLetters {
     },
     async show(id) {
       checkArguments('deadLetters.show', isName('id', id))
-      const row = await readLetter(store, id)
+      const row = await readDeadLetter(store, id)
       return row && toDeadLetter(row)
     },
     async retry(filter, options = {}) {
@@ -180,25 +180,29 @@ export interface SummaryRow {
   readonly retry_requested: number
 }
 
-export interface LetterRow extends SummaryRow {
+export interface DeadLetterRow extends SummaryRow {
   readonly published_at_ms: SqlValue
   readonly stack: string | null
   readonly payload: string
   readonly headers: string | null
 }
 
-/** Returns the columns of a `LetterRow`, without `id`. */
-export function letterColumns(content = sql`payload, headers`): Sql {
+/** Returns the columns of a `DeadLetterRow`, without `id`. */
+export function deadLetterColumns(content = sql`payload, headers`): Sql {
   return sql`${SUMMARY}, published_at_ms, stack, ${content}`
 }
 
-export async function readLetter(store: Store, id: string, content?: Sql): Promise<LetterRow | undefined> {
+export async function readDeadLetter(
+  store: Store,
+  id: string,
+  content?: Sql,
+): Promise<DeadLetterRow | undefined> {
   return (await read(store, sql`id = ${id}`, content))[0]
 }
 
-function read(store: Store, selection: Sql, content?: Sql): Promise<LetterRow[]> {
+function read(store: Store, selection: Sql, content?: Sql): Promise<DeadLetterRow[]> {
   return store.read(
-    sql`select id, ${letterColumns(content)} from ${store.table('dead_letter')} where ${selection}`,
+    sql`select id, ${deadLetterColumns(content)} from ${store.table('dead_letter')} where ${selection}`,
   )
 }
 
@@ -217,7 +221,7 @@ export function toSummary(row: SummaryRow) {
   }
 }
 
-export function toDeadLetter(row: LetterRow): DeadLetter {
+export function toDeadLetter(row: DeadLetterRow): DeadLetter {
   return {
     ...toSummary(row),
     payload: row.payload,
@@ -227,7 +231,7 @@ export function toDeadLetter(row: LetterRow): DeadLetter {
   }
 }
 
-type Locked = Pick<LetterRow, 'id' | 'source'>
+type Locked = Pick<DeadLetterRow, 'id' | 'source'>
 
 async function change(
   store: Store,
@@ -235,17 +239,17 @@ async function change(
   { limit = LIMIT_MAX, dryRun }: { limit: number | undefined; dryRun: boolean },
   verb: 'retry' | 'purge',
 ): Promise<DeadLetterChange> {
-  const [row] = await store.query<{ letters: unknown }>(
-    sql`select count(*) as letters from ${store.table('dead_letter')} where ${where}`,
+  const [row] = await store.query<{ dead_letters: unknown }>(
+    sql`select count(*) as dead_letters from ${store.table('dead_letter')} where ${where}`,
   )
   // Limit the loop to the initial count, because a retried message can become a dead
   // letter again immediately.
-  const total = Math.min(limit, Number(row?.letters))
+  const total = Math.min(limit, Number(row?.dead_letters))
   if (dryRun) return { count: total }
   let count = 0
   while (count < total) {
     const wanted = Math.min(BATCH_MAX, total - count)
-    const found = await changeLetters(store, verb, where, wanted)
+    const found = await changeDeadLetters(store, verb, where, wanted)
     count += found.length
     if (found.length < wanted) break
   }
@@ -253,7 +257,7 @@ async function change(
 }
 
 /** Retries or purges the oldest matching dead letters in one transaction, and returns their ids. */
-export async function changeLetters(
+export async function changeDeadLetters(
   store: Store,
   verb: 'retry' | 'purge',
   where: Sql,
@@ -261,29 +265,30 @@ export async function changeLetters(
 ): Promise<string[]> {
   const found = await store.transaction(
     async (tx) => {
-      const letters = await lockLetters(tx, where, limit)
-      if (letters.length > 0) await (verb === 'retry' ? retryLetters : remove)(tx, letters)
-      return letters
+      const deadLetterRows = await lockDeadLetters(tx, where, limit)
+      if (deadLetterRows.length > 0)
+        await (verb === 'retry' ? retryLockedDeadLetters : remove)(tx, deadLetterRows)
+      return deadLetterRows
     },
     { isolation: 'read-committed' },
   )
-  for (const name of new Set(found.map((letter) => outboxOf(letter.source)))) {
+  for (const name of new Set(found.map((deadLetter) => outboxOf(deadLetter.source)))) {
     if (name !== undefined) wakeRelays(store, name)
   }
   return found.map(({ id }) => id)
 }
 
 /** Locks the oldest matching dead letters. Skips rows that a concurrent `retry` or `purge` has locked. */
-function lockLetters(tx: Transaction, where: Sql, limit: number): Promise<Locked[]> {
+function lockDeadLetters(tx: Transaction, where: Sql, limit: number): Promise<Locked[]> {
   const { dialect } = tx.store
   return tx.query<Locked>(
     sql`select id, source from ${tx.store.table('dead_letter')} where ${where} order by failed_at_ms, id limit ${limit}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`,
   )
 }
 
-async function retryLetters(tx: Transaction, letters: readonly Locked[]): Promise<void> {
-  const ofOutboxes = letters.filter((letter) => outboxOf(letter.source) !== undefined)
-  const others = letters.filter((letter) => outboxOf(letter.source) === undefined)
+async function retryLockedDeadLetters(tx: Transaction, deadLetterRows: readonly Locked[]): Promise<void> {
+  const ofOutboxes = deadLetterRows.filter((deadLetter) => outboxOf(deadLetter.source) !== undefined)
+  const others = deadLetterRows.filter((deadLetter) => outboxOf(deadLetter.source) === undefined)
   if (ofOutboxes.length > 0) {
     await copyToOutboxes(tx, ofOutboxes)
     await remove(tx, ofOutboxes)
@@ -304,27 +309,27 @@ const NAMED: readonly InsertColumn[] = [
  * Copies dead letters back to their outboxes. INSERT ... SELECT avoids loading the payloads into this
  * process.
  */
-async function copyToOutboxes(tx: Transaction, letters: readonly Locked[]): Promise<void> {
+async function copyToOutboxes(tx: Transaction, deadLetterRows: readonly Locked[]): Promise<void> {
   const { store } = tx
   const columns = sql.raw('partition_no, message_id, topic, message_key, payload, headers')
   const named = store.dialect.rowsAs(
     'named',
     NAMED,
-    letters.map(({ id, source }) => [id, outboxOf(source) as string]),
+    deadLetterRows.map(({ id, source }) => [id, outboxOf(source) as string]),
   )
   await tx.execute(
-    sql`insert into ${store.table('outbox')} (name, published_at_ms, ${columns}) select named.name, coalesce(published_at_ms, ${store.dialect.nowMs}), ${columns} from ${store.table('dead_letter')} as letter join ${named} on named.id = letter.id order by failed_at_ms, letter.id`,
+    sql`insert into ${store.table('outbox')} (name, published_at_ms, ${columns}) select named.name, coalesce(published_at_ms, ${store.dialect.nowMs}), ${columns} from ${store.table('dead_letter')} as deadLetter join ${named} on named.id = deadLetter.id order by failed_at_ms, deadLetter.id`,
   )
 }
 
-async function remove(tx: Transaction, letters: readonly Locked[]): Promise<void> {
-  await tx.execute(sql`delete from ${tx.store.table('dead_letter')} where ${idIn(tx.store, letters)}`)
+async function remove(tx: Transaction, deadLetterRows: readonly Locked[]): Promise<void> {
+  await tx.execute(sql`delete from ${tx.store.table('dead_letter')} where ${idIn(tx.store, deadLetterRows)}`)
 }
 
-function idIn(store: Store, letters: readonly Locked[]): Sql {
+function idIn(store: Store, deadLetterRows: readonly Locked[]): Sql {
   return store.dialect.isOneOf(
     sql.ident('id'),
     'text',
-    letters.map((letter) => letter.id),
+    deadLetterRows.map((deadLetter) => deadLetter.id),
   )
 }

@@ -37,28 +37,31 @@ const COLUMNS: readonly InsertColumn[] = [
 ]
 
 /** Stores one dead letter in the transaction. Returns its id. */
-export async function putDeadLetter(tx: Transaction, letter: NewDeadLetter): Promise<string> {
+export async function putDeadLetter(tx: Transaction, deadLetter: NewDeadLetter): Promise<string> {
   checkArguments(
     'putDeadLetter',
     isTransaction(tx),
-    isObject('letter', letter),
-    isObject('letter.message', letter?.message),
+    isObject('deadLetter', deadLetter),
+    isObject('deadLetter.message', deadLetter?.message),
   )
   checkArguments(
     'putDeadLetter',
-    isName('source', letter.source, 300),
-    isCount('attempts', letter.attempts, 0, 2 ** 31 - 1),
-    isObject('letter.message.headers', letter.message.headers),
-    isText('letter.message.payload', letter.message.payload),
+    isName('source', deadLetter.source, 300),
+    isCount('attempts', deadLetter.attempts, 0, 2 ** 31 - 1),
+    isObject('deadLetter.message.headers', deadLetter.message.headers),
+    isText('deadLetter.message.payload', deadLetter.message.payload),
   )
-  const [id] = await putDeadLetters(tx, [letter])
+  const [id] = await putDeadLetters(tx, [deadLetter])
   return id as string
 }
 
 /** Stores dead letters with one statement. Returns their ids. */
-export async function putDeadLetters(tx: Transaction, letters: readonly NewDeadLetter[]): Promise<string[]> {
+export async function putDeadLetters(
+  tx: Transaction,
+  deadLetters: readonly NewDeadLetter[],
+): Promise<string[]> {
   const { store } = tx
-  const rows = letters.map(({ source, message, attempts, error, partition = null }) => {
+  const rows = deadLetters.map(({ source, message, attempts, error, partition = null }) => {
     const { reason, errorCode, stack } = describeError(error)
     return [
       randomUUID(),

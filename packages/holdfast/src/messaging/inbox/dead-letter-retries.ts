@@ -22,10 +22,10 @@ import { partitionOfMessage } from '../broker/partition.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import {
   findRequested,
-  moveLetter,
-  type RequestedLetter,
+  moveDeadLetter,
+  type RequestedDeadLetter,
   recordFailedRetry,
-  removeLetter,
+  removeDeadLetter,
   restoreRequest,
   takeRequest,
 } from './dead-letter-statements.ts'
@@ -49,8 +49,8 @@ export async function retryDeadLetters(
   const inFlight = new WeakMap<MessageSource, Set<string>>()
 
   /** Queues the dead letter and resolves after its attempt. Returns undefined if it was already queued. */
-  function accept(letter: RequestedLetter, source: MessageSource): Promise<void> | undefined {
-    const { id, message, attempts } = letter
+  function accept(deadLetter: RequestedDeadLetter, source: MessageSource): Promise<void> | undefined {
+    const { id, message, attempts } = deadLetter
     const ids = inFlight.get(source) ?? new Set()
     inFlight.set(source, ids)
     if (ids.has(id)) return undefined
@@ -59,7 +59,7 @@ export async function retryDeadLetters(
       scheduler.acceptRetried(source, message, {
         attempts,
         begin: () => takeRequest(store, id, source.signal),
-        claim: (tx) => removeLetter(tx, id),
+        claim: (tx) => removeDeadLetter(tx, id),
         failed: (error) => store.transaction((tx) => recordFailedRetry(tx, id, error)),
         interrupted: () => store.transaction((tx) => restoreRequest(tx, id)),
         ended() {
@@ -74,7 +74,7 @@ export async function retryDeadLetters(
     const open = sources()
     if (open.length === 0) return
     const { partitions } = broker
-    const { letters, isAll } = await store.transaction(
+    const { deadLetters, isAll } = await store.transaction(
       (tx) => findRequested(tx, { group, partitions, held: open }),
       {
         readOnly: true,
@@ -83,14 +83,14 @@ export async function retryDeadLetters(
     )
     const accepted: Promise<void>[] = []
     let hasMoved = false
-    for (const letter of letters) {
-      const target = partitionOfMessage(letter.message, partitions)
+    for (const deadLetter of deadLetters) {
+      const target = partitionOfMessage(deadLetter.message, partitions)
       const source = open.find(
-        ({ topic, partition }) => topic === letter.message.topic && partition === target,
+        ({ topic, partition }) => topic === deadLetter.message.topic && partition === target,
       )
-      if (source === undefined) await moveLetter(store, letter.id, target)
+      if (source === undefined) await moveDeadLetter(store, deadLetter.id, target)
       hasMoved ||= source === undefined
-      const attempt = source && accept(letter, source)
+      const attempt = source && accept(deadLetter, source)
       if (attempt !== undefined) accepted.push(attempt)
     }
     if (isAll || (accepted.length === 0 && !hasMoved)) return

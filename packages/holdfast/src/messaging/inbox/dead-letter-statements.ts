@@ -46,7 +46,7 @@ export async function storeDeadLetter(
 }
 
 /** A dead letter that an operator wants to retry. */
-export interface RequestedLetter {
+export interface RequestedDeadLetter {
   readonly id: string
   readonly message: Message
   /** The number of earlier attempts. */
@@ -64,12 +64,12 @@ interface FindOptions {
  * Returns one page of the dead letters that this consumer must retry, oldest first.
  *
  * A row's `partition_no` can be null or outdated, for example after the number of partitions has changed.
- * Exactly one consumer still finds the row, and corrects the number with `moveLetter`.
+ * Exactly one consumer still finds the row, and corrects the number with `moveDeadLetter`.
  */
 export async function findRequested(
   tx: Transaction,
   { group, partitions, held }: FindOptions,
-): Promise<{ letters: RequestedLetter[]; isAll: boolean }> {
+): Promise<{ deadLetters: RequestedDeadLetter[]; isAll: boolean }> {
   const place = sql`(cast(coalesce(partition_no, 0) % cast(${partitions} as integer) as text) || ' ' || topic)`
   const places = held.map(({ topic, partition }) => `${partition} ${topic}`)
   const sizes = await tx.query<{ id: string; bytes: number }>(
@@ -78,11 +78,11 @@ export async function findRequested(
       order by failed_at_ms limit ${PAGE_MAX}`,
   )
   const ids = fittingIds(sizes)
-  const letters = ids.length === 0 ? [] : await readLetters(tx, ids)
-  return { letters, isAll: sizes.length < PAGE_MAX && ids.length === sizes.length }
+  const deadLetters = ids.length === 0 ? [] : await readDeadLetters(tx, ids)
+  return { deadLetters, isAll: sizes.length < PAGE_MAX && ids.length === sizes.length }
 }
 
-async function readLetters(tx: Transaction, ids: readonly string[]): Promise<RequestedLetter[]> {
+async function readDeadLetters(tx: Transaction, ids: readonly string[]): Promise<RequestedDeadLetter[]> {
   const rows = await tx.query<MessageRow & { id: string; attempts: number }>(
     sql`select id, attempts, message_id, topic, message_key, payload, headers, published_at_ms
       from ${tx.store.table('dead_letter')} where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)}`,
@@ -93,7 +93,7 @@ async function readLetters(tx: Transaction, ids: readonly string[]): Promise<Req
 }
 
 /** Changes the partition of a dead letter, so that the holder of that partition finds it. */
-export async function moveLetter(store: Store, id: string, partition: number): Promise<void> {
+export async function moveDeadLetter(store: Store, id: string, partition: number): Promise<void> {
   await store.execute(
     sql`update ${store.table('dead_letter')} set partition_no = ${partition} where id = ${id}`,
   )
@@ -119,7 +119,7 @@ export async function takeRequest(store: Store, id: string, signal: AbortSignal)
  * Deletes the dead letter in the handler's transaction. Only one transaction can delete the row, so the retry
  * cannot take effect twice. A new effect row is therefore not needed.
  */
-export async function removeLetter(tx: Transaction, id: string): Promise<boolean> {
+export async function removeDeadLetter(tx: Transaction, id: string): Promise<boolean> {
   return (await tx.execute(sql`delete from ${tx.store.table('dead_letter')} where id = ${id}`)) === 1
 }
 

@@ -31,7 +31,7 @@ export function outboxSource(name: string): string {
   return PREFIX + name
 }
 
-/** Returns the outbox of a dead letter, or undefined if the letter is from an inbox. */
+/** Returns the outbox of a dead letter, or undefined if the dead letter is from an inbox. */
 export function outboxOf(source: string): string | undefined {
   return source.startsWith(PREFIX) ? source.slice(PREFIX.length) : undefined
 }

@@ -11,7 +11,7 @@ import { clientOf, serve } from '../../integrations/thrift-server/served.ts'
 import { startRunner } from '../../workflows/saga/stores.ts'
 import { move, openWorld } from '../../workflows/two-phase/world.ts'
 import { listen, readUrl, send } from '../studio/http.ts'
-import { fill, fillLetters } from './scene.ts'
+import { fill, fillDeadLetters } from './scene.ts'
 
 const order = saga('order', async (s) => {
   if (s.sagaId === 'running') await s.receive('paid')
@@ -96,17 +96,17 @@ describe.each(storeKinds)('the command line, the studio and the Thrift server on
   it('agree on dead letters, also if one is dated in the future', async () => {
     await using db = await freshStore(kind)
     using ends = await frontEnds(db)
-    await fillLetters(db.store, 9)
+    await fillDeadLetters(db.store, 9)
     await db.store.execute("update holdfast_dead_letter set failed_at_ms = 9000000000000 where id = 'd1'")
     for (const [options, filter, count] of [
       ['', {}, 9],
       [' --source inbox/g0', { source: 'inbox/g0' }, 4],
       [' --older-than 1s', { olderThanMs: 1_000 }, 8],
     ] as const) {
-      const { letters, total } = await ends.json(`dead-letters list --limit 3${options}`)
+      const { letters: deadLetters, total } = await ends.json(`dead-letters list --limit 3${options}`)
       const page = await ends.api('deadLetters', { filter })
       expect([total, page.total.value]).toEqual([count, count])
-      expect(idsOf(letters)).toEqual(idsOf(page.items).reverse().slice(0, 3))
+      expect(idsOf(deadLetters)).toEqual(idsOf(page.items).reverse().slice(0, 3))
     }
     const { payload, headers: _, ...fields } = await ends.json('dead-letters show d1')
     expect(await ends.api('deadLetter', 'd1')).toMatchObject({ ...fields, payload: { text: payload } })

@@ -5,7 +5,7 @@ import { until } from '../../../../../test/support/wait.ts'
 import { createOperations } from '../../../src/admin/api/index.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { holdfast } from '../../cli/run.ts'
-import { ANN, exactly, fillLetters, finish, hideCard, putLetter, run } from './scene.ts'
+import { ANN, addDeadLetter, exactly, fillDeadLetters, finish, hideCard, run } from './scene.ts'
 
 describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
   const open = () => freshStore(kind, { tables: [deadLetterTables] })
@@ -17,8 +17,8 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
       { path: '$.items[0].price', message: 'not given' },
       { path: '$.to', message: 'a null that does not fit the schema' },
     ]
-    for (const key of ['order-1', 'order-2']) await putLetter(opened.store, key)
-    const id = await putLetter(opened.store, 'x', {
+    for (const key of ['order-1', 'order-2']) await addDeadLetter(opened.store, key)
+    const id = await addDeadLetter(opened.store, 'x', {
       error: new HoldfastError('PAYLOAD_INVALID', { subject: 'payload', issues }),
     })
     expect(await operations.now()).toMatchObject({
@@ -38,7 +38,7 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
 
   it('paginate rows with equal timestamps without gaps or duplicates', async () => {
     await using opened = await open()
-    await fillLetters(opened.store, 31)
+    await fillDeadLetters(opened.store, 31)
     const operations = createOperations(opened.store)
     for (const [filter, count] of [
       [{}, 31],
@@ -61,7 +61,7 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
 
   it('cap counts and searches, show a rare reason, and purge only dead letters older than the plan', async () => {
     await using opened = await open()
-    await fillLetters(opened.store, 10_100)
+    await fillDeadLetters(opened.store, 10_100)
     const operations = createOperations(opened.store)
     const many = { value: 10_000, isCapped: true }
     expect((await operations.deadLetterGroups())?.groups).toMatchObject([
@@ -76,7 +76,7 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
     expect(plan.count).toEqual(many)
     const { nowMs } = await operations.delivery()
     await until(async () => (await operations.delivery()).nowMs > nowMs)
-    const late = await putLetter(opened.store, 'late', { error: 'common' })
+    const late = await addDeadLetter(opened.store, 'late', { error: 'common' })
     const results = await Promise.all([finish(operations, plan), finish(operations, plan)])
     expect(results.flat()).toHaveLength(10_099)
     expect((await operations.deadLetters())?.items.map(({ id }) => id)).toEqual([late, 'd1'])
@@ -89,8 +89,10 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
     await using opened = await open()
     const { store } = opened
     const error = new Error('rejected', { cause: new Error('invalid input: "secret"\nsecret') })
-    const id = await putLetter(store, 'a', { error, payload: '{"card":"secret","dish":"Soup"}' })
-    const large = await putLetter(store, 'b', { payload: JSON.stringify({ card: 'secret'.repeat(50_000) }) })
+    const id = await addDeadLetter(store, 'a', { error, payload: '{"card":"secret","dish":"Soup"}' })
+    const large = await addDeadLetter(store, 'b', {
+      payload: JSON.stringify({ card: 'secret'.repeat(50_000) }),
+    })
     const operations = createOperations(store, { redact: hideCard })
     expect(JSON.stringify(await operations.deadLetter(id))).not.toContain('secret')
     expect((await operations.deadLetter(id))?.stack).toContain('dead-letters.db.test.ts')
@@ -107,7 +109,7 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
 
   it('refuse empty filters, and the plan of another actor or action', async () => {
     await using opened = await open()
-    await fillLetters(opened.store, 2)
+    await fillDeadLetters(opened.store, 2)
     const operations = createOperations(opened.store)
     const invalid = { code: 'CONFIG_INVALID' }
     for (const filter of [
@@ -140,7 +142,7 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
   it('skip a dead letter that failed again, and record failures and commands', async () => {
     await using opened = await open()
     const { store, at } = opened
-    await fillLetters(store, 2)
+    await fillDeadLetters(store, 2)
     const operations = createOperations(store)
     const plan = await operations.plan({ action: 'dead-letters.retry', filter: { topic: 'paid' } }, ANN)
     await store.execute("update holdfast_dead_letter set failed_at_ms = 2000 where id = 'd1'")
@@ -150,7 +152,10 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
     ])
     // This store has no outbox to which the message could return.
     expect(
-      await run(operations, { action: 'dead-letters.retry', filter: { ids: [await putLetter(store, 'a')] } }),
+      await run(operations, {
+        action: 'dead-letters.retry',
+        filter: { ids: [await addDeadLetter(store, 'a')] },
+      }),
     ).toEqual(['failed'])
     await store.execute('update holdfast_audit set at_ms = 1')
     await holdfast(['dead-letters', 'purge', '--all', '--store', kind === 'sqlite' ? `sqlite:${at}` : at], {

@@ -8,7 +8,7 @@ import { until } from '../../../../../test/support/wait.ts'
 import { actOnAll } from '../../../src/admin/api/actions/actions.ts'
 import { createOperations } from '../../../src/admin/api/index.ts'
 import { startRunner } from '../../workflows/saga/stores.ts'
-import { ANN, exactly, finish, hideCard, putLetter, run } from './scene.ts'
+import { ANN, addDeadLetter, exactly, finish, hideCard, run } from './scene.ts'
 
 const HOUR_MS = 3_600_000
 const SECRET = { card: 'secret' }
@@ -126,7 +126,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     await using _runner = await startRunner(store, [order], { parkAfterMs: 50 })
     const handle = await order.start(store, undefined, { id })
     // This dead letter and that of "notify" have the saga's key, but the saga does not wait for them.
-    await putLetter(store, id)
+    await addDeadLetter(store, id)
     await until(async () => (await operations.deadLetters())?.total.value === 3)
     for (const [role, topic] of [
       ['command', 'dishes'],

@@ -15,7 +15,7 @@ export async function run(operations: Operations, request: ActionRequest): Promi
   return (await finish(operations, await operations.plan(request, ANN))).map(({ outcome }) => outcome)
 }
 
-export async function putLetter(
+export async function addDeadLetter(
   store: Store,
   key: string,
   { error = new Error(`${key} is unknown`) as unknown, payload = '{}', topic = 'paid' } = {},
@@ -37,7 +37,7 @@ export function fill(store: Store, count: number, into: string, values: string):
 }
 
 /** Inserts `count` dead letters. Groups of seven have the same failure time, to test pagination. */
-export function fillLetters(store: Store, count: number): Promise<number> {
+export function fillDeadLetters(store: Store, count: number): Promise<number> {
   return fill(
     store,
     count,

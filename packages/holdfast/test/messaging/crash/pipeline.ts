@@ -151,14 +151,14 @@ async function payFor(tx: OwnTransaction, order: string, attempt: number): Promi
 /** Acts as the operator: fixes the cause of each dead letter and requests a retry. */
 async function repair(): Promise<void> {
   for (const store of [shop, pay]) {
-    for (const letter of await deadLetters(store).list()) {
-      if (letter.retryRequested) continue
-      const { order } = JSON.parse(letter.payload) as { order: string }
+    for (const deadLetter of await deadLetters(store).list()) {
+      if (deadLetter.retryRequested) continue
+      const { order } = JSON.parse(deadLetter.payload) as { order: string }
       await pay.transaction(async (tx) => {
         await tx.execute(sql`delete from repaired where order_id = ${order}`)
         await tx.execute(sql`insert into repaired (order_id) values (${order})`)
       })
-      await deadLetters(store).retry({ ids: [letter.id] })
+      await deadLetters(store).retry({ ids: [deadLetter.id] })
     }
   }
 }

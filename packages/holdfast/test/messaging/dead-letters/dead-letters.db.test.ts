@@ -24,15 +24,15 @@ describe.each(storeKinds)('dead letters on %s', (kind) => {
     )
 
   it('are listed oldest first, by source, topic, key, age and id', async () => {
-    const letters = deadLetters(store)
+    const deadLetterApi = deadLetters(store)
     const a = await put('outbox/default', 'a')
     await put('inbox/g', 'b', null)
     await put('outbox/default', 'c', `it's "k2"`, 'u')
     await store.execute(
       sql`update ${store.table('dead_letter')} set failed_at_ms = failed_at_ms - 60000 where id = ${a}`,
     )
-    const ids = async (filter?: Parameters<typeof letters.list>[0]) =>
-      (await letters.list(filter)).map((letter) => letter.messageId)
+    const ids = async (filter?: Parameters<typeof deadLetterApi.list>[0]) =>
+      (await deadLetterApi.list(filter)).map((deadLetter) => deadLetter.messageId)
     expect((await ids())[0]).toBe('a')
     expect(await ids({ source: 'inbox/g' })).toEqual(['b'])
     expect(await ids({ topic: 'u' })).toEqual(['c'])
@@ -40,14 +40,14 @@ describe.each(storeKinds)('dead letters on %s', (kind) => {
     expect(await ids({ olderThanMs: 30_000 })).toEqual(['a'])
     expect(await ids({ limit: 1 })).toEqual(['a'])
     expect(await ids({ ids: [a, 'none'] })).toEqual(['a'])
-    expect(await letters.show(a)).toMatchObject({
+    expect(await deadLetterApi.show(a)).toMatchObject({
       headers: { h: 'v' },
       reason: 'Error: no a',
       stack: expect.stringContaining('caused by Error: deep'),
       publishedAtMs: 7,
       attempts: 5,
     })
-    expect(await letters.show('none')).toBeUndefined()
+    expect(await deadLetterApi.show('none')).toBeUndefined()
   })
 
   it('are not retried endlessly by one call if they fail again immediately', async () => {
@@ -82,14 +82,14 @@ describe.each(storeKinds)('dead letters on %s', (kind) => {
   })
 
   it('return to their outbox on retry, or are marked for the consumer of their inbox', async () => {
-    const letters = deadLetters(store)
+    const deadLetterApi = deadLetters(store)
     for (let i = 0; i < 3; i++) await put('outbox/default', `m${i}`)
     await put('inbox/g', 'other')
-    expect(await letters.retry({ olderThanMs: 0 }, { dryRun: true })).toEqual({ count: 4 })
-    expect(await letters.list()).toHaveLength(4)
-    expect(await letters.retry({ olderThanMs: 0 })).toEqual({ count: 4 })
-    expect(await letters.retry({ olderThanMs: 0 })).toEqual({ count: 0 })
-    expect(await letters.list()).toMatchObject([{ messageId: 'other', retryRequested: true }])
+    expect(await deadLetterApi.retry({ olderThanMs: 0 }, { dryRun: true })).toEqual({ count: 4 })
+    expect(await deadLetterApi.list()).toHaveLength(4)
+    expect(await deadLetterApi.retry({ olderThanMs: 0 })).toEqual({ count: 4 })
+    expect(await deadLetterApi.retry({ olderThanMs: 0 })).toEqual({ count: 0 })
+    expect(await deadLetterApi.list()).toMatchObject([{ messageId: 'other', retryRequested: true }])
     const seen: string[] = []
     const outbox = createOutbox(store)
     const broker = directBroker({ handle: ({ id, headers }) => seen.push(`${id}${headers.h}`) })
@@ -99,7 +99,7 @@ describe.each(storeKinds)('dead letters on %s', (kind) => {
   })
 
   it('can be purged in bounded batches; an empty filter is refused', async () => {
-    const letters = deadLetters(store)
+    const deadLetterApi = deadLetters(store)
     await store.transaction(async (tx) => {
       for (let i = 0; i < 1_100; i++) {
         await putDeadLetter(tx, {
@@ -110,12 +110,12 @@ describe.each(storeKinds)('dead letters on %s', (kind) => {
         })
       }
     })
-    await expect(letters.purge({})).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
-    await expect(letters.purge({ olderThan: 5 } as never)).rejects.toThrow(/unknown option "olderThan"/)
-    await expect(letters.list({ olderThanMs: -1 })).rejects.toThrow(/olderThanMs/)
-    expect(await letters.purge({ topic: 't', limit: 50 })).toEqual({ count: 50 })
-    expect(await letters.purge({ topic: 't' }, { dryRun: true })).toEqual({ count: 1_050 })
-    expect(await letters.purge({ topic: 't' })).toEqual({ count: 1_050 })
-    expect(await letters.list()).toEqual([])
+    await expect(deadLetterApi.purge({})).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+    await expect(deadLetterApi.purge({ olderThan: 5 } as never)).rejects.toThrow(/unknown option "olderThan"/)
+    await expect(deadLetterApi.list({ olderThanMs: -1 })).rejects.toThrow(/olderThanMs/)
+    expect(await deadLetterApi.purge({ topic: 't', limit: 50 })).toEqual({ count: 50 })
+    expect(await deadLetterApi.purge({ topic: 't' }, { dryRun: true })).toEqual({ count: 1_050 })
+    expect(await deadLetterApi.purge({ topic: 't' })).toEqual({ count: 1_050 })
+    expect(await deadLetterApi.list()).toEqual([])
   })
 })

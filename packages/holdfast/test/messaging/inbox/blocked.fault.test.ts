@@ -152,10 +152,13 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
       () => 1,
     )
     const held = [{ topic, partition: 1 }]
-    const { letters, isAll } = await store.transaction((tx) =>
+    const { deadLetters: deadLetterList, isAll } = await store.transaction((tx) =>
       findRequested(tx, { group: 'g', partitions: 2, held }),
     )
-    expect([letters.map(({ message }) => message.key), isAll]).toEqual([['own', 'own', 'own', 'own'], false])
+    expect([deadLetterList.map(({ message }) => message.key), isAll]).toEqual([
+      ['own', 'own', 'own', 'own'],
+      false,
+    ])
   })
 
   it('shares retried dead letters with another consumer, even if they have no partition', async () => {

@@ -191,7 +191,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     const notes = await applied(store)
     expect(notes).toContain('m0 after 0')
     expect(notes).toContain('m2 after 3')
-    expect(await letters(store)).toEqual([
+    expect(await deadLetters(store)).toEqual([
       {
         source: 'inbox/ledger',
         message_id: 'm1',
@@ -227,7 +227,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     await consumer.drainUntilIdle({ idleMs: 50 })
     expect(seen).toEqual(['m0', 'm1', 'm2', 'm3', 'm1'])
     expect((await applied(store)).sort()).toEqual(['m0', 'm1', 'm2', 'm3'])
-    expect(await letters(store)).toEqual([])
+    expect(await deadLetters(store)).toEqual([])
   })
 
   it('makes an invalid message a dead letter immediately, and names the invalid field', async () => {
@@ -254,7 +254,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     })
     await consumer.drainUntilIdle({ idleMs: 50 })
     expect(runs).toBe(1)
-    const found = (await letters(store)).map((l) => [l.message_id.slice(0, 8), l.attempts, l.reason])
+    const found = (await deadLetters(store)).map((l) => [l.message_id.slice(0, 8), l.attempts, l.reason])
     expect(found).toEqual([
       ['bad', 1, expect.stringContaining('$.total.amount')],
       ['invalid-', 1, expect.stringContaining('id must have at most 200')],
@@ -283,21 +283,21 @@ describe.each(stores)('consumer on $name', ({ open }) => {
         await tx.execute(apply(id, 'fixed'))
       },
     })
-    await until(async () => (await letters(store)).length === 1)
+    await until(async () => (await deadLetters(store)).length === 1)
     const ask = () => store.execute('update holdfast_dead_letter set retry_requested = 1')
     broken = false
     await ask()
     await until(async () => (await applied(store)).length === 1)
     expect(await applied(store)).toEqual(['fixed'])
-    expect(await letters(store)).toEqual([])
+    expect(await deadLetters(store)).toEqual([])
 
     broken = true
     await send(broker, [testMessage({ id: 'm9', topic: 'paid', key: 'k' })])
-    await until(async () => (await letters(store)).length === 1)
+    await until(async () => (await deadLetters(store)).length === 1)
     await ask()
-    await until(async () => (await letters(store))[0]?.attempts === 2)
+    await until(async () => (await deadLetters(store))[0]?.attempts === 2)
     await consumer.drainUntilIdle({ idleMs: 60 })
-    expect((await letters(store))[0]).toMatchObject({ attempts: 2, reason: 'Error: broken' })
+    expect((await deadLetters(store))[0]).toMatchObject({ attempts: 2, reason: 'Error: broken' })
     expect(await store.query('select retry_requested from holdfast_dead_letter')).toEqual([
       { retry_requested: 0 },
     ])
@@ -357,7 +357,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
         .filter((id) => id !== 'm7')
         .sort(),
     )
-    expect((await letters(store)).map((l) => l.message_id)).toEqual(['m7'])
+    expect((await deadLetters(store)).map((l) => l.message_id)).toEqual(['m7'])
     expect(broker.unsettled('paid', 'ledger')).toBe(0)
   })
 
@@ -470,7 +470,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
   })
 })
 
-interface Letter {
+interface DeadLetterRow {
   readonly source: string
   readonly message_id: string
   readonly attempts: number
@@ -478,8 +478,8 @@ interface Letter {
   readonly message_key: string | null
 }
 
-function letters(store: Parameters<typeof applied>[0]): Promise<Letter[]> {
-  return store.query<Letter>(
+function deadLetters(store: Parameters<typeof applied>[0]): Promise<DeadLetterRow[]> {
+  return store.query<DeadLetterRow>(
     'select source, message_id, attempts, reason, message_key from holdfast_dead_letter order by message_id',
   )
 }

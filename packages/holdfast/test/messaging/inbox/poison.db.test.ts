@@ -95,13 +95,13 @@ describe.each(stores)('a consumer with unusual failures on $name', ({ open }) =>
     const id = await store.transaction((tx) =>
       putDeadLetter(tx, { source: 'inbox/ledger', message: testMessage(), attempts: 3, error: 'broken' }),
     )
-    const readLetters = () => store.query('select attempts, retry_requested from holdfast_dead_letter')
+    const readDeadLetters = () => store.query('select attempts, retry_requested from holdfast_dead_letter')
     await store.execute('update holdfast_dead_letter set retry_requested = 1')
     await store.transaction((tx) => restoreRequest(tx, id))
-    expect(await readLetters()).toEqual([{ attempts: 3, retry_requested: 1 }])
+    expect(await readDeadLetters()).toEqual([{ attempts: 3, retry_requested: 1 }])
     expect(await takeRequest(store, id, AbortSignal.timeout(5_000))).toBe(true)
     await store.transaction((tx) => restoreRequest(tx, id))
-    expect(await readLetters()).toEqual([{ attempts: 3, retry_requested: 1 }])
+    expect(await readDeadLetters()).toEqual([{ attempts: 3, retry_requested: 1 }])
   })
 })
 

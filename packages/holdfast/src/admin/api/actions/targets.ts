@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto'
 import { storeLocks } from '../../../concurrency/lock/index.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
-import { changeLetters, matching } from '../../../messaging/dead-letters/dead-letters.ts'
+import { changeDeadLetters, matching } from '../../../messaging/dead-letters/dead-letters.ts'
 import { type OwnTransaction, type Sql, sql } from '../../../store/index.ts'
 import { forceUndo, retrySaga, skipStep } from '../../../workflows/saga/admin/operator-actions.ts'
 import { sagaHandle } from '../../../workflows/saga/handle.ts'
@@ -12,8 +12,8 @@ import { isDeletableSaga, removeSagas } from '../../../workflows/saga/runner/ret
 import type {
   ActionRequest,
   ActionTarget,
+  DeadLetterViewFilter,
   ItemResult,
-  LetterFilter,
   LockFilter,
   SagaAction,
   SagaSelection,
@@ -21,7 +21,7 @@ import type {
 } from '../model.ts'
 import { allOf, type BoundedReader, type Context, storeIn } from '../paging/reader.ts'
 import { applySearch, type PageRequest, type PositionedRow, readRows, type Scan } from '../paging/scan.ts'
-import { labelLetters, scanLetters } from '../queries/dead-letters.ts'
+import { labelDeadLetters, scanDeadLetters } from '../queries/dead-letters.ts'
 import { selectHolders } from '../queries/locks.ts'
 import { isSelected, scanSagas } from '../queries/sagas.ts'
 import { readTransactions, recoverTransaction } from '../queries/two-phase.ts'
@@ -55,9 +55,9 @@ export interface Targets {
 export function targetsOf(context: Context, request: ActionRequest): Targets {
   switch (request.action) {
     case 'dead-letters.retry':
-      return letters(context, 'retry', fieldsOf(request.filter))
+      return deadLetters(context, 'retry', fieldsOf(request.filter))
     case 'dead-letters.purge':
-      return letters(context, 'purge', fieldsOf(request.filter))
+      return deadLetters(context, 'purge', fieldsOf(request.filter))
     case 'locks.release':
       return locks(context, fieldsOf(request.filter))
     case 'two-phase.recover':
@@ -67,20 +67,20 @@ export function targetsOf(context: Context, request: ActionRequest): Targets {
   }
 }
 
-function letters(context: Context, verb: 'retry' | 'purge', filter: LetterFilter): Targets {
+function deadLetters(context: Context, verb: 'retry' | 'purge', filter: DeadLetterViewFilter): Targets {
   const { store } = context
   const applies = allOf(verb === 'retry' && sql`retry_requested = 0`)
   return {
     sizes: { change: 500, batch: 500 },
     canContinue: true,
-    labels: (ids) => context.read('dead-letter', (reader) => labelLetters(reader, ids)),
+    labels: (ids) => context.read('dead-letter', (reader) => labelDeadLetters(reader, ids)),
     async select(page, asOfMs) {
       // Do not add an age filter to explicit ids. It would hide dead letters with a future timestamp.
       const bounded = filter.ids === undefined ? { ...filter, olderThanMs: filter.olderThanMs ?? 0 } : filter
       const { rows, note } = await selectRows(
         context,
         'dead-letter',
-        (reader) => scanLetters({ ...reader, nowMs: asOfMs }, bounded, applies),
+        (reader) => scanDeadLetters({ ...reader, nowMs: asOfMs }, bounded, applies),
         sql`1 as one`,
         page,
       )
@@ -95,7 +95,12 @@ function letters(context: Context, verb: 'retry' | 'purge', filter: LetterFilter
       )
       return resultsOf(
         items,
-        await changeLetters(store, verb, allOf(matching(store, { ids }), applies, isUnchanged), ids.length),
+        await changeDeadLetters(
+          store,
+          verb,
+          allOf(matching(store, { ids }), applies, isUnchanged),
+          ids.length,
+        ),
       )
     },
   }

@@ -1,4 +1,4 @@
-import type { LetterFilter } from './dead-letters.ts'
+import type { DeadLetterViewFilter } from './dead-letters.ts'
 import type { Count } from './lists.ts'
 import type { LockFilter } from './locks.ts'
 import type { SagaSelection } from './sagas.ts'
@@ -11,7 +11,7 @@ export type ActionTarget<Filter> = Filter | { readonly all: true }
 export type ActionRequest =
   | {
       readonly action: 'dead-letters.retry' | 'dead-letters.purge'
-      readonly filter: ActionTarget<LetterFilter>
+      readonly filter: ActionTarget<DeadLetterViewFilter>
     }
   | {
       readonly action: 'sagas.retry' | 'sagas.compensate' | 'sagas.cancel' | 'sagas.purge'

@@ -1,11 +1,11 @@
 import type { Content } from './content.ts'
 import type { Count } from './lists.ts'
 
-export interface LetterFilter {
+export interface DeadLetterViewFilter {
   readonly ids?: readonly string[]
   readonly source?: string
   readonly topic?: string
-  /** A value of `LetterGroup.cause`. */
+  /** A value of `DeadLetterGroup.cause`. */
   readonly cause?: string
   readonly key?: string
   readonly olderThanMs?: number
@@ -17,7 +17,7 @@ export interface LetterFilter {
 }
 
 /** Dead letters with the same cause and topic. Groups are sorted by size, largest first. */
-export interface LetterGroup {
+export interface DeadLetterGroup {
   /** The error message, with each number and id replaced by `#`. */
   readonly cause: string
   readonly topic: string
@@ -25,7 +25,7 @@ export interface LetterGroup {
   readonly oldestAgeMs: number
 }
 
-export interface Letter {
+export interface DeadLetterSummary {
   readonly id: string
   readonly source: string
   readonly topic: string
@@ -40,7 +40,7 @@ export interface Letter {
   readonly retryRequested: boolean
 }
 
-export interface LetterDetails extends Letter {
+export interface DeadLetterDetails extends DeadLetterSummary {
   readonly publishedAtMs: number | null
   /** The stack trace. If `redact` is set, it contains only the code locations. */
   readonly stack: string | null

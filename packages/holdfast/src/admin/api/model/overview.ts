@@ -1,11 +1,11 @@
-import type { Letter, LetterGroup } from './dead-letters.ts'
+import type { DeadLetterGroup, DeadLetterSummary } from './dead-letters.ts'
 import type { Count, Groups } from './lists.ts'
 import type { HeldLockView } from './locks.ts'
 import type { DeliveryOverview, WaitingMessage } from './messages.ts'
 import type { SagaGroup, SagaSummary } from './sagas.ts'
 
 export interface Now extends DeliveryOverview {
-  readonly deadLetters: Groups<LetterGroup> | null
+  readonly deadLetters: Groups<DeadLetterGroup> | null
   /** The counts of the sagas that have not ended. */
   readonly sagas: Groups<SagaGroup> | null
   /** The five locks that have been held longest. */
@@ -46,7 +46,7 @@ export interface Warning {
 /** Search results, at most 20 of each kind. Exact matches come before substring matches. */
 export interface FoundItems {
   readonly sagas: readonly SagaSummary[]
-  readonly deadLetters: readonly Letter[]
+  readonly deadLetters: readonly DeadLetterSummary[]
   readonly messages: readonly WaitingMessage[]
   readonly locks: readonly HeldLockView[]
   /** Messages for the operator that explain why the results may be incomplete. */

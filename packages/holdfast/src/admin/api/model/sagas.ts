@@ -1,6 +1,6 @@
 import type { SagaAction } from './actions.ts'
 import type { Content } from './content.ts'
-import type { Letter } from './dead-letters.ts'
+import type { DeadLetterSummary } from './dead-letters.ts'
 import type { Count } from './lists.ts'
 
 export type SagaStateName = 'running' | 'undoing' | 'stuck' | 'completed' | 'failed' | 'cancelled'
@@ -67,7 +67,7 @@ export interface SagaDetailsView extends SagaSummary {
   /** The names of the signals for which the saga waits. */
   readonly awaitedSignals: readonly string[]
   /** Dead letters that keep a step waiting: the step's command or its reply. Covers only this store. */
-  readonly deadLetters: readonly SagaLetter[]
+  readonly deadLetters: readonly SagaDeadLetter[]
   readonly input: Content | null
   readonly output: Content | null
   /** The saga's last 500 calls (steps, sleeps and so on), oldest first. */
@@ -83,7 +83,7 @@ export interface SagaDetailsView extends SagaSummary {
   readonly nowMs: number
 }
 
-export interface SagaLetter extends Letter {
+export interface SagaDeadLetter extends DeadLetterSummary {
   readonly step: string
   readonly role: 'command' | 'reply'
 }

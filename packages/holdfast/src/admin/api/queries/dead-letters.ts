@@ -1,16 +1,23 @@
 import {
   type DeadLetter,
-  type LetterRow,
-  letterColumns,
+  type DeadLetterRow,
+  deadLetterColumns,
   matching,
-  readLetter,
+  readDeadLetter,
   SUMMARY,
   type SummaryRow,
   toDeadLetter,
   toSummary,
 } from '../../../messaging/dead-letters/dead-letters.ts'
 import { type Sql, sql } from '../../../store/index.ts'
-import type { Groups, Letter, LetterDetails, LetterFilter, LetterGroup, Page } from '../model.ts'
+import type {
+  DeadLetterDetails,
+  DeadLetterGroup,
+  DeadLetterSummary,
+  DeadLetterViewFilter,
+  Groups,
+  Page,
+} from '../model.ts'
 import { limited, messageContent } from '../paging/content.ts'
 import { countGroups, findKeys, type Grouping, totalOf } from '../paging/groups.ts'
 import { allOf, type BoundedReader, numberOrNull } from '../paging/reader.ts'
@@ -23,7 +30,7 @@ const BY_CAUSE: Grouping<'topic' | 'cause'> = {
   time: 'failed_at_ms',
 }
 
-export async function groupLetters(reader: BoundedReader): Promise<Groups<LetterGroup>> {
+export async function groupDeadLetters(reader: BoundedReader): Promise<Groups<DeadLetterGroup>> {
   const { groups, hasMore } = await countGroups(reader, BY_CAUSE)
   return {
     groups: groups
@@ -34,36 +41,36 @@ export async function groupLetters(reader: BoundedReader): Promise<Groups<Letter
   }
 }
 
-export async function listLetters(
+export async function listDeadLetters(
   reader: BoundedReader,
-  filter: LetterFilter,
+  filter: DeadLetterViewFilter,
   request: PageRequest,
-): Promise<Page<Letter>> {
+): Promise<Page<DeadLetterSummary>> {
   const page = await readPage<SummaryRow & PositionedRow>(
     reader,
-    await scanLetters(reader, filter),
+    await scanDeadLetters(reader, filter),
     SUMMARY,
     request,
   )
-  return { ...page, items: page.items.map(toLetter) }
+  return { ...page, items: page.items.map(toDeadLetterSummary) }
 }
 
 /** Returns the oldest dead letters for the command line. Their payloads are included and are not redacted. */
-export async function listWholeLetters(
+export async function listWholeDeadLetters(
   reader: BoundedReader,
-  filter: LetterFilter,
+  filter: DeadLetterViewFilter,
   limit: number,
 ): Promise<Page<DeadLetter>> {
-  const scan = { ...(await scanLetters(reader, filter)), isOldestFirst: true }
-  const page = await readPage<LetterRow & PositionedRow>(reader, scan, letterColumns(), { limit })
+  const scan = { ...(await scanDeadLetters(reader, filter)), isOldestFirst: true }
+  const page = await readPage<DeadLetterRow & PositionedRow>(reader, scan, deadLetterColumns(), { limit })
   return { ...page, items: page.items.map(toDeadLetter) }
 }
 
-export async function showLetter(reader: BoundedReader, id: string): Promise<LetterDetails | null> {
-  const row = await readLetter(reader.store, id, sql`${limited('payload')}, ${limited('headers')}`)
+export async function showDeadLetter(reader: BoundedReader, id: string): Promise<DeadLetterDetails | null> {
+  const row = await readDeadLetter(reader.store, id, sql`${limited('payload')}, ${limited('headers')}`)
   if (row === undefined) return null
   return {
-    ...toLetter(row),
+    ...toDeadLetterSummary(row),
     publishedAtMs: numberOrNull(row.published_at_ms),
     stack: reader.redact === undefined ? row.stack : stackFramesOnly(row.stack),
     issues: /^(MESSAGE|PAYLOAD)_INVALID$/.test(row.error_code ?? '') ? issuesOf(row.reason) : [],
@@ -72,7 +79,7 @@ export async function showLetter(reader: BoundedReader, id: string): Promise<Let
 }
 
 /** Maps each dead letter's id to a label: its topic and key. Uses the message id if there is no key. */
-export async function labelLetters(
+export async function labelDeadLetters(
   { store }: BoundedReader,
   ids: readonly string[],
 ): Promise<Map<string, string>> {
@@ -84,9 +91,9 @@ export async function labelLetters(
 }
 
 /** Translates a filter into the index ranges that contain the matching dead letters. */
-export async function scanLetters(
+export async function scanDeadLetters(
   reader: BoundedReader,
-  { cause, olderThanMs, search, ...fields }: LetterFilter,
+  { cause, olderThanMs, search, ...fields }: DeadLetterViewFilter,
   condition?: Sql,
 ): Promise<Scan> {
   const { store, nowMs } = reader
@@ -118,7 +125,7 @@ export async function scanLetters(
   }
 }
 
-export function toLetter(row: SummaryRow): Letter {
+export function toDeadLetterSummary(row: SummaryRow): DeadLetterSummary {
   return { ...toSummary(row), cause: row.cause }
 }
 
@@ -131,7 +138,7 @@ function stackFramesOnly(stack: string | null): string | null {
  * Extracts the validation errors from the message of a PAYLOAD_INVALID error. A validation error without a
  * path refers to the whole payload.
  */
-function issuesOf(reason: string): LetterDetails['issues'] {
+function issuesOf(reason: string): DeadLetterDetails['issues'] {
   const issues = [...reason.matchAll(/[:;] (\$[.[].*?): ([^;]+)/g)].map(([, path = '', message = '']) => ({
     path,
     message,

@@ -1,7 +1,7 @@
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import type { FoundItems, Page, WaitingMessage } from '../model.ts'
 import { type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
-import { listLetters } from './dead-letters.ts'
+import { listDeadLetters } from './dead-letters.ts'
 import { listLocks } from './locks.ts'
 import { listMessages, PART_OF } from './messages.ts'
 import { readSagaPage } from './sagas.ts'
@@ -40,9 +40,9 @@ export async function find(context: Context, search: string): Promise<FoundItems
     await readSagaPage(few(reader), { search }, PAGE, ['completed', 'failed', 'cancelled']),
   ])
   const deadLetters = await collect('dead-letter', 'dead letters', async (reader) => [
-    await listLetters(reader, { ids: [search] }, PAGE),
-    await listLetters(few(reader), { key: search }, PAGE),
-    await listLetters(few(reader), { search }, PAGE),
+    await listDeadLetters(reader, { ids: [search] }, PAGE),
+    await listDeadLetters(few(reader), { key: search }, PAGE),
+    await listDeadLetters(few(reader), { search }, PAGE),
   ])
   const messages: WaitingMessage[] = []
   for (const state of ['blocked', 'parked', 'ready', 'queued', 'delayed'] as const) {

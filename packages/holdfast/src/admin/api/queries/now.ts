@@ -2,7 +2,7 @@ import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { readGroupFigures } from '../../../messaging/broker/store-queue/figures.ts'
 import type { DeliveryOverview, Now, Warning } from '../model.ts'
 import { type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
-import { groupLetters } from './dead-letters.ts'
+import { groupDeadLetters } from './dead-letters.ts'
 import { readOutboxes, readParkedGroups } from './delivery.ts'
 import { listLocks } from './locks.ts'
 import { countConflictsSince } from './replicas.ts'
@@ -58,7 +58,7 @@ export async function readNow(context: Context): Promise<Now> {
   const held = await listLocks(context).catch(unreadable('lock'))
   return {
     ...(await readDelivery({ ...context, read })),
-    deadLetters: await read('dead-letter', groupLetters),
+    deadLetters: await read('dead-letter', groupDeadLetters),
     sagas: await read('saga', (reader) => groupSagas(reader, UNFINISHED)),
     locks: held?.locks?.slice(0, 5) ?? null,
     locksNote: held?.note ?? null,

@@ -6,7 +6,7 @@ import { readReceived } from '../../../workflows/saga/journal/signals.ts'
 import type { ContentOrigin, SagaAction, SagaDetailsView, SagaSummary, TimelineEntry } from '../model.ts'
 import { limited, toContent } from '../paging/content.ts'
 import { type BoundedReader, type Context, numberOrNull } from '../paging/reader.ts'
-import { type AwaitedReply, findSagaLetters } from './saga-letters.ts'
+import { type AwaitedReply, findSagaDeadLetters } from './saga-dead-letters.ts'
 import { summarizeSagas } from './sagas.ts'
 
 const CALLS_MAX = 500
@@ -31,8 +31,8 @@ export async function readSagaDetails({ read }: Context, id: string): Promise<Sa
   if (found === null) return null
   const { awaitedReplies, ...details } = found
   if (awaitedReplies.length === 0) return { ...details, deadLetters: [] }
-  const letters = await read('dead-letter', (reader) => findSagaLetters(reader, id, awaitedReplies))
-  return { ...details, deadLetters: letters ?? [] }
+  const deadLetters = await read('dead-letter', (reader) => findSagaDeadLetters(reader, id, awaitedReplies))
+  return { ...details, deadLetters: deadLetters ?? [] }
 }
 
 async function readJournal(

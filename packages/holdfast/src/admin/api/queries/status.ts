@@ -137,14 +137,14 @@ async function readParkedCounts(store: Store): Promise<ParkedMessages[]> {
 }
 
 async function readDeadLetters(store: Store): Promise<DeadLetterCount[]> {
-  const rows = await read<{ source: string; topic: string; letters: unknown; oldest: unknown }>(
+  const rows = await read<{ source: string; topic: string; dead_letters: unknown; oldest: unknown }>(
     store,
-    sql`select source, topic, count(*) as letters, max(${store.dialect.nowMs} - failed_at_ms) as oldest from ${store.table('dead_letter')} group by source, topic order by source, topic`,
+    sql`select source, topic, count(*) as dead_letters, max(${store.dialect.nowMs} - failed_at_ms) as oldest from ${store.table('dead_letter')} group by source, topic order by source, topic`,
   )
   return rows.map((row) => ({
     source: row.source,
     topic: row.topic,
-    count: Number(row.letters),
+    count: Number(row.dead_letters),
     oldestAgeMs: Math.max(0, Number(row.oldest)),
   }))
 }

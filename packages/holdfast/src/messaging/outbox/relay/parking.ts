@@ -354,7 +354,7 @@ async function storeDeadLetters(
   failures: readonly PublishFailure[],
 ): Promise<void> {
   const source = outboxSource(name)
-  const letters = failures
+  const deadLetters = failures
     .filter(({ fate }) => fate === 'dead-letter')
     .map(({ row, attempts, error }) => ({
       source,
@@ -363,5 +363,5 @@ async function storeDeadLetters(
       error,
       partition,
     }))
-  await putDeadLetters(tx, letters)
+  await putDeadLetters(tx, deadLetters)
 }

@@ -1,13 +1,13 @@
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
-import type { ActionName, LetterFilter, Page, SagaSelection } from '../../../api/model.ts'
+import type { ActionName, DeadLetterViewFilter, Page, SagaSelection } from '../../../api/model.ts'
 import { amount } from '../format.ts'
 import type { Selection } from '../parts/table.tsx'
 import { ActionButton } from './actions.tsx'
 
 interface BulkProps {
   readonly page: Page<unknown>
-  readonly filter: LetterFilter | SagaSelection
+  readonly filter: DeadLetterViewFilter | SagaSelection
   readonly actions: readonly ActionName[]
   readonly children: (selection: Selection) => ComponentChildren
 }

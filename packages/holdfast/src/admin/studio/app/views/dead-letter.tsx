@@ -1,4 +1,4 @@
-import type { LetterDetails } from '../../../api/model.ts'
+import type { DeadLetterDetails } from '../../../api/model.ts'
 import { Remedies } from '../actions/actions.tsx'
 import { formatError } from '../format.ts'
 import { Breadcrumb, Facts, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
@@ -19,30 +19,30 @@ export function DeadLetterScreen({ id }: { id: string }) {
           </Empty>
         }
       >
-        {(letter) => <Details letter={letter} />}
+        {(deadLetter) => <Details deadLetter={deadLetter} />}
       </Loaded>
     </>
   )
 }
 
-function Details({ letter }: { letter: LetterDetails }) {
-  const { id, key, topic, cause, issues, retryRequested } = letter
+function Details({ deadLetter }: { deadLetter: DeadLetterDetails }) {
+  const { id, key, topic, cause, issues, retryRequested } = deadLetter
   return (
     <>
       <Headline
         tone={retryRequested ? 'busy' : 'bad'}
         state={retryRequested ? 'Retry requested: waiting for its consumer' : 'Dead letter'}
-        reason={formatError(letter.reason)}
+        reason={formatError(deadLetter.reason)}
       >
         <Facts
           facts={{
             Key: key && <a href={href('search', { text: key })}>{key}</a>,
             Topic: topic,
-            'Failed in': letter.source,
-            Failed: <Time atMs={letter.failedAtMs} />,
-            Attempts: letter.attempts,
-            Code: letter.errorCode,
-            'Message id': letter.messageId,
+            'Failed in': deadLetter.source,
+            Failed: <Time atMs={deadLetter.failedAtMs} />,
+            Attempts: deadLetter.attempts,
+            Code: deadLetter.errorCode,
+            'Message id': deadLetter.messageId,
           }}
         />
       </Headline>
@@ -54,7 +54,7 @@ function Details({ letter }: { letter: LetterDetails }) {
       </Panel>
       <div class="pair">
         <Panel title="Payload">
-          <Payload content={letter.payload} />
+          <Payload content={deadLetter.payload} />
         </Panel>
         {issues.length > 0 ? (
           <Panel title="Why the message is invalid">
@@ -68,12 +68,12 @@ function Details({ letter }: { letter: LetterDetails }) {
           </Panel>
         ) : (
           <Panel title="Error">
-            <pre>{letter.stack ?? letter.reason}</pre>
+            <pre>{deadLetter.stack ?? deadLetter.reason}</pre>
           </Panel>
         )}
       </div>
       <Panel title="Headers">
-        <Payload content={letter.headers} />
+        <Payload content={deadLetter.headers} />
       </Panel>
     </>
   )

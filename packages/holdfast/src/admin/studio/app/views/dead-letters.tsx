@@ -1,4 +1,4 @@
-import type { Groups, Letter, LetterFilter, LetterGroup } from '../../../api/model.ts'
+import type { DeadLetterGroup, DeadLetterSummary, DeadLetterViewFilter, Groups } from '../../../api/model.ts'
 import { Bulk } from '../actions/bulk.tsx'
 import { duration, formatError } from '../format.ts'
 import { Badge, Heading, Panel, Time } from '../parts/basics.tsx'
@@ -10,8 +10,15 @@ import { href, type Params, queryOf } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 
 export function DeadLettersScreen({ params }: { params: Params }) {
-  const query = queryOf<LetterFilter>(params, ['cause', 'topic', 'source', 'key', 'olderThanMs', 'search'])
-  const letters = useRead('deadLetters', query, params.search ? SEARCH_POLL_MS : undefined)
+  const query = queryOf<DeadLetterViewFilter>(params, [
+    'cause',
+    'topic',
+    'source',
+    'key',
+    'olderThanMs',
+    'search',
+  ])
+  const deadLetters = useRead('deadLetters', query, params.search ? SEARCH_POLL_MS : undefined)
   const groups = useRead('deadLetterGroups')
   return (
     <>
@@ -19,7 +26,7 @@ export function DeadLettersScreen({ params }: { params: Params }) {
         Messages that failed permanently. They stay here until you retry or purge them.
       </Heading>
       <Panel title="By reason and topic" hint="Choose a group to act on all its messages">
-        <Loaded read={groups}>{(value) => <LetterGroups {...value} />}</Loaded>
+        <Loaded read={groups}>{(value) => <DeadLetterGroups {...value} />}</Loaded>
       </Panel>
       <Panel title="Messages" hint="Newest first">
         <div class="filters">
@@ -32,11 +39,11 @@ export function DeadLettersScreen({ params }: { params: Params }) {
           <FilterChoice name="olderThanMs" label="Older than" options={AGES} />
           <Chips names={['cause', 'source', 'key']} />
         </div>
-        <Loaded read={letters}>
+        <Loaded read={deadLetters}>
           {(page) => (
             <>
               <Bulk page={page} filter={query.filter} actions={['dead-letters.retry', 'dead-letters.purge']}>
-                {(selection) => <LetterTable letters={page.items} selection={selection} />}
+                {(selection) => <DeadLetterTable deadLetters={page.items} selection={selection} />}
               </Bulk>
               <Pager page={page} noun="dead letter" />
             </>
@@ -47,7 +54,7 @@ export function DeadLettersScreen({ params }: { params: Params }) {
   )
 }
 
-export function LetterGroups({ groups, hasMore }: Groups<LetterGroup>) {
+export function DeadLetterGroups({ groups, hasMore }: Groups<DeadLetterGroup>) {
   return (
     <div class="groups">
       <Table
@@ -76,10 +83,16 @@ export function LetterGroups({ groups, hasMore }: Groups<LetterGroup>) {
   )
 }
 
-export function LetterTable({ letters, selection }: { letters: readonly Letter[]; selection?: Selection }) {
+export function DeadLetterTable({
+  deadLetters,
+  selection,
+}: {
+  deadLetters: readonly DeadLetterSummary[]
+  selection?: Selection
+}) {
   return (
     <Table
-      rows={letters}
+      rows={deadLetters}
       selection={selection}
       idOf={({ id }) => id}
       hrefOf={({ id }) => href('dead-letters', { id })}

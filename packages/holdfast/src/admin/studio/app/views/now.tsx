@@ -6,7 +6,7 @@ import { Sparkline } from '../parts/charts.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { href } from '../route.ts'
 import { type Read, useRead } from '../use-read.ts'
-import { LetterGroups } from './dead-letters.tsx'
+import { DeadLetterGroups } from './dead-letters.tsx'
 import { LockSummary } from './locks.tsx'
 import { SagaGroups } from './sagas.tsx'
 
@@ -84,7 +84,7 @@ export function Overview({ read, history }: { read: Read<Now>; history: readonly
               )}
               {now.deadLetters && (
                 <Panel title="Dead letters by reason">
-                  <LetterGroups {...now.deadLetters} />
+                  <DeadLetterGroups {...now.deadLetters} />
                 </Panel>
               )}
             </div>

@@ -1,4 +1,4 @@
-import type { SagaDetailsView, SagaLetter } from '../../../api/model.ts'
+import type { SagaDeadLetter, SagaDetailsView } from '../../../api/model.ts'
 import { ActionButton, Remedies } from '../actions/actions.tsx'
 import { formatError } from '../format.ts'
 import { Breadcrumb, Facts, Headline, Panel, Payload, Time, type Tone } from '../parts/basics.tsx'
@@ -52,8 +52,8 @@ function Details({ saga }: { saga: SagaDetailsView }) {
           The saga retries by itself, and continues when the call succeeds. Check the service that it calls.
         </p>
       )}
-      {deadLetters.map((letter) => (
-        <FailedMessage key={letter.id} letter={letter} />
+      {deadLetters.map((deadLetter) => (
+        <FailedMessage key={deadLetter.id} deadLetter={deadLetter} />
       ))}
       {waitsFor === 'reply' && deadLetters.length === 0 && <MissingReply id={id} />}
       {actions.length > 0 && (
@@ -93,17 +93,17 @@ function Details({ saga }: { saga: SagaDetailsView }) {
 
 function headlineOf(saga: SagaDetailsView): { tone: Tone; state: string; reason: string } {
   const { title, tone } = statusOf(saga)
-  const letter = saga.deadLetters.find(({ retryRequested }) => !retryRequested)
-  if (letter === undefined) return { tone, state: title, reason: saga.why }
+  const deadLetter = saga.deadLetters.find(({ retryRequested }) => !retryRequested)
+  if (deadLetter === undefined) return { tone, state: title, reason: saga.why }
   return {
     tone: 'bad',
     state: 'Blocked by a dead letter',
-    reason: `The ${letter.role} of step "${letter.step}" is a dead letter: ${formatError(letter.reason)}`,
+    reason: `The ${deadLetter.role} of step "${deadLetter.step}" is a dead letter: ${formatError(deadLetter.reason)}`,
   }
 }
 
-function FailedMessage({ letter }: { letter: SagaLetter }) {
-  const { id, role, step, topic, source, retryRequested } = letter
+function FailedMessage({ deadLetter }: { deadLetter: SagaDeadLetter }) {
+  const { id, role, step, topic, source, retryRequested } = deadLetter
   return (
     <div class={`notice ${retryRequested ? 'busy' : 'bad'}`}>
       <p>

@@ -2,7 +2,7 @@ import { Heading, Panel } from '../parts/basics.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
 import { href } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
-import { LetterTable } from './dead-letters.tsx'
+import { DeadLetterTable } from './dead-letters.tsx'
 import { LockSummary } from './locks.tsx'
 import { MessageTable } from './outbox.tsx'
 import { SagaTable } from './sagas.tsx'
@@ -25,7 +25,7 @@ export function SearchScreen({ text }: { text: string }) {
             )}
             {deadLetters.length > 0 && (
               <Panel title="Dead letters" tools={all('dead-letters')}>
-                <LetterTable letters={deadLetters} />
+                <DeadLetterTable deadLetters={deadLetters} />
               </Panel>
             )}
             {messages.length > 0 && (

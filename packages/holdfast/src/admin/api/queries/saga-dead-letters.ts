@@ -2,13 +2,13 @@ import { parseJsonOr } from '../../../core/validation/json.ts'
 import { SUMMARY, type SummaryRow } from '../../../messaging/dead-letters/dead-letters.ts'
 import { sql } from '../../../store/index.ts'
 import { MESSAGE_HEADERS, sagaMessageKeys } from '../../../workflows/saga/message-step.ts'
-import type { SagaLetter } from '../model.ts'
+import type { SagaDeadLetter } from '../model.ts'
 import { limited } from '../paging/content.ts'
 import type { BoundedReader } from '../paging/reader.ts'
 import { type PositionedRow, readRows } from '../paging/scan.ts'
-import { scanLetters, toLetter } from './dead-letters.ts'
+import { scanDeadLetters, toDeadLetterSummary } from './dead-letters.ts'
 
-const LETTERS_PER_KEY_MAX = 100
+const DEAD_LETTERS_PER_KEY_MAX = 100
 const HEADERS_BYTES_MAX = 16_384
 
 export interface AwaitedReply {
@@ -22,19 +22,19 @@ export interface AwaitedReply {
  * key, then checks their headers to exclude other steps and earlier sagas with the same id.
  * A command with a custom `key` cannot be found, because the journal does not record that key.
  */
-export async function findSagaLetters(
+export async function findSagaDeadLetters(
   reader: BoundedReader,
   sagaId: string,
   awaited: readonly AwaitedReply[],
-): Promise<SagaLetter[]> {
-  const letters: SagaLetter[] = []
+): Promise<SagaDeadLetter[]> {
+  const deadLetters: SagaDeadLetter[] = []
   const callers = awaited.map(({ caller }) => caller)
   for (const key of sagaMessageKeys(sagaId, callers)) {
     const rows = await readRows<SummaryRow & PositionedRow & { headers: string | null }>(
       reader,
-      await scanLetters(reader, { key }),
+      await scanDeadLetters(reader, { key }),
       sql`${SUMMARY}, ${limited('headers', HEADERS_BYTES_MAX)}`,
-      { limit: LETTERS_PER_KEY_MAX },
+      { limit: DEAD_LETTERS_PER_KEY_MAX },
     )
     for (const row of rows) {
       const headers = (parseJsonOr(row.headers ?? '{}', null) ?? {}) as Record<string, unknown>
@@ -43,8 +43,8 @@ export async function findSagaLetters(
           headers[MESSAGE_HEADERS.saga] === caller && headers[MESSAGE_HEADERS.step] === step,
       )
       const role = headers[MESSAGE_HEADERS.phase] === undefined ? 'reply' : 'command'
-      if (call !== undefined) letters.push({ ...toLetter(row), step: call.step, role })
+      if (call !== undefined) deadLetters.push({ ...toDeadLetterSummary(row), step: call.step, role })
     }
   }
-  return letters
+  return deadLetters
 }
