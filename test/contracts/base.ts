@@ -1,12 +1,12 @@
-/** The contract that leases, effects and fences must satisfy on every store. */
+/** The contract that leases, idempotency records and fences must satisfy on every store. */
 
 import { fenceTables } from '../../packages/holdfast/src/primitives/fence/index.ts'
 import { effectTables } from '../../packages/holdfast/src/primitives/idempotency/index.ts'
 import { leaseTables } from '../../packages/holdfast/src/primitives/lease/index.ts'
 import { migrate } from '../../packages/holdfast/src/store/index.ts'
-import { describeEffects } from './base/effects.ts'
 import { describeFence } from './base/fence.ts'
 import type { BaseUnderTest } from './base/fixture.ts'
+import { describeIdempotencyRecords } from './base/idempotency-records.ts'
 import { describeLease } from './base/lease.ts'
 import type { TestKit } from './test-kit.ts'
 
@@ -32,7 +32,7 @@ export function describeBaseContract(kit: TestKit, name: string, open: () => Pro
       close: () => opened.close(),
     }
     describeLease(kit, fixture)
-    describeEffects(kit, fixture)
+    describeIdempotencyRecords(kit, fixture)
     describeFence(kit, fixture)
   })
 }

@@ -188,7 +188,7 @@ describe.each(storeKinds)('on %s', (kind) => {
           expect(await mixed.catch(comparable), `call ${n} of ${saga}`).toEqual(expected)
         }
     const rowsOf = (name: string) =>
-      store.query(`select id, phase, epoch, result from holdfast_effect
+      store.query(`select id, phase, epoch, result from holdfast_idempotency_record
         where scope = 'participant/${name}' order by id, phase`)
     expect(await rowsOf('default')).toEqual(await rowsOf('alone'))
   })

@@ -48,7 +48,7 @@ def stack(request, places):
     layer, driver = request.param.split("-")
     stack = Stack(layer, driver, places[driver])
     with closing(stack.observer):
-        for table in ("outbox", "effect", "fence"):
+        for table in ("outbox", "idempotency_record", "fence"):
             stack.sql(f"delete from holdfast_{table}")
         stack.sql("drop table if exists item" + ("" if driver == "sqlite3" else " cascade"))
         stack.sql("create table item (id integer primary key, n integer default 0, version bigint default 1)")

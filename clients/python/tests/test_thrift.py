@@ -122,7 +122,7 @@ def test_a_failed_commit_is_unavailable_only_if_waiting_can_help(stack, idl, at_
     steps = ParticipantHandler(Participant(), stack.connect, {"a": step}, idl=idl.holdfast)
     with pytest.raises(getattr(idl.holdfast, answer)):
         steps.holdfastStep(idl.holdfast.StepCall("a", "s", "a", "do", 1, "1"))
-    assert stack.counts("item", "holdfast_effect") == [0, 0]
+    assert stack.counts("item", "holdfast_idempotency_record") == [0, 0]
 
 
 @pytest.mark.parametrize("method", [b"holdfastStep", b"unknown"])

@@ -27,7 +27,7 @@ from holdfast_client import (
 )
 
 DO = StepCall("saga", "step", "do", 1)
-TABLES = ("item", "holdfast_effect", "holdfast_outbox", "holdfast_fence")
+TABLES = ("item", "holdfast_idempotency_record", "holdfast_outbox", "holdfast_fence")
 
 
 def as_message(cursor, work):
@@ -191,7 +191,7 @@ def test_django_drops_the_hooks_of_work_that_was_rolled_back(stack):
 
     with stack.transaction(), raises("TRANSACTION_ABORTED"):
         as_message(ConnectionProxy(connections, stack.driver), work)
-    assert stack.counts("holdfast_effect") == [0]
+    assert stack.counts("holdfast_idempotency_record") == [0]
 
 
 @on("session")
@@ -241,7 +241,7 @@ def test_prunes_only_old_rows_of_its_own_scope(stack):
         as_message(cursor, lambda _: None)
         as_step(cursor, lambda _: None)
         assert (prune_handled(cursor), Participant().prune(cursor)) == (0, 0)
-        cursor.execute("update holdfast_effect set recorded_at_ms = 0")
+        cursor.execute("update holdfast_idempotency_record set recorded_at_ms = 0")
         assert (prune_handled(cursor), Participant().prune(cursor)) == (1, 2)
 
 

@@ -43,8 +43,8 @@ export function trackingRoutes({
         if (fenced) await fence(tx, lock)
         // Skip duplicates, which could overwrite a newer status from the same process.
         // The id includes the token, so an update from another process does not count as a duplicate.
-        const effect = { scope: 'tracking', id: `${headers['idempotency-key']}/${lock.token}` }
-        await once(tx, effect, () =>
+        const record = { scope: 'tracking', id: `${headers['idempotency-key']}/${lock.token}` }
+        await once(tx, record, () =>
           tx.execute(
             sql`insert into tracking (order_id, says, at_ms) values (${orderId}, ${says}, ${Date.now()})
               on conflict (order_id) do update set says = excluded.says, at_ms = excluded.at_ms`,

@@ -8,7 +8,7 @@ from typing import Any, Generic, Literal, TypeVar
 
 from ._checks import check, is_name
 from ._layers import finished, layer_of
-from ._prune import prune_effects
+from ._prune import prune_idempotency_records
 from .tables import DEFAULT_TABLES, Tables
 
 T = TypeVar("T")
@@ -43,7 +43,7 @@ def handle(
 ) -> Handled[T]:
     """Runs `work(message)` in your open transaction, unless `group` has handled the message.
 
-    If `work` raises, its writes and the effect row are rolled back, even if you catch the error.
+    If `work` raises, its writes and the idempotency record are rolled back, even if you catch the error.
     Acknowledge the message after you have committed.
     """
     check("handle", isinstance(message, Message) or "message must be a Message")
@@ -54,7 +54,7 @@ def handle(
     with layer.savepoint(db):
         # A concurrent duplicate blocks on the primary key until this transaction ends.
         inserted = db.run(
-            f"insert into {db.table('effect')} (scope, id, phase, epoch, recorded_at_ms)"
+            f"insert into {db.table('idempotency_record')} (scope, id, phase, epoch, recorded_at_ms)"
             f" values (?, ?, ?, 0, {db.now_ms}) on conflict do nothing",
             scope,
             message.id,
@@ -77,7 +77,7 @@ def prune_handled(
 
     Commit after each call, and repeat the call until it returns 0.
     """
-    return prune_effects(cursor, tables, _scope_of(group), window_ms, limit)
+    return prune_idempotency_records(cursor, tables, _scope_of(group), window_ms, limit)
 
 
 def _scope_of(group: str) -> str:

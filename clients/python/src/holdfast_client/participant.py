@@ -21,7 +21,7 @@ from ._driver_errors import is_retriable, store_error
 from ._drivers import Driver
 from ._json import encode_json
 from ._layers import Layer, finished, layer_of
-from ._prune import prune_effects
+from ._prune import prune_idempotency_records
 from .errors import HoldfastError, StepRefusedError
 from .tables import DEFAULT_TABLES, Tables
 
@@ -150,7 +150,7 @@ class Participant:
 
     def prune(self, cursor: object, *, limit: int = 1_000) -> int:
         """Deletes the expired rows of up to `limit` sagas. Commit and repeat until it returns 0."""
-        return prune_effects(cursor, self._tables, self._scope, self.window_ms, limit)
+        return prune_idempotency_records(cursor, self._tables, self._scope, self.window_ms, limit)
 
     def _attempt(
         self, layer: Layer, call: StepCall, work: Callable[[Any, StepContext], object]
@@ -191,7 +191,7 @@ class Participant:
         ]
         marks = ", ".join([f"(?, ?, ?, ?, ?, {db.now_ms})"] * len(rows))
         written = db.run(
-            f"insert into {db.table('effect')} as present (scope, id, phase, epoch, result, recorded_at_ms)"
+            f"insert into {db.table('idempotency_record')} as present (scope, id, phase, epoch, result, recorded_at_ms)"
             f" values {marks} on conflict (scope, id, phase) do update set epoch = excluded.epoch,"
             " recorded_at_ms = case"
             f" when present.recorded_at_ms < excluded.recorded_at_ms - {_GATE_REFRESH_MS}"
@@ -204,11 +204,11 @@ class Participant:
     def _find(self, db: Driver, call: StepCall) -> dict[str, str | None]:
         phases = {_key_of(call, phase): phase for phase in _FORWARD}
         where = "scope = ? and id = ? and phase in (?, ?, ?, ?, ?)"
-        text = f"select phase, result from {db.table('effect')} where {where}"
+        text = f"select phase, result from {db.table('idempotency_record')} where {where}"
         return {phases[key]: result for key, result in db.run(text, self._scope, call.saga, *phases).rows}
 
     def _stale(self, db: Driver, call: StepCall) -> HoldfastError:
-        text = f"select epoch from {db.table('effect')} where scope = ? and id = ? and phase = ''"
+        text = f"select epoch from {db.table('idempotency_record')} where scope = ? and id = ? and phase = ''"
         [(current,)] = db.run(text, self._scope, call.saga).rows
         return HoldfastError(
             "STALE_EPOCH",
@@ -221,7 +221,7 @@ class Participant:
         if result is None:
             return None
         stored = encode_json(f"result of {_name_of(call)}", result, _RESULT_LIMIT_BYTES)
-        text = f"update {db.table('effect')} set result = ? where scope = ? and id = ? and phase = ?"
+        text = f"update {db.table('idempotency_record')} set result = ? where scope = ? and id = ? and phase = ?"
         db.run(text, stored, self._scope, call.saga, _key_of(call, call.phase))
         return json.loads(stored)
 

@@ -30,7 +30,7 @@ beforeAll(async () => {
   await migrate(postgres(db.pool), [leaseTables, effectTables, fenceTables, lockTables, outboxTables])
   await db.pool.query(`
     create table account (id text primary key, balance int not null, version bigint not null);
-    create table keyless (like holdfast_effect);
+    create table keyless (like holdfast_idempotency_record);
     create table payment (id serial primary key, message text not null);
     create table resource (id int primary key, token bigint not null)`)
 })
@@ -38,7 +38,7 @@ afterAll(() => db.drop())
 
 /** The lease and the lock start as released rows, so that the tasks compete for an existing row. */
 const SETUP = `delete from account; delete from payment; delete from keyless; delete from resource; delete from holdfast_lease;
-  delete from holdfast_effect; delete from holdfast_fence; delete from holdfast_lock; delete from holdfast_outbox;
+  delete from holdfast_idempotency_record; delete from holdfast_fence; delete from holdfast_lock; delete from holdfast_outbox;
   delete from holdfast_outbox_later; delete from holdfast_outbox_parked; delete from holdfast_outbox_key_queue;
   insert into account values ('a', 100, 1); insert into resource values (1, 0);
   insert into holdfast_lease (scope, name, owner, epoch, until_ms) values ('s', 'job', 'before', 1, 0), ('s', 'other', 'before', 1, 0);
@@ -132,7 +132,7 @@ const guarantees: Record<string, Guarantee> = {
     },
     // Replaces the unique key with a check before the insert.
     without: {
-      find: /^insert into "holdfast_effect" (.*) on conflict do nothing$/,
+      find: /^insert into "holdfast_idempotency_record" (.*) on conflict do nothing$/,
       put: 'insert into keyless $1 and not exists (select from keyless where id = $$2)',
     },
     breaks: 'not serializable',

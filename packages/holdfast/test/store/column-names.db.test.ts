@@ -2,7 +2,7 @@
 import { recordEffect } from 'holdfast/effects'
 import { expect, it } from 'vitest'
 import { freshStore } from '../../../../test/support/stores.ts'
-import { EFFECT_KEY_MAX } from '../../src/primitives/idempotency/effect-key.ts'
+import { IDEMPOTENCY_RECORD_KEY_MAX } from '../../src/primitives/idempotency/record-key.ts'
 
 /** Reserved words of MariaDB 12, MySQL 9 and PostgreSQL 18 that could name a column. */
 const RESERVED = new Set(
@@ -42,9 +42,9 @@ it('accepts effect keys up to 768 characters, which are 3,072 bytes, and refuses
   await using opened = await freshStore('sqlite')
   const { store } = opened
   const key = {
-    scope: 's'.repeat(EFFECT_KEY_MAX.scope),
-    id: 'i'.repeat(EFFECT_KEY_MAX.id),
-    phase: 'p'.repeat(EFFECT_KEY_MAX.phase),
+    scope: 's'.repeat(IDEMPOTENCY_RECORD_KEY_MAX.scope),
+    id: 'i'.repeat(IDEMPOTENCY_RECORD_KEY_MAX.id),
+    phase: 'p'.repeat(IDEMPOTENCY_RECORD_KEY_MAX.phase),
   }
   expect((key.scope + key.id + key.phase).length * 4).toBeLessThanOrEqual(3_072)
   expect(await store.transaction((tx) => recordEffect(tx, key))).toEqual({ kind: 'first' })

@@ -22,7 +22,7 @@ export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
   commit_marker: { key: ['id'], past: ['decided_at_ms'] },
   lease: { key: ['scope', 'name'], near: ['until_ms'], ttl: 'ttl_ms' },
   lock: { key: ['name'], past: ['changed_ms'] },
-  effect: { key: ['scope', 'id'], past: ['recorded_at_ms'] },
+  idempotency_record: { key: ['scope', 'id'], past: ['recorded_at_ms'] },
   outbox: { key: ['message_id'], past: ['published_at_ms'] },
   outbox_later: { key: ['message_id'], past: ['published_at_ms'] },
   outbox_parked: { key: ['message_id'], past: ['published_at_ms'] },

@@ -255,7 +255,8 @@ const ownershipErrors = {
       readonly current: bigint | undefined
     }) =>
       `${d.subject}: epoch ${d.presented} is stale, because ${d.current === undefined ? 'the lease does not exist' : `the current epoch is ${d.current}`}`,
-    cause: 'The lease or the effect has a newer epoch (`current`), so another holder has taken over.',
+    cause:
+      'The lease or the idempotency record has a newer epoch (`current`), so another holder has taken over.',
     remedy: 'Do not catch the error inside the transaction, so that the transaction rolls back.',
   },
   STALE_FENCE: {
@@ -807,7 +808,7 @@ export const ERROR_SECTIONS = {
   Race: raceErrors,
   Store: storeErrors,
   'Versioned updates': versionErrors,
-  'Leases, effects, fences': ownershipErrors,
+  'Leases, idempotency records, fences': ownershipErrors,
   Locks: lockErrors,
   'Outbox, inbox, brokers': messageErrors,
   Ids: idErrors,

@@ -14,7 +14,7 @@ import {
   storedName,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
-import { EFFECT_KEY_MAX } from '../../primitives/idempotency/effect-key.ts'
+import { IDEMPOTENCY_RECORD_KEY_MAX } from '../../primitives/idempotency/record-key.ts'
 import { OWNER_LABEL_MAX, uniqueOwner } from '../../primitives/lease/owner.ts'
 import type { Isolation, OwnTransaction } from '../../store/index.ts'
 import { isolation } from '../../store/transaction/transaction-options.ts'
@@ -111,7 +111,7 @@ interface UntypedConsumerOptions extends ConsumerBase {
   readonly batch?: { readonly sizeMax?: number } | undefined
 }
 
-const topicName = storedName(EFFECT_KEY_MAX.phase)
+const topicName = storedName(IDEMPOTENCY_RECORD_KEY_MAX.phase)
 
 const Options = v.pipe(
   v.object({

@@ -197,7 +197,7 @@ class ConsumerRun {
       this.#life,
       ...options.topics.map((topic) => (life: Life) => this.#readTopic(life, topic)),
       (life) => retryDeadLetters(life, store, options, this.scheduler, () => this.sources()),
-      (life) => keepPruningEffects(life, store, `inbox/${options.group}`, windowMs),
+      (life) => keepPruningIdempotencyRecords(life, store, `inbox/${options.group}`, windowMs),
       ({ stopping }) => Promise.race([this.#failed.promise, aborted(stopping)]),
     )
   }
@@ -267,14 +267,19 @@ class ConsumerRun {
   }
 }
 
-/** Periodically deletes effect rows and attempt counters that are older than `windowMs`. */
-function keepPruningEffects(life: Life, store: Store, scope: string, windowMs: number): Promise<void> {
+/** Periodically deletes idempotency records and attempt counters that are older than `windowMs`. */
+function keepPruningIdempotencyRecords(
+  life: Life,
+  store: Store,
+  scope: string,
+  windowMs: number,
+): Promise<void> {
   const everyMs = Math.min(600_000, Math.max(1_000, windowMs / 20))
   const limits = { scope, olderThanMs: windowMs, limit: PRUNE_MAX }
-  return every(life, { name: 'delete old effects', everyMs, isDelayed: true }, async (signal) => {
-    const effects = await pruneEffects(store, { ...limits, batchesMax: 1, signal })
+  return every(life, { name: 'delete old idempotency records', everyMs, isDelayed: true }, async (signal) => {
+    const records = await pruneEffects(store, { ...limits, batchesMax: 1, signal })
     const attempts = await store.transaction((tx) => pruneAttempts(tx, limits), { signal })
-    return Math.max(effects, attempts) >= PRUNE_MAX ? 'more' : undefined
+    return Math.max(records, attempts) >= PRUNE_MAX ? 'more' : undefined
   })
 }
 

@@ -57,7 +57,7 @@ const COLUMNS = [
 
 interface CountOptions {
   /** Identifies the message in `inbox_attempt`. */
-  readonly effect: Required<EffectKey>
+  readonly record: Required<EffectKey>
   /** The initial value of a new counter. */
   readonly first: number
   /** If false, an existing counter is not incremented. */
@@ -67,28 +67,30 @@ interface CountOptions {
 /** Counts an attempt before it begins. Returns its number, or undefined if it was not counted. */
 export async function countAttempt(
   tx: Transaction,
-  { effect, first, recount }: CountOptions,
+  { record, first, recount }: CountOptions,
 ): Promise<number | undefined> {
   const table = tx.store.table('inbox_attempt')
   const nowMs = tx.store.clock.now()
-  const row = [effect.scope, effect.id, effect.phase, first, nowMs]
+  const row = [record.scope, record.id, record.phase, first, nowMs]
   const inserted = await tx.execute(
     tx.store.dialect.insertRows(table, COLUMNS, [row], { onConflict: 'ignore' }),
   )
   if (inserted === 1) return first
   if (!recount) return undefined
   await tx.execute(
-    sql`update ${table} set attempts = attempts + 1, started_at_ms = ${nowMs} where ${matchesEffect(effect)}`,
+    sql`update ${table} set attempts = attempts + 1, started_at_ms = ${nowMs} where ${matchesIdempotencyRecord(record)}`,
   )
   const [counted] = await tx.query<{ attempts: number }>(
-    sql`select attempts from ${table} where ${matchesEffect(effect)}`,
+    sql`select attempts from ${table} where ${matchesIdempotencyRecord(record)}`,
   )
   return Number(counted?.attempts ?? first)
 }
 
 /** Call this in the transaction that handles the message or stores its dead letter. */
-export async function deleteAttempts(tx: Transaction, effect: Required<EffectKey>): Promise<void> {
-  await tx.execute(sql`delete from ${tx.store.table('inbox_attempt')} where ${matchesEffect(effect)}`)
+export async function deleteAttempts(tx: Transaction, record: Required<EffectKey>): Promise<void> {
+  await tx.execute(
+    sql`delete from ${tx.store.table('inbox_attempt')} where ${matchesIdempotencyRecord(record)}`,
+  )
 }
 
 /**
@@ -110,6 +112,6 @@ export async function pruneAttempts(
   )
 }
 
-function matchesEffect({ scope, id, phase }: Required<EffectKey>): Sql {
+function matchesIdempotencyRecord({ scope, id, phase }: Required<EffectKey>): Sql {
   return sql`scope = ${scope} and id = ${id} and phase = ${phase}`
 }

@@ -4,7 +4,7 @@ import { type Store, sql, type Transaction } from '../../store/index.ts'
 import type { Message } from '../broker/index.ts'
 import { partitionOfMessage } from '../broker/partition.ts'
 import { describeError, patternOf, putDeadLetter } from '../dead-letters/insert-dead-letter.ts'
-import { effectOf } from './handle.ts'
+import { idempotencyRecordOf } from './handle.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow, PAGE_MAX } from './page.ts'
 
 /** Returns the `source` column of this group's dead letters. */
@@ -33,7 +33,7 @@ export async function storeDeadLetter(
     readonly error: unknown
   },
 ): Promise<boolean> {
-  const { kind } = await recordEffect(tx, { ...effectOf(group, message), lease })
+  const { kind } = await recordEffect(tx, { ...idempotencyRecordOf(group, message), lease })
   if (kind === 'repeated') return false
   await putDeadLetter(tx, {
     source: inboxSource(group),
@@ -117,7 +117,7 @@ export async function takeRequest(store: Store, id: string, signal: AbortSignal)
 
 /**
  * Deletes the dead letter in the handler's transaction. Only one transaction can delete the row, so the retry
- * cannot take effect twice. A new effect row is therefore not needed.
+ * cannot take effect twice. A new idempotency record is therefore not needed.
  */
 export async function removeDeadLetter(tx: Transaction, id: string): Promise<boolean> {
   return (await tx.execute(sql`delete from ${tx.store.table('dead_letter')} where id = ${id}`)) === 1

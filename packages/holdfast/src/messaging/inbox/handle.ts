@@ -20,23 +20,23 @@ export interface InboxRules {
 }
 
 /**
- * Returns the key of the effect row, which records that the group has handled the message. The key includes
- * the topic, so different topics may use the same ids.
+ * Returns the key of the idempotency record, which records that the group has handled the message. The key
+ * includes the topic, so different topics may use the same ids.
  */
-export function effectOf(group: string, message: Pick<Message, 'id' | 'topic'>) {
+export function idempotencyRecordOf(group: string, message: Pick<Message, 'id' | 'topic'>) {
   return { scope: `inbox/${group}`, id: message.id, phase: message.topic }
 }
 
 interface HandleOptions {
   readonly group: string
-  /** If set, inserting the effect row fails after another holder has taken over this lease. */
+  /** If set, inserting the idempotency record fails after another holder has taken over this lease. */
   readonly lease?: LeaseRef | undefined
   /** True for a retried dead letter. Skips the duplicate check, which would always reject it. */
   readonly isRetried?: boolean
 }
 
 /**
- * Handles one message. Inserts the effect row before `work` starts, for two reasons:
+ * Handles one message. Inserts the idempotency record before `work` starts, for two reasons:
  * - A concurrent duplicate waits for this transaction, because it inserts the same primary key.
  * - If this process has lost its lease, it fails before it does any work.
  */
@@ -49,8 +49,8 @@ export function* handleMessage<Tx extends Transaction, Result>(
 ): Steps<Handled<Result>> {
   yield* wait(failpoint('inbox.handle.begun'))
   if (!isRetried) {
-    const effect = effectOf(group, message)
-    const { kind } = yield* recordOne(tx, lease === undefined ? effect : { ...effect, lease })
+    const record = idempotencyRecordOf(group, message)
+    const { kind } = yield* recordOne(tx, lease === undefined ? record : { ...record, lease })
     if (kind === 'repeated') return { kind: 'duplicate' }
   }
   yield* wait(failpoint('inbox.handle.recorded'))
@@ -61,8 +61,8 @@ export function* handleMessage<Tx extends Transaction, Result>(
 }
 
 /**
- * Handles several messages of one topic, with one statement for all effect rows. Returns the number of new
- * messages.
+ * Handles several messages of one topic, with one statement for all idempotency records. Returns the number
+ * of new messages.
  */
 export async function handleBatch(
   tx: Transaction,
@@ -84,7 +84,7 @@ export async function handleBatch(
   return fresh.length
 }
 
-/** Inserts the effect rows. Returns the new messages in order, without duplicates. */
+/** Inserts the idempotency records. Returns the new messages in order, without duplicates. */
 async function recordNew(
   tx: Transaction,
   messages: readonly Message[],
@@ -93,7 +93,7 @@ async function recordNew(
 ): Promise<Message[]> {
   const byId = new Map<string, Message>()
   for (const message of messages) if (!byId.has(message.id)) byId.set(message.id, message)
-  const { scope, phase } = effectOf(group, messages[0] as Message)
+  const { scope, phase } = idempotencyRecordOf(group, messages[0] as Message)
   const { first } = await recordEffects(tx, { scope, phase, ids: [...byId.keys()], lease })
   return [...byId.values()].filter((message) => first.has(message.id))
 }

@@ -84,12 +84,12 @@ export interface HandleMessageOptions {
 
 export interface Inbox<Topics extends InboxTopics = InboxTopics> {
   /**
-   * Handles a message in the caller's transaction: inserts its effect row, checks the payload, then calls
-   * `work`.
+   * Handles a message in the caller's transaction: inserts its idempotency record, checks the payload, then
+   * calls `work`.
    *
    * Guarantee: at-least-once delivery, effectively-once effect. However often you call this method with the
    * same message and group, `work` commits only once. If the call rejects, roll the transaction back to
-   * remove the effect row.
+   * remove the idempotency record.
    * @throws MESSAGE_INVALID if the payload is invalid; STALE_EPOCH if another holder has taken over `lease`
    */
   handle<Result, Name extends string>(

@@ -56,7 +56,7 @@ export function decideHandlerRetry(
 
 /**
  * Returns true if the error is a failure of the store rather than of the handler. A retry is safe even after
- * COMMIT_UNKNOWN, because the effect row shows whether the earlier attempt has committed.
+ * COMMIT_UNKNOWN, because the idempotency record shows whether the earlier attempt has committed.
  */
 export function isStoreFailure(error: unknown): boolean {
   return STORE_FAILURES.has(codeOf(error))

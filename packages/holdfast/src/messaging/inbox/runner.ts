@@ -9,7 +9,7 @@ import { type Attempt, inApplicationTransaction } from './application-transactio
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { countAttempt, deleteAttempts } from './crash-records.ts'
 import { storeDeadLetter } from './dead-letter-statements.ts'
-import { effectOf, type Handled, handleBatch, handleMessage, type InboxRules } from './handle.ts'
+import { type Handled, handleBatch, handleMessage, type InboxRules, idempotencyRecordOf } from './handle.ts'
 import { handlerTurns, waitForTurn } from './handler-turns.ts'
 import { deleteParked } from './parked-rows.ts'
 import { decideHandlerRetry, type HandlerRetryDecision, isStoreFailure } from './retry-policy.ts'
@@ -58,7 +58,7 @@ export class HandlerRunner {
       if (work.fault !== undefined) throw new HoldfastError('MESSAGE_INVALID', { reason: work.fault })
       const handled = await this.#attempt(source, [work], async (tx, handle, signal) => {
         const result = await this.#handle(tx, handle, signal, source, work)
-        if (work.hasRow) await deleteAttempts(tx, effectOf(this.#options.group, work.message))
+        if (work.hasRow) await deleteAttempts(tx, idempotencyRecordOf(this.#options.group, work.message))
         if (work.isParked) await deleteParked(tx, source.parking.place, [work.message.id])
         return result
       })
@@ -204,10 +204,10 @@ export class HandlerRunner {
    */
   async #count(source: MessageSource, work: Work): Promise<boolean> {
     if (work.counted || (work.attempt === 1 && !work.redelivered)) return true
-    const effect = effectOf(this.#options.group, work.message)
+    const record = idempotencyRecordOf(this.#options.group, work.message)
     const recount = work.alone || work.attempt > 1
     const attempts = await this.#transaction(source, (tx) =>
-      countAttempt(tx, { effect, first: work.attempt, recount }),
+      countAttempt(tx, { record, first: work.attempt, recount }),
     )
     work.hasRow = true
     if (attempts === undefined) return false
@@ -264,7 +264,7 @@ export class HandlerRunner {
     const { log } = this.#life
     try {
       const isStored = await this.#transaction(source, async (tx) => {
-        if (work.hasRow) await deleteAttempts(tx, effectOf(group, work.message))
+        if (work.hasRow) await deleteAttempts(tx, idempotencyRecordOf(group, work.message))
         if (work.isParked) await deleteParked(tx, source.parking.place, [work.message.id])
         return storeDeadLetter(tx, work.message, {
           group,

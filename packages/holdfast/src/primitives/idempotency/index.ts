@@ -1,4 +1,3 @@
-export type { EffectKey } from './effect-key.ts'
 export { type PruneOptions, pruneEffects } from './prune.ts'
 export {
   type EffectOptions,
@@ -10,5 +9,6 @@ export {
   recordEffects,
   type StoredEffect,
 } from './record.ts'
+export type { EffectKey } from './record-key.ts'
 export { once, storeEffectResult } from './result.ts'
 export { effectTables } from './tables.ts'

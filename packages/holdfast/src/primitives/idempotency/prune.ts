@@ -17,8 +17,8 @@ import type { Transaction } from '../../store/transaction/transaction.ts'
 export interface PruneOptions {
   readonly scope: string
   /**
-   * Deletes effects above this age, measured on the store's clock. A duplicate is no longer detected after
-   * its effect was deleted.
+   * Deletes idempotency records above this age, measured on the store's clock. A duplicate is no longer
+   * detected after its idempotency record was deleted.
    */
   readonly olderThanMs: number
   /** The number of rows per transaction. Default 1,000. */
@@ -36,7 +36,9 @@ const Options = v.object({
   signal: v.optional(abortSignal),
 } satisfies EntriesOf<PruneOptions>)
 
-/** Deletes old effects in batches, one transaction per batch. Returns the number of deleted rows. */
+/**
+ * Deletes old idempotency records in batches, one transaction per batch. Returns the number of deleted rows.
+ */
 export async function pruneEffects(store: Store, options: PruneOptions): Promise<number> {
   checkArguments('pruneEffects', isStore(store))
   const { limit, batchesMax, signal } = resolveOptions('pruneEffects', Options, options)
@@ -60,7 +62,7 @@ async function pruneBatch(
   limit: number,
 ): Promise<{ seen: number; deleted: number }> {
   const { dialect } = tx.store
-  const table = tx.store.table('effect')
+  const table = tx.store.table('idempotency_record')
   const old = sql`scope = ${scope} and recorded_at_ms < ${dialect.nowMs} - ${Math.floor(olderThanMs)}`
   const rows = await tx.query<{ id: string }>(sql`select id from ${table} where ${old} limit ${limit}`)
   if (rows.length === 0) return { seen: 0, deleted: 0 }

@@ -11,19 +11,19 @@ import { Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { execute, query, type Steps } from '../../store/transaction/steps.ts'
 import type { AnyTransaction, Transaction } from '../../store/transaction/transaction.ts'
-import { type EffectKey, effectKeyEntries } from './effect-key.ts'
+import { type EffectKey, recordKeyEntries } from './record-key.ts'
 
 export interface EffectOptions extends EffectKey {
   /**
-   * Set this to the attempt number to reject outdated attempts, as sagas do. The call fails if the effect was
-   * recorded with a higher epoch.
+   * Set this to the attempt number to reject outdated attempts, as sagas do. The call fails if the
+   * idempotency record was recorded with a higher epoch.
    *
    * By default there is no such check. The stored epoch is then the epoch of `lease`, or 0 without a lease.
    */
   readonly epoch?: bigint
   /**
-   * Set this to make the call fail if your lease was taken over. Recording a new effect also blocks takeovers
-   * until the transaction ends.
+   * Set this to make the call fail if your lease was taken over. Recording a new idempotency record also
+   * blocks takeovers until the transaction ends.
    */
   readonly lease?: LeaseEpoch
 }
@@ -41,8 +41,8 @@ export interface LeaseEpoch {
   readonly serverRun?: number
 }
 
-const { id: effectId, ...sharedEntries } = {
-  ...effectKeyEntries,
+const { id: recordId, ...sharedEntries } = {
+  ...recordKeyEntries,
   epoch: v.optional(storedToken),
   lease: v.optional(
     valueThat<LeaseEpoch>('a lease whose epoch is a bigint', (value) =>
@@ -50,11 +50,11 @@ const { id: effectId, ...sharedEntries } = {
     ),
   ),
 }
-const OneOptions = v.object({ ...sharedEntries, id: effectId } satisfies EntriesOf<EffectOptions>)
+const OneOptions = v.object({ ...sharedEntries, id: recordId } satisfies EntriesOf<EffectOptions>)
 const ManyOptions = v.object({
   ...sharedEntries,
   ids: v.pipe(
-    v.array(effectId, 'must be an array'),
+    v.array(recordId, 'must be an array'),
     v.check((ids) => new Set(ids).size === ids.length, 'must not contain duplicates'),
   ),
 } satisfies EntriesOf<EffectsOptions>)
@@ -62,21 +62,21 @@ const ManyOptions = v.object({
 export interface StoredEffect {
   /** The text that `storeEffectResult` wrote, or null. */
   readonly result: string | null
-  /** The epoch with which the effect was recorded. */
+  /** The epoch with which the idempotency record was recorded. */
   readonly epoch: bigint
 }
 
 export type Recorded = { readonly kind: 'first' } | ({ readonly kind: 'repeated' } & StoredEffect)
 
 /**
- * Records an effect in the business transaction, before the business writes.
+ * Writes an idempotency record in the business transaction, before the business writes.
  *
  * If several transactions record the same key, only one of them commits with the result `first`. A concurrent
  * call waits for that transaction. It returns `repeated` after a commit, and `first` after a rollback. With
  * `lease`, the row is inserted only if the lease still has that epoch, and a takeover waits until this
  * transaction has ended.
  *
- * A new effect costs one statement, and a duplicate costs two.
+ * A new idempotency record costs one statement, and a duplicate costs two.
  * @throws STALE_EPOCH with outcome `not-applied`. Do not catch it inside the transaction.
  */
 export function recordEffect(tx: AnyTransaction, options: EffectOptions): Promise<Recorded> {
@@ -86,33 +86,33 @@ export function recordEffect(tx: AnyTransaction, options: EffectOptions): Promis
 export function* recordOne(tx: Transaction, options: EffectOptions): Steps<Recorded> {
   const { id, lease } = resolveOptions('recordEffect', OneOptions, options)
   for (let attempt = 1; attempt <= 2; attempt++) {
-    if ((yield* insertEffects(tx, options, [id])).length === 1) return { kind: 'first' }
-    const [found] = yield* findEffects(tx, options, [id])
+    if ((yield* insertIdempotencyRecords(tx, options, [id])).length === 1) return { kind: 'first' }
+    const [found] = yield* findIdempotencyRecords(tx, options, [id])
     if (found !== undefined) return { kind: 'repeated', ...found.stored }
     if (lease !== undefined) yield* assertEpoch(tx, lease)
-    // The effect was pruned between the two statements, so it can be inserted again.
+    // The idempotency record was pruned between the two statements, so it can be inserted again.
   }
   throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
-    cause: new Error('the effect was pruned twice while it was being recorded'),
+    cause: new Error('the idempotency record was pruned twice while it was being recorded'),
   })
 }
 
 export interface EffectsOptions extends Omit<EffectOptions, 'id'> {
-  /** The ids of the effects. The list must not contain duplicates. */
+  /** The ids of the idempotency records. The list must not contain duplicates. */
   readonly ids: readonly string[]
 }
 
 export interface RecordedEffects {
   /** The ids that were not recorded before. */
   readonly first: ReadonlySet<string>
-  /** The ids that were already recorded, with their stored effects. */
+  /** The ids that were already recorded, with their stored idempotency records. */
   readonly repeated: ReadonlyMap<string, StoredEffect>
 }
 
 /**
- * Records several effects, each with the guarantee of `recordEffect`. Sends one statement, and a second
- * statement if some effects were already recorded.
- * @throws STALE_EPOCH if the lease or one of the effects has a newer epoch
+ * Writes several idempotency records, each with the guarantee of `recordEffect`. Sends one statement, and a
+ * second statement if some idempotency records were already recorded.
+ * @throws STALE_EPOCH if the lease or one of the idempotency records has a newer epoch
  */
 export function recordEffects(tx: AnyTransaction, options: EffectsOptions): Promise<RecordedEffects> {
   return stepsIn(tx, { subject: 'recordEffects', store: 'tables' }, (open) => recordMany(open, options))
@@ -124,17 +124,18 @@ function* recordMany(tx: Transaction, options: EffectsOptions): Steps<RecordedEf
   const repeated = new Map<string, StoredEffect>()
   let open = ids
   for (let attempt = 1; attempt <= 2 && open.length > 0; attempt++) {
-    for (const id of yield* insertEffects(tx, options, open)) first.add(id)
+    for (const id of yield* insertIdempotencyRecords(tx, options, open)) first.add(id)
     open = open.filter((id) => !first.has(id))
     if (open.length === 0) break
-    for (const { id, stored } of yield* findEffects(tx, options, open)) repeated.set(id, stored)
+    for (const { id, stored } of yield* findIdempotencyRecords(tx, options, open)) repeated.set(id, stored)
     open = open.filter((id) => !repeated.has(id))
     if (open.length > 0 && lease !== undefined) yield* assertEpoch(tx, lease)
-    // The remaining effects were pruned between the two statements, so they can be inserted again.
+    // The remaining idempotency records were pruned between the two statements, so they can be inserted
+    // again.
   }
   if (open.length > 0)
     throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
-      cause: new Error('effects were pruned twice while they were being recorded'),
+      cause: new Error('idempotency records were pruned twice while they were being recorded'),
     })
   return { first, repeated }
 }
@@ -142,8 +143,8 @@ function* recordMany(tx: Transaction, options: EffectsOptions): Steps<RecordedEf
 const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms']
 
 /**
- * Inserts the effects that are not recorded yet, and returns their ids. If a lease is given, inserts them
- * only if the lease still has the caller's epoch.
+ * Inserts the idempotency records that are not recorded yet, and returns their ids. If a lease is given,
+ * inserts them only if the lease still has the caller's epoch.
  *
  * The INSERT reads the lease FOR KEY SHARE, so checking and locking it need no extra statement. On PostgreSQL
  * this lock allows renewals, which update no key column. It blocks a takeover, which locks FOR UPDATE. The
@@ -155,14 +156,14 @@ const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms']
  *
  * The ids are inserted in sorted order, so that two transactions cannot deadlock.
  */
-function* insertEffects(
+function* insertIdempotencyRecords(
   tx: Transaction,
   options: Omit<EffectOptions, 'id'>,
   ids: readonly string[],
 ): Steps<string[]> {
   const { scope, phase = '', epoch, lease } = options
   const { dialect } = tx.store
-  const table = tx.store.table('effect')
+  const table = tx.store.table('idempotency_record')
   const [only = ''] = ids
   const many = ids.length > 1
   const sources = [
@@ -194,17 +195,17 @@ function heldLease({ store }: Transaction, lease: LeaseEpoch): Sql {
     and epoch = ${lease.epoch} and ${isHolder(store, lease)}${store.dialect.forKeyShare}) as held`
 }
 
-/** Returns the stored effects of these ids. @throws STALE_EPOCH */
-function* findEffects(
+/** Returns the stored idempotency records of these ids. @throws STALE_EPOCH */
+function* findIdempotencyRecords(
   tx: Transaction,
   { scope, phase = '', epoch, lease }: Omit<EffectOptions, 'id'>,
   ids: readonly string[],
 ): Steps<{ id: string; stored: StoredEffect }[]> {
   const { store } = tx
   const leaseEpoch = lease ? currentEpoch(store, lease) : sql`null`
-  const rows = yield* query<EffectRow>(
+  const rows = yield* query<IdempotencyRecordRow>(
     tx,
-    sql`select id, epoch, result, (${leaseEpoch}) as lease_epoch from ${store.table('effect')}
+    sql`select id, epoch, result, (${leaseEpoch}) as lease_epoch from ${store.table('idempotency_record')}
       where scope = ${scope} and phase = ${phase} and ${store.dialect.isOneOf(sql.ident('id'), 'text', ids)}`,
   )
   return rows.map((row) => {
@@ -212,7 +213,7 @@ function* findEffects(
     const stored = { result: row.result, epoch: BigInt(row.epoch) }
     if (epoch !== undefined && stored.epoch > epoch) {
       throw new HoldfastError('STALE_EPOCH', {
-        subject: `effect "${row.id}" of "${scope}"`,
+        subject: `idempotency record "${row.id}" of "${scope}"`,
         presented: epoch,
         current: stored.epoch,
       })
@@ -221,7 +222,7 @@ function* findEffects(
   })
 }
 
-interface EffectRow {
+interface IdempotencyRecordRow {
   readonly id: string
   readonly epoch: DatabaseInteger
   readonly result: string | null

@@ -6,86 +6,90 @@ import { resolveOptions } from '../../core/validation/option-schemas.ts'
 import { callIn } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Transaction } from '../../store/transaction/transaction.ts'
-import { type EffectKey, effectKeyEntries } from './effect-key.ts'
 import { type EffectOptions, recordEffect } from './record.ts'
+import { type EffectKey, recordKeyEntries } from './record-key.ts'
 
-/** The maximum size of an effect's result, encoded as JSON. */
+/** The maximum size of an idempotency record's result, encoded as JSON. */
 const RESULT_LIMIT_BYTES = 1_000_000
 
-const EffectKeySchema = v.object(effectKeyEntries)
+const RecordKeySchema = v.object(recordKeyEntries)
 
 /**
- * Stores the result of an effect, so that `recordEffect` can return it for duplicates. Call this function
- * only after `recordEffect` has returned `first`, in the same transaction.
- * @throws CONFIG_INVALID if the effect is not recorded
+ * Stores the result of an idempotency record, so that `recordEffect` can return it for duplicates. Call this
+ * function only after `recordEffect` has returned `first`, in the same transaction.
+ * @throws CONFIG_INVALID if the idempotency record is not recorded
  */
 export function storeEffectResult(
   tx: AnyTransaction,
-  effect: EffectKey,
+  record: EffectKey,
   result: string | null,
 ): Promise<void> {
   return callIn(tx, { subject: 'storeEffectResult', store: 'tables' }, (open) =>
-    storeResult(open, effect, result),
+    storeResult(open, record, result),
   )
 }
 
-async function storeResult(tx: Transaction, effect: EffectKey, result: string | null): Promise<void> {
-  checkArguments('storeEffectResult', isObject('effect', effect), result === null || isText('result', result))
-  const { scope, id, phase = '' } = effect
-  resolveOptions('storeEffectResult', EffectKeySchema, { scope, id, phase })
+async function storeResult(tx: Transaction, record: EffectKey, result: string | null): Promise<void> {
+  checkArguments('storeEffectResult', isObject('record', record), result === null || isText('result', result))
+  const { scope, id, phase = '' } = record
+  resolveOptions('storeEffectResult', RecordKeySchema, { scope, id, phase })
   const changed = await tx.execute(
-    sql`update ${tx.store.table('effect')} set result = ${result}
+    sql`update ${tx.store.table('idempotency_record')} set result = ${result}
       where scope = ${scope} and id = ${id} and phase = ${phase}`,
   )
   if (changed === 0)
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'storeEffectResult',
-      problems: ['no such effect is recorded; call recordEffect first'],
+      problems: ['no such idempotency record exists; call recordEffect first'],
     })
 }
 
 /**
- * Runs `work` and stores its result if this transaction is the first to record the effect. For a duplicate,
- * returns the stored result without running `work`.
+ * Runs `work` and stores its result if this transaction is the first to write the idempotency record. For a
+ * duplicate, returns the stored result without running `work`.
  *
- * The effect, the writes of `work` and the result commit atomically. The result always passes through JSON,
- * even on the first call: a Date becomes a string, and `undefined` becomes null.
+ * The idempotency record, the writes of `work` and the result commit atomically. The result always passes
+ * through JSON, even on the first call: a Date becomes a string, and `undefined` becomes null.
  * @throws STALE_EPOCH; PAYLOAD_INVALID if the result cannot be encoded as JSON
  */
 export function once<T>(
   tx: AnyTransaction,
-  effect: EffectOptions,
+  record: EffectOptions,
   work: () => Promise<T>,
 ): Promise<{ kind: 'first' | 'repeated'; result: T }> {
   return callIn(tx, { subject: 'once', store: 'tables', hasCallback: true }, (open) =>
-    runOnce<T>(open, effect, work),
+    runOnce<T>(open, record, work),
   )
 }
 
 async function runOnce<T>(
   tx: Transaction,
-  effect: EffectOptions,
+  record: EffectOptions,
   work: () => Promise<T>,
 ): Promise<{ kind: 'first' | 'repeated'; result: T }> {
-  checkArguments('once', isObject('effect', effect), isFunction('work', work))
-  const recorded = await recordEffect(tx, effect)
+  checkArguments('once', isObject('record', record), isFunction('work', work))
+  const recorded = await recordEffect(tx, record)
   if (recorded.kind === 'repeated') {
     return { kind: 'repeated', result: JSON.parse(recorded.result ?? 'null') as T }
   }
   try {
-    const text = encodeJson(`result of effect "${effect.id}"`, (await work()) ?? null, RESULT_LIMIT_BYTES)
-    await storeEffectResult(tx, effect, text)
+    const text = encodeJson(
+      `result of idempotency record "${record.id}"`,
+      (await work()) ?? null,
+      RESULT_LIMIT_BYTES,
+    )
+    await storeEffectResult(tx, record, text)
     return { kind: 'first', result: JSON.parse(text) as T }
   } catch (error) {
-    // Delete the effect row, because the caller might catch the error and commit. The DELETE fails if the
-    // transaction is already aborted, but the rollback then removes the row.
-    await deleteEffect(tx, effect).catch(() => {})
+    // Delete the idempotency record, because the caller might catch the error and commit. The DELETE fails if
+    // the transaction is already aborted, but the rollback then removes the row.
+    await deleteIdempotencyRecord(tx, record).catch(() => {})
     throw error
   }
 }
 
-async function deleteEffect(tx: Transaction, { scope, id, phase = '' }: EffectKey): Promise<void> {
+async function deleteIdempotencyRecord(tx: Transaction, { scope, id, phase = '' }: EffectKey): Promise<void> {
   await tx.execute(
-    sql`delete from ${tx.store.table('effect')} where scope = ${scope} and id = ${id} and phase = ${phase}`,
+    sql`delete from ${tx.store.table('idempotency_record')} where scope = ${scope} and id = ${id} and phase = ${phase}`,
   )
 }

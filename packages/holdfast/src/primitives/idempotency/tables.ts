@@ -2,8 +2,8 @@ import { createTables } from '../../store/migrations/create-tables.ts'
 import type { TableSet } from '../../store/migrations/migration-runner.ts'
 
 /**
- * One row per effect. Only `pruneEffects` uses the second index. On PostgreSQL it is a BRIN index, because
- * rows arrive in time order and a B-tree would need an entry for each row.
+ * One row per idempotency record. Only `pruneEffects` uses the second index. On PostgreSQL it is a BRIN
+ * index, because rows arrive in time order and a B-tree would need an entry for each row.
  */
 export const effectTables: TableSet = {
   capability: 'effects',
@@ -12,8 +12,8 @@ export const effectTables: TableSet = {
       revision: 1,
       readableFrom: 1,
       statements: createTables(({ table, index }, { dialect, bigint, clustered }) => [
-        `create table ${table('effect')} (scope text not null, id text not null, phase text not null, epoch ${bigint} not null, result text, recorded_at_ms ${bigint} not null, primary key (scope, id, phase))${clustered}`,
-        `create index ${index('effect_recorded')} on ${table('effect')} ${BY_TIME[dialect]}`,
+        `create table ${table('idempotency_record')} (scope text not null, id text not null, phase text not null, epoch ${bigint} not null, result text, recorded_at_ms ${bigint} not null, primary key (scope, id, phase))${clustered}`,
+        `create index ${index('idempotency_record_recorded')} on ${table('idempotency_record')} ${BY_TIME[dialect]}`,
       ]),
     },
   ],

@@ -32,8 +32,8 @@ export type AcquireOptions = v.InferInput<typeof AcquireOptions>
  * still holds the lease, the call renews it and keeps the epoch. It is therefore safe to repeat a call whose
  * reply was lost.
  *
- * On PostgreSQL, a takeover waits up to `timeoutMs` if the former holder has recorded an effect in a
- * transaction that is still open.
+ * On PostgreSQL, a takeover waits up to `timeoutMs` if the former holder has written an idempotency record in
+ * a transaction that is still open.
  * @throws TRANSACTION_TIMEOUT if that transaction stays open
  * @throws COMMIT_UNKNOWN: the lease may be held until it expires
  */

@@ -2,7 +2,7 @@ import { isPermanent } from '../../core/errors/errors.ts'
 import { type Life, RETRY_BACKOFF } from './background.ts'
 
 interface EveryOptions {
-  /** Names the work in log lines. Starts with a verb, as in "delete old effects". */
+  /** Names the work in log lines. Starts with a verb, as in "delete old idempotency records". */
   readonly name: string
   readonly everyMs: number
   /** If true, waits one interval before the first call. */

@@ -54,16 +54,16 @@ function gateStatement(
   { saga, step, epoch }: StepCall,
   rows: readonly { readonly phase: StepPhase; readonly result: string | null }[],
 ): Sql {
-  const effect = table('effect')
+  const records = table('idempotency_record')
   const keyed = rows.map(({ phase, result }) => ({ key: stepRowKey(step, phase), result }))
   const [only] = keyed
   if (keyed.length === 1 && only !== undefined)
-    return sql`insert into ${effect} ${COLUMNS} (${scope}, ${saga}, '', ${epoch}, null, ${nowMs}),
+    return sql`insert into ${records} ${COLUMNS} (${scope}, ${saga}, '', ${epoch}, null, ${nowMs}),
       (${scope}, ${saga}, ${only.key}, ${epoch}, ${only.result}, ${nowMs}) ${ON_CONFLICT}`
   const steps = keyed.map(
     ({ key, result }) => sql`, (${scope}, ${saga}, ${key}, ${epoch}, ${result}, ${nowMs})`,
   )
-  return sql`insert into ${effect} ${COLUMNS} (${scope}, ${saga}, '', ${epoch}, null, ${nowMs})${sql.join(steps, '')} ${ON_CONFLICT}`
+  return sql`insert into ${records} ${COLUMNS} (${scope}, ${saga}, '', ${epoch}, null, ${nowMs})${sql.join(steps, '')} ${ON_CONFLICT}`
 }
 
 const COLUMNS = sql.raw('as present (scope, id, phase, epoch, result, recorded_at_ms) values')
@@ -87,7 +87,7 @@ export async function deleteStepRows(
   const { dialect } = tx.store
   const keys = [...phases].map((phase) => stepRowKey(step, phase))
   await tx.execute(
-    sql`delete from ${tx.store.table('effect')} where scope = ${scope} and id = ${saga}
+    sql`delete from ${tx.store.table('idempotency_record')} where scope = ${scope} and id = ${saga}
       and ${dialect.isOneOf(sql.ident('phase'), 'text', keys)}`,
   )
 }
@@ -101,7 +101,7 @@ export async function findPhaseRows(
 ): Promise<Map<StepPhase, string | null>> {
   const keys = phases.map((phase) => stepRowKey(step, phase))
   const rows = await tx.query<{ phase: string; result: string | null }>(
-    sql`select phase, result from ${tx.store.table('effect')} where scope = ${scope} and id = ${saga}
+    sql`select phase, result from ${tx.store.table('idempotency_record')} where scope = ${scope} and id = ${saga}
       and ${tx.store.dialect.isOneOf(sql.ident('phase'), 'text', keys)}`,
   )
   return new Map(rows.map((row) => [phases[keys.indexOf(row.phase)] as StepPhase, row.result] as const))
@@ -109,7 +109,7 @@ export async function findPhaseRows(
 
 async function throwStaleEpoch(tx: Transaction, scope: string, call: StepCall): Promise<never> {
   const [gate] = await tx.query<{ epoch: string | number | bigint }>(
-    sql`select epoch from ${tx.store.table('effect')} where scope = ${scope} and id = ${call.saga} and phase = ''`,
+    sql`select epoch from ${tx.store.table('idempotency_record')} where scope = ${scope} and id = ${call.saga} and phase = ''`,
   )
   throw new HoldfastError('STALE_EPOCH', {
     subject: describeStepCall(call),

@@ -2,7 +2,8 @@
  * The barrier, which makes each call of a saga step take effect at most once.
  *
  * Calls can be duplicated, delayed and reordered, and a saga runner can keep sending after it has lost its
- * lease. The barrier therefore writes two kinds of rows to the effect table, in the transaction of the work:
+ * lease. The barrier therefore writes two kinds of rows to the idempotency record table, in the transaction
+ * of the work:
  *
  * - The gate row, one per saga, stores the highest epoch seen. Every call locks this row first. So the calls
  *   of a saga run one at a time, and a call with an older epoch is rejected.

@@ -18,7 +18,7 @@ export async function storeResults(
 ): Promise<Sql | undefined> {
   const statements = results.map(
     ({ scope, id, phase, text }) =>
-      sql`update ${tx.store.table('effect')} set result = ${text} where scope = ${scope} and id = ${id} and phase = ${phase}`,
+      sql`update ${tx.store.table('idempotency_record')} set result = ${text} where scope = ${scope} and id = ${id} and phase = ${phase}`,
   )
   for (const statement of statements.slice(0, -1)) await tx.execute(statement)
   return statements.at(-1)

@@ -181,8 +181,8 @@ export interface SagaContext extends Common<SagaContext> {
   ): Promise<Result>
   /**
    * Runs a transaction over several stores with two-phase commit. It takes effect exactly once, because the
-   * step is marked as done together with the commit decision. This requires the effects tables in the store
-   * of the decision log.
+   * step is marked as done together with the commit decision. This requires the idempotency record tables in
+   * the store of the decision log.
    *
    * After a crash, the next attempt resolves the transactions that were left prepared. You must still run
    * `twoPhase.recovery()`, because there may be no further attempt, or a participant may be down. An attempt

@@ -202,9 +202,9 @@ export function describeCrashes(kind: Kind): void {
       expect(orders.length).toBeGreaterThanOrEqual(2 * ORDERS_PER_RUN)
     }, 600_000)
 
-    it('applies a message twice after a crash if there is no effect row', async () => {
+    it('applies a message twice after a crash if there is no idempotency record', async () => {
       await using databases = await openDatabases(kind)
-      const found = await crashWithout(databases, 'effect row', 'inbox.consume.committed=kill@2')
+      const found = await crashWithout(databases, 'idempotency record', 'inbox.consume.committed=kill@2')
       expect(found.paidTwice).not.toEqual([])
     })
 

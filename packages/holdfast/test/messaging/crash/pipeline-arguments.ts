@@ -7,7 +7,7 @@ export interface PipelineArguments {
   /** How long to wait until all orders are settled. Default 120,000. */
   readonly deadlineMs?: number
   /** A mechanism to disable, to show that the guarantee depends on it. */
-  readonly without?: 'effect row' | 'ack after commit' | 'outbox'
+  readonly without?: 'idempotency record' | 'ack after commit' | 'outbox'
 }
 
 export interface PipelineReport {

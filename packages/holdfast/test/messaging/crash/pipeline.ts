@@ -55,7 +55,7 @@ const parts = [
   payOutbox.relay(relayOptions),
   createInbox(pay).consumer({
     broker:
-      without === 'effect row'
+      without === 'idempotency record'
         ? withoutDeduplication(queue)
         : without === 'ack after commit'
           ? withEarlyAck(queue)

@@ -77,7 +77,9 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
         })
         await consumer.ready
         for (let i = round * 50; i < (round + 1) * 50; i += 2) await publishAll(broker, all.slice(i, i + 2))
-        await until(async () => (await count(store, 'effect')) >= (round === 7 ? 400 : round * 50 + 20))
+        await until(
+          async () => (await count(store, 'idempotency_record')) >= (round === 7 ? 400 : round * 50 + 20),
+        )
         await consumer.stop({ drainMs: 0 })
       }
       expect(await store.query('select ids from lists order by name')).toEqual(

@@ -137,7 +137,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     })
     await consumer.drainUntilIdle({ idleMs: 50 })
     expect(consumer.figures().handled).toBe(24)
-    expect(most).toBe(store.dialect.singleWriter ? 1 : 4) // on SQLite, the effect row locks the whole file
+    expect(most).toBe(store.dialect.singleWriter ? 1 : 4) // on SQLite, the idempotency record locks the whole file
     expect(mostOfKey).toBe(1)
   })
 
@@ -303,7 +303,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     ])
   })
 
-  it('handles a batch in one transaction, with one statement for all effect rows', async () => {
+  it('handles a batch in one transaction, with one statement for all idempotency records', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 1 })
@@ -433,7 +433,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     expect(await applied(store)).toEqual(['m0'])
   })
 
-  it('prunes effect rows that are older than windowMs', async () => {
+  it('prunes idempotency records that are older than windowMs', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 1 })
@@ -447,7 +447,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       numbered(5, () => null),
     )
     await until(() => consumer.figures().handled === 5)
-    await until(async () => (await store.query('select 1 from holdfast_effect')).length === 0)
+    await until(async () => (await store.query('select 1 from holdfast_idempotency_record')).length === 0)
   })
 
   it('receives messages from an outbox through a store queue', async () => {

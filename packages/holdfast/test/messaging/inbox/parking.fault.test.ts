@@ -32,7 +32,7 @@ describe.each(stores)('parked messages on $name', ({ open }) => {
     }
 
     const last = startFixture(FILE, { args: [at] })
-    await until(async () => (await count('effect')) === 90 && (await count('inbox_parked')) === 0)
+    await until(async () => (await count('idempotency_record')) === 90 && (await count('inbox_parked')) === 0)
     await last.kill()
     const idsOf = (name: string) => all.filter(({ key }) => key === name).map(({ id }) => id)
     expect(await store.query('select ids from lists order by name')).toEqual(

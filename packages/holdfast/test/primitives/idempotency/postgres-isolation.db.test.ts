@@ -7,7 +7,7 @@ import { type FreshPool, freshPool } from '../../../../../test/support/postgres.
 import { until } from '../../../../../test/support/wait.ts'
 
 /** The KEY SHARE lock on a lease must allow renewals but block takeovers, at every isolation level. */
-describe('effects under a lease on PostgreSQL', () => {
+describe('idempotency records under a lease on PostgreSQL', () => {
   let database: FreshPool
   let store: Store
   beforeEach(async () => {
@@ -22,12 +22,12 @@ describe('effects under a lease on PostgreSQL', () => {
     if (lease === undefined) throw new Error('not acquired')
     return lease
   }
-  const effects = async () => (await store.query('select id from holdfast_effect')).length
+  const records = async () => (await store.query('select id from holdfast_idempotency_record')).length
 
   const levels: Isolation[] = ['read-committed', 'repeatable-read', 'serializable']
   for (const isolation of levels) {
     for (const renewals of [0, 1, 3]) {
-      it(`${isolation}: refuses an effect if ${renewals} renewals and a takeover follow its snapshot`, async () => {
+      it(`${isolation}: refuses an idempotency record if ${renewals} renewals and a takeover follow its snapshot`, async () => {
         const lease = await acquire('a')
         let attempts = 0
         const failed = store.transaction(
@@ -49,11 +49,11 @@ describe('effects under a lease on PostgreSQL', () => {
           details: { presented: 1n, current: 2n },
         })
         expect(attempts).toBe(isolation === 'read-committed' ? 1 : 2)
-        expect(await effects()).toBe(0)
+        expect(await records()).toBe(0)
       })
     }
 
-    it(`${isolation}: records an effect if only renewals follow its snapshot`, async () => {
+    it(`${isolation}: writes an idempotency record if only renewals follow its snapshot`, async () => {
       const lease = await acquire('a')
       let attempts = 0
       const recorded = await store.transaction(
@@ -70,7 +70,7 @@ describe('effects under a lease on PostgreSQL', () => {
       expect(attempts).toBe(1)
     })
 
-    it(`${isolation}: an effect of the old epoch waits for a concurrent takeover and is then refused`, async () => {
+    it(`${isolation}: an idempotency record of the old epoch waits for a concurrent takeover and is then refused`, async () => {
       const lease = await acquire('a')
       await releaseLease(store, lease)
       const taker = await database.pool.connect()
@@ -85,21 +85,21 @@ describe('effects under a lease on PostgreSQL', () => {
           async () =>
             (
               await database.pool.query(
-                "select 1 from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock' and query like 'insert into%effect%'",
+                "select 1 from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock' and query like 'insert into%idempotency_record%'",
               )
             ).rowCount,
-          { what: 'the effect to wait for the lease row' },
+          { what: 'the idempotency record to wait for the lease row' },
         )
         await taker.query('commit')
         expect(await late).toBe('STALE_EPOCH')
-        expect(await effects()).toBe(0)
+        expect(await records()).toBe(0)
       } finally {
         taker.release()
       }
     })
   }
 
-  it('checks the lease and records the effect in one statement', async () => {
+  it('checks the lease and writes the idempotency record in one statement', async () => {
     const lease = await acquire('a')
     const texts: string[] = []
     const client = await database.pool.connect()

@@ -161,7 +161,7 @@ it('on PostgreSQL, a holder paused in a transaction blocks the takeover until it
   zombie.thaw()
   await zombie.line((line) => line.refused !== undefined && line.job === 'inside')
   expect(await written()).toEqual([])
-  expect(await store.query(sql`select id from ${store.table('effect')}`)).toEqual([])
+  expect(await store.query(sql`select id from ${store.table('idempotency_record')}`)).toEqual([])
 })
 
 it('on PostgreSQL, a holder that resumes its transaction commits before the waiting takeover', async () => {

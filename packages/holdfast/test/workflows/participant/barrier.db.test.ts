@@ -23,7 +23,7 @@ const step = (p: Participant, c: StepCall, note = `${c.step} ${c.phase}`) =>
 
 const rows = (store: Store) =>
   store.query<{ phase: string; result: string | null }>(
-    "select phase, result from holdfast_effect where phase <> '' order by phase",
+    "select phase, result from holdfast_idempotency_record where phase <> '' order by phase",
   )
 
 /** Opens one store that all tests share, and empties it before each test. */
@@ -33,7 +33,7 @@ function useStore(open: () => Promise<StoreAt>): { readonly store: Store } {
     opened = await open()
   })
   beforeEach(async () => {
-    await opened.store.execute('delete from holdfast_effect')
+    await opened.store.execute('delete from holdfast_idempotency_record')
     await opened.store.execute('delete from applied')
   })
   afterAll(() => opened[Symbol.asyncDispose]())
@@ -275,7 +275,7 @@ describe.each(stores)('on $name', ({ open }) => {
     const p = createParticipant(store, { windowMs: 60_000 })
     await step(p, call('do'))
     expect(await p.prune()).toBe(0)
-    await store.execute(sql`update holdfast_effect set recorded_at_ms = recorded_at_ms - 61000`)
+    await store.execute(sql`update holdfast_idempotency_record set recorded_at_ms = recorded_at_ms - 61000`)
     expect(await p.prune()).toBe(2)
     expect(await step(p, call('do'))).toMatchObject({ kind: 'done' })
   })
@@ -284,7 +284,9 @@ describe.each(stores)('on $name', ({ open }) => {
     const { store } = opened
     const p = createParticipant(store, { windowMs: 86_400_000 })
     await step(p, call('do', { epoch: 5n }))
-    await store.execute(sql`update holdfast_effect set recorded_at_ms = recorded_at_ms - 90000000`)
+    await store.execute(
+      sql`update holdfast_idempotency_record set recorded_at_ms = recorded_at_ms - 90000000`,
+    )
     await step(p, call('do', { step: 'b', epoch: 5n }))
     expect(await p.prune()).toBe(1)
     await expect(step(p, call('do', { step: 'c', epoch: 4n }))).rejects.toMatchObject({ code: 'STALE_EPOCH' })

@@ -66,7 +66,7 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
       'holdfast_outbox_later',
       'holdfast_saga',
       'holdfast_fence',
-      'holdfast_effect',
+      'holdfast_idempotency_record',
     ]
 
     beforeAll(async () => {

@@ -63,7 +63,7 @@ const amounts = async (id: string) => [
 /** Returns the calls that the participant's barrier has recorded for a saga. */
 async function calls(id: string): Promise<string[]> {
   const rows = await accounts.query<{ phase: string }>(
-    sql`select phase from holdfast_effect where id like ${`${id}~%`} and phase <> '' order by phase`,
+    sql`select phase from holdfast_idempotency_record where id like ${`${id}~%`} and phase <> '' order by phase`,
   )
   return rows.map((row) => row.phase)
 }

@@ -75,7 +75,7 @@ describe.each(PLACES)('a two-phase step (decision log: %s)', (place) => {
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
     expect(await audit(world, 'undecided')).toEqual({ orders: [], payments: [] })
     const marks = await world.log.read<{ phase: string }>(
-      sql`select phase from ${world.log.table('effect')} where id like 'undecided~%' and phase <> '' order by phase`,
+      sql`select phase from ${world.log.table('idempotency_record')} where id like 'undecided~%' and phase <> '' order by phase`,
     )
     expect(marks.map((row) => row.phase)).toEqual(['move/do', 'move/undo'])
     await runner.stop()

@@ -119,7 +119,9 @@ describe.each(stores)('pitfalls on $name', ({ open }) => {
     gate.resolve()
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
     const participant = createParticipant(other, { name: 'saga' })
-    const [call] = await other.query<{ id: string }>("select id from holdfast_effect where phase = 'book/do'")
+    const [call] = await other.query<{ id: string }>(
+      "select id from holdfast_idempotency_record where phase = 'book/do'",
+    )
     const late = participant.transaction(
       { saga: call?.id ?? '', step: 'book', phase: 'do', epoch: 2n ** 40n },
       (tx) => tx.execute(sql`insert into effects (saga, what) values ('n', 'booked again')`),

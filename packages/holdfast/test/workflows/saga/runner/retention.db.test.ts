@@ -33,10 +33,10 @@ describe.each(stores)('retention on $name', ({ open }) => {
     await done.start(store, undefined)
     await barriers.of(store).transaction({ saga: 'a', step: 'charge', phase: 'do', epoch: 1n }, async () => 1)
     await store.execute('update holdfast_saga set started_at_ms = started_at_ms - 900000')
-    await store.execute('update holdfast_effect set recorded_at_ms = recorded_at_ms - 900000')
+    await store.execute('update holdfast_idempotency_record set recorded_at_ms = recorded_at_ms - 900000')
     const left = async () => {
       await pruneBarriers(store, barriers, { olderThanMs: 600_000, signal: new AbortController().signal })
-      return store.read('select 1 from holdfast_effect')
+      return store.read('select 1 from holdfast_idempotency_record')
     }
     expect(await left()).toHaveLength(2)
     await store.execute('update holdfast_saga set ended_at_ms = started_at_ms')

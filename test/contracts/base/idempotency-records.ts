@@ -11,19 +11,19 @@ import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { acquire, type BaseUnderTest, passTime } from './fixture.ts'
 
-export function describeEffects({ describe, it, expect }: TestKit, fixture: BaseUnderTest): void {
-  describe('effects', () => {
+export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fixture: BaseUnderTest): void {
+  describe('idempotency records', () => {
     const key = { scope: 'inbox/pay', id: 'm1' }
     const record = (at: Store, options: Parameters<typeof recordEffect>[1]) =>
       at.transaction((tx) => recordEffect(tx, options))
     const stored = async (): Promise<string[]> =>
       (
         await fixture.other.query<{ id: string }>(
-          sql`select id from ${fixture.store.table('effect')} order by id`,
+          sql`select id from ${fixture.store.table('idempotency_record')} order by id`,
         )
       ).map((row) => row.id)
 
-    it('returns `first` for a new effect, and the stored result for a duplicate', async () => {
+    it('returns `first` for a new idempotency record, and the stored result for a duplicate', async () => {
       await fixture.store.transaction(async (tx) => {
         expect(await recordEffect(tx, key)).toEqual({ kind: 'first' })
         await storeEffectResult(tx, key, '{"a":1}')
@@ -40,7 +40,7 @@ export function describeEffects({ describe, it, expect }: TestKit, fixture: Base
       })
     })
 
-    it('records an effect again after a rollback', async () => {
+    it('writes an idempotency record again after a rollback', async () => {
       const failed = fixture.store.transaction(async (tx) => {
         await recordEffect(tx, key)
         throw new Error('undo')
@@ -181,7 +181,7 @@ export function describeEffects({ describe, it, expect }: TestKit, fixture: Base
       expect(await fixture.store.transaction(nothing)).toEqual({ kind: 'repeated', result: null })
     })
 
-    it('`once` records no effect if the work fails and the caller catches the error', async () => {
+    it('`once` writes no idempotency record if the work fails and the caller catches the error', async () => {
       await fixture.store.transaction(async (tx) => {
         const failed = once(tx, key, () => Promise.reject(new Error('no money')))
         await failed.catch(() => {})
@@ -191,17 +191,17 @@ export function describeEffects({ describe, it, expect }: TestKit, fixture: Base
       expect(await stored()).toEqual([])
     })
 
-    it('refuses to store a result for an effect that was not recorded', async () => {
+    it('refuses to store a result for an idempotency record that was not recorded', async () => {
       expect(await codeOf(fixture.store.transaction((tx) => storeEffectResult(tx, key, '1')))).toBe(
         'CONFIG_INVALID',
       )
     })
 
-    it('prunes only effects older than `olderThanMs`, in batches', async () => {
+    it('prunes only idempotency records older than `olderThanMs`, in batches', async () => {
       const ids = Array.from({ length: 25 }, (_, i) => `old${i}`)
       await fixture.store.transaction((tx) => recordEffects(tx, { scope: key.scope, ids }))
       await fixture.store.execute(
-        sql`update ${fixture.store.table('effect')} set recorded_at_ms = recorded_at_ms - 5000`,
+        sql`update ${fixture.store.table('idempotency_record')} set recorded_at_ms = recorded_at_ms - 5000`,
       )
       await record(fixture.store, { ...key, id: 'young' })
       await record(fixture.store, { scope: 'else', id: 'old' })
