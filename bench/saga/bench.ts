@@ -1,16 +1,8 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import type { Bench } from '../lib/bench.ts'
-import {
-  atLeast,
-  type BenchOptions,
-  type BenchTarget,
-  median,
-  pairedRatio,
-  type Sample,
-  toRows,
-} from '../lib/report.ts'
+import type { Bench, BenchOptions } from '../lib/bench.ts'
+import { atLeast, type BenchTarget, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import type { Answer, Job } from './job.ts'
 
