@@ -20,9 +20,9 @@ export { defineTopics, type TopicName, type TopicOptions, type Topics } from './
 export type { Background } from './primitives/worker/background.ts'
 export { type BackgroundGroup, backgroundGroup, type GroupHealth } from './primitives/worker/group.ts'
 export type { Health, HealthState } from './primitives/worker/health.ts'
-// Transactions.
-export type { Isolation, LockStrength, LockWait } from './store/dialect.ts'
 export { type MigrationStep, migrate, type TableSet } from './store/migrations/migration-runner.ts'
+// Transactions.
+export type { Isolation, LockStrength, LockWait } from './store/sql/dialect.ts'
 export { Sql, type SqlValue, sql } from './store/sql/sql.ts'
 export type { Store, TransactionOptions } from './store/store.ts'
 export type {

@@ -1,5 +1,4 @@
 export { createStore, type StoreOptions } from './create-store.ts'
-export type { Dialect, DialectName, InsertColumn, Isolation, LockStrength, LockWait } from './dialect.ts'
 export type {
   BeginOptions,
   Engine,
@@ -9,7 +8,7 @@ export type {
   StatementResult,
   Statements,
   SyncStatements,
-} from './engine.ts'
+} from './engine/engine.ts'
 export {
   diffMigrations,
   type Migration,
@@ -19,6 +18,7 @@ export {
   printMigrations,
   type TableSet,
 } from './migrations/migration-runner.ts'
+export type { Dialect, DialectName, InsertColumn, Isolation, LockStrength, LockWait } from './sql/dialect.ts'
 export { type CompiledSql, compileSql, Sql, type SqlValue, sql } from './sql/sql.ts'
 export type { Store, TransactionOptions } from './store.ts'
 export { type PruneWitnessesOptions, pruneWitnesses } from './transaction/commit-marker.ts'

@@ -1,4 +1,4 @@
-import type { Expiry } from './transaction/deadline.ts'
+import type { Expiry } from './engine/deadline.ts'
 
 /**
  * A first-in, first-out semaphore in which urgent waiters go before all others. The queue has no size limit,

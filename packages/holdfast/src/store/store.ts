@@ -1,6 +1,6 @@
 import type { HoldfastError } from '../core/errors/errors.ts'
 import type { Clock } from '../core/time/clock.ts'
-import type { Dialect, Isolation } from './dialect.ts'
+import type { Dialect, Isolation } from './sql/dialect.ts'
 import type { Sql, SqlValue } from './sql/sql.ts'
 import type { PreparedTransactions } from './transaction/prepared.ts'
 import type {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
+import { expiryOf } from '../../src/store/engine/deadline.ts'
 import { PrioritySemaphore } from '../../src/store/priority-semaphore.ts'
-import { expiryOf } from '../../src/store/transaction/deadline.ts'
 
 /** Adds named waiters and records the order in which they are admitted. */
 function queue(semaphore: PrioritySemaphore): {

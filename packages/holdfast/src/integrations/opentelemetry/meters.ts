@@ -1,5 +1,5 @@
 import type { BatchObservableResult } from '@opentelemetry/api'
-import { type Observers, observe } from '../../core/diagnostics/observe.ts'
+import { type Observers, observe } from '../observe.ts'
 import { DURATION_BUCKETS, latenciesOf, lockOutcomeOf, WAIT_BUCKETS } from '../prometheus/measures.ts'
 import { GAUGES, type Gauge } from '../prometheus/sources.ts'
 import type { StoreGauges } from '../prometheus/store-gauges.ts'

@@ -7,8 +7,8 @@
 import type { Attributes, Context, Link, Span } from '@opentelemetry/api'
 import type { ChannelCalls, ContextChange, TracedMessage } from '../../core/diagnostics/channel-calls.ts'
 import { AROUND, CONTEXT_CHANNEL } from '../../core/diagnostics/channels.ts'
-import { type Observers, observe, subscribeSafely } from '../../core/diagnostics/observe.ts'
 import { isError, messageOf, toInspectable } from '../../core/errors/thrown.ts'
+import { type Observers, observe, subscribeSafely } from '../observe.ts'
 import { lockOutcomeOf } from '../prometheus/measures.ts'
 import {
   type Api,

@@ -21,12 +21,12 @@ import {
   valueThat,
 } from '../../core/validation/option-schemas.ts'
 import { isStore } from '../../store/arguments.ts'
-import type { InsertColumn } from '../../store/dialect.ts'
+import type { InsertColumn } from '../../store/sql/dialect.ts'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { Transaction } from '../../store/transaction/transaction.ts'
+import { wakeRelays } from '../local-relays.ts'
 import { outboxOf } from '../outbox/tables.ts'
-import { wakeRelays } from '../outbox/wake.ts'
 
 /** A message that failed permanently. */
 export interface DeadLetter {

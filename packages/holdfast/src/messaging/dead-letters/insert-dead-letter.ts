@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isCount, isName, isObject, isText, show } from '../../core/validation/arguments.ts'
 import { isTransaction } from '../../store/arguments.ts'
-import type { InsertColumn } from '../../store/dialect.ts'
+import type { InsertColumn } from '../../store/sql/dialect.ts'
 import type { Transaction } from '../../store/transaction/transaction.ts'
 import type { Message } from '../broker/broker.ts'
 

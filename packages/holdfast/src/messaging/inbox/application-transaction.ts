@@ -1,9 +1,9 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { orAbort } from '../../core/time/abort.ts'
+import { Deadline } from '../../store/engine/deadline.ts'
 import type { Store, Transaction } from '../../store/index.ts'
 import { joinIn, requireTransaction } from '../../store/orm/call-in.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
-import { Deadline } from '../../store/transaction/deadline.ts'
 import type { OpenTransaction } from './consumer-options.ts'
 import { waitForTurn } from './handler-turns.ts'
 

@@ -8,8 +8,8 @@
 import { asOwnWork } from '../../core/diagnostics/channels.ts'
 import type { Log } from '../../core/diagnostics/log.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { Notify } from '../../store/dialect.ts'
 import { channelOf, NotificationListener, type OpenListenClient } from '../../store/listener.ts'
+import type { Notify } from '../../store/sql/dialect.ts'
 import type { Store } from '../../store/store.ts'
 
 export interface Announcements {

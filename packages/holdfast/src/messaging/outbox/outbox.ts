@@ -13,6 +13,7 @@ import type {
   SyncTransaction,
   Transaction,
 } from '../../store/transaction/transaction.ts'
+import { expectAtRelays, wakeRelays } from '../local-relays.ts'
 import type { TopicName, Topics } from '../topics.ts'
 import { type Announcements, announceCommit, createAnnouncements } from './announcements.ts'
 import { createRow } from './create-row.ts'
@@ -30,7 +31,6 @@ import { addToRate, createOutboxTotals, type OutboxTotals, ratePerSecond } from 
 import { OutboxRelay, type Relay } from './relay/relay.ts'
 import type { RelayOptions } from './relay/relay-options.ts'
 import { outboxSource } from './tables.ts'
-import { expectAtRelays, wakeRelays } from './wake.ts'
 
 /** Identifies a published message. Consumers drop duplicates by this id. */
 export interface Published {

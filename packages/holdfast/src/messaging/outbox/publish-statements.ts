@@ -1,7 +1,7 @@
 /** The SQL for `outbox.publish` and `outbox.figures`. The relay's SQL is in relay-statements.ts. */
 
-import type { InsertColumn } from '../../store/dialect.ts'
-import type { Statement } from '../../store/engine.ts'
+import type { Statement } from '../../store/engine/engine.ts'
+import type { InsertColumn } from '../../store/sql/dialect.ts'
 import { compileSql, type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { OutboxRow } from './message.ts'

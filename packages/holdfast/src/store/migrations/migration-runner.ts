@@ -28,7 +28,7 @@ import {
 } from '../../core/validation/arguments.ts'
 import { abortSignal, resolveOptions } from '../../core/validation/option-schemas.ts'
 import { isStore, isTransaction } from '../arguments.ts'
-import type { DialectName } from '../dialect.ts'
+import type { DialectName } from '../sql/dialect.ts'
 import { type Sql, sql } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 import type { Transaction } from '../transaction/transaction.ts'

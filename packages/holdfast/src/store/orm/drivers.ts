@@ -1,4 +1,4 @@
-import { returnsRows } from './control.ts'
+import { returnsRows } from '../sql/control.ts'
 import {
   type DetectedTransaction,
   type DriverResult,

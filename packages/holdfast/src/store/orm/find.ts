@@ -2,8 +2,9 @@
  * Detects which library a transaction object belongs to. This code reads private fields of the libraries, so
  * `test/store/orm/libraries` runs it with the oldest and the newest supported version of each.
  */
-import type { DialectName } from '../dialect.ts'
-import { borrowedClients } from './borrowed-client.ts'
+
+import { borrowedClients } from '../engine/borrowed-client.ts'
+import type { DialectName } from '../sql/dialect.ts'
 import { isPg, isSyncSqlite, ofDriver, sendToSqlite } from './drivers.ts'
 import type { CommitGate } from './gate.ts'
 import { ofKysely } from './kysely.ts'

@@ -18,8 +18,8 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { within } from '../../core/time/timer.ts'
-import type { StatementPromise } from '../transaction/statement-promise.ts'
-import type { Control } from './control.ts'
+import type { StatementPromise } from '../engine/statement-promise.ts'
+import type { Control } from '../sql/control.ts'
 
 /**
  * Limits how long COMMIT waits for unfinished Holdfast calls. This prevents a deadlock if the application

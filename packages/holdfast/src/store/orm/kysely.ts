@@ -1,5 +1,5 @@
 import { deferred } from '../../core/time/deferred.ts'
-import type { DialectName } from '../dialect.ts'
+import type { DialectName } from '../sql/dialect.ts'
 import { transactionEndedError } from './gate.ts'
 import { type DetectedTransaction, type LibraryLink, noTransaction, unsupportedDriver } from './link.ts'
 import { type Foreign, watch } from './watch.ts'

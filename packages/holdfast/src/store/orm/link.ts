@@ -1,5 +1,5 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { DialectName } from '../dialect.ts'
+import type { DialectName } from '../sql/dialect.ts'
 import type { CommitGate } from './gate.ts'
 import type { Foreign } from './watch.ts'
 

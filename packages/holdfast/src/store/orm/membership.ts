@@ -1,7 +1,7 @@
 import { isHoldfastError } from '../../core/errors/errors.ts'
-import type { Engine, Membership } from '../engine.ts'
-import type { StatementPromise } from '../transaction/statement-promise.ts'
-import { borrowedClients } from './borrowed-client.ts'
+import { borrowedClients } from '../engine/borrowed-client.ts'
+import type { Engine, Membership } from '../engine/engine.ts'
+import type { StatementPromise } from '../engine/statement-promise.ts'
 import type { GateCall } from './gate.ts'
 import { type LibraryLink, noTransaction } from './link.ts'
 

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { DialectName } from '../dialect.ts'
 import { poolOfStore } from '../pool-of.ts'
+import type { DialectName } from '../sql/dialect.ts'
 import { compileSql } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 

@@ -1,4 +1,4 @@
-import { type Control, returnsRows } from './control.ts'
+import { type Control, returnsRows } from '../sql/control.ts'
 import { CommitGate } from './gate.ts'
 import { type DetectedTransaction, type LibraryLink, noTransaction, unsupportedDriver } from './link.ts'
 import type { Foreign } from './watch.ts'

@@ -1,6 +1,6 @@
-import type { DialectName } from '../dialect.ts'
+import { controlOf } from '../sql/control.ts'
+import type { DialectName } from '../sql/dialect.ts'
 import { PIPELINED_CONTROL } from '../sql/pipelined-control.ts'
-import { controlOf } from './control.ts'
 import { CommitGate } from './gate.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: Holdfast imports no library, and reads fields that their types do not declare

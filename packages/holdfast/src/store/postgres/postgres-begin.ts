@@ -1,4 +1,4 @@
-import type { BeginOptions } from '../engine.ts'
+import type { BeginOptions } from '../engine/engine.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { sendTogether } from './postgres-pipeline.ts'
 import type { PgStatement } from './postgres-statements.ts'

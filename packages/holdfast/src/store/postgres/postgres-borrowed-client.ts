@@ -1,6 +1,6 @@
 import { EventEmitter } from 'node:events'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { BorrowedClient } from '../orm/borrowed-client.ts'
+import type { BorrowedClient } from '../engine/borrowed-client.ts'
 import type { Foreign } from '../orm/watch.ts'
 
 type SendQuery = (config: unknown, values?: unknown) => Promise<unknown>

@@ -1,4 +1,4 @@
-import type { Dialect, InsertColumn } from '../dialect.ts'
+import type { Dialect, InsertColumn } from '../sql/dialect.ts'
 import { quoteName } from '../sql/quote-name.ts'
 import { Sql, type SqlValue, sql } from '../sql/sql.ts'
 

@@ -1,5 +1,5 @@
+import { expiryOf } from '../engine/deadline.ts'
 import { awaitReply, isLateReply } from '../transaction/await-reply.ts'
-import { expiryOf } from '../transaction/deadline.ts'
 import type { PreparedEnd, PreparedEngine, PreparedTransaction } from '../transaction/prepared.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { translatePostgresError } from './postgres-errors.ts'

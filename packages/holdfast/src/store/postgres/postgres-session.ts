@@ -1,6 +1,6 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import type { BeginOptions, Session, Statement, StatementResult } from '../engine.ts'
-import type { BorrowedClient } from '../orm/borrowed-client.ts'
+import type { BorrowedClient } from '../engine/borrowed-client.ts'
+import type { BeginOptions, Session, Statement, StatementResult } from '../engine/engine.ts'
 import type { PreparedEnd } from '../transaction/prepared.ts'
 import { DelayedBegin } from './postgres-begin.ts'
 import { PostgresBorrowedClient } from './postgres-borrowed-client.ts'

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { RowLockRequest, Statement, StatementResult, Statements } from '../engine.ts'
+import type { RowLockRequest, Statement, StatementResult, Statements } from '../engine/engine.ts'
 import { REPLAN } from '../sql/replanned.ts'
 import { compileSql, type Sql, type SqlValue, sql } from '../sql/sql.ts'
 import type { Row } from '../transaction/transaction.ts'

@@ -8,7 +8,7 @@
  * A request to a pool cannot be cancelled. Callers therefore wait in a queue here, and at most one request is
  * pending for the pool and one for the extra connection.
  */
-import type { Expiry } from '../transaction/deadline.ts'
+import type { Expiry } from '../engine/deadline.ts'
 import type { PgClientLike, PgPoolLike } from './postgres-client.ts'
 
 /** The members of `pg.Pool` that are needed to open the extra connection. */

@@ -3,7 +3,7 @@
  * Holdfast sends its own BEGIN in `postgres/postgres-begin.ts` and `sqlite/sqlite-session.ts`.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { DialectName } from '../dialect.ts'
+import type { DialectName } from './dialect.ts'
 import { stripQuoted } from './strip-quoted.ts'
 
 /**

@@ -1,5 +1,5 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { DialectName } from '../dialect.ts'
+import type { DialectName } from './dialect.ts'
 import { stripQuoted } from './strip-quoted.ts'
 
 const LOCK =

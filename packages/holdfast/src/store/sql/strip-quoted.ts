@@ -1,4 +1,4 @@
-import type { DialectName } from '../dialect.ts'
+import type { DialectName } from './dialect.ts'
 
 /** Matches the start of a string, quoted name or comment. Ignores `$` inside a name such as `a$b$c`. */
 const OPENERS: Readonly<Record<'sqlite' | 'postgres', RegExp>> = {

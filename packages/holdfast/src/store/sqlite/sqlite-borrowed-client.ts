@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { BorrowedClient } from '../orm/borrowed-client.ts'
-import { controlOf } from '../orm/control.ts'
+import type { BorrowedClient } from '../engine/borrowed-client.ts'
 import type { Foreign } from '../orm/watch.ts'
+import { controlOf } from '../sql/control.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 
 /** Creates `tx.client` for SQLite. It wraps the connection, and throws if used after the transaction. */

@@ -1,6 +1,6 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import type { Statement, StatementResult } from '../engine.ts'
-import { returnsRows } from '../orm/control.ts'
+import type { Statement, StatementResult } from '../engine/engine.ts'
+import { returnsRows } from '../sql/control.ts'
 import type { SqlValue } from '../sql/sql.ts'
 import type { Row } from '../transaction/transaction.ts'
 import type { SqliteDatabaseLike, SqliteStatementLike } from './sqlite-client.ts'

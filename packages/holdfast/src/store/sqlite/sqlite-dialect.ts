@@ -1,4 +1,4 @@
-import type { Dialect } from '../dialect.ts'
+import type { Dialect } from '../sql/dialect.ts'
 import { quoteName } from '../sql/quote-name.ts'
 import { type SqlValue, sql } from '../sql/sql.ts'
 

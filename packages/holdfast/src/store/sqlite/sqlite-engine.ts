@@ -1,7 +1,7 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
-import type { BeginOptions, Engine, Session, Statements, SyncMembership } from '../engine.ts'
+import type { BeginOptions, Engine, Session, Statements, SyncMembership } from '../engine/engine.ts'
 import { isSyncSqlite } from '../orm/drivers.ts'
 import type { LibraryLink } from '../orm/link.ts'
 import { PrioritySemaphore } from '../priority-semaphore.ts'

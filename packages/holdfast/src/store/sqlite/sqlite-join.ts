@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { Statement, StatementResult, Statements, SyncMembership } from '../engine.ts'
-import { borrowedClients } from '../orm/borrowed-client.ts'
+import { borrowedClients } from '../engine/borrowed-client.ts'
+import type { Statement, StatementResult, Statements, SyncMembership } from '../engine/engine.ts'
 import { transactionEndedError } from '../orm/gate.ts'
 import { type LibraryLink, noTransaction } from '../orm/link.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'

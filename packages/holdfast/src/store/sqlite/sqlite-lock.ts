@@ -1,5 +1,5 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { RowLockRequest, Statement } from '../engine.ts'
+import type { RowLockRequest, Statement } from '../engine/engine.ts'
 import { compileSql, sql } from '../sql/sql.ts'
 import { sqliteDialect } from './sqlite-dialect.ts'
 

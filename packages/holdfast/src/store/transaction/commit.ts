@@ -14,9 +14,9 @@
 import { randomUUID } from 'node:crypto'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import type { Session, Statement, StatementResult } from '../engine.ts'
+import type { Deadline } from '../engine/deadline.ts'
+import type { Session, Statement, StatementResult } from '../engine/engine.ts'
 import { awaitReply } from './await-reply.ts'
-import type { Deadline } from './deadline.ts'
 import { ROLLBACK_TIMEOUT_MS, type StoreContext } from './run-callback.ts'
 
 interface CommitOptions {

@@ -8,7 +8,7 @@ import {
   resolveOptions,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
-import type { RowLockRequest } from '../engine.ts'
+import type { RowLockRequest } from '../engine/engine.ts'
 import { Sql, sql } from '../sql/sql.ts'
 import { equalTo } from '../sql/where.ts'
 import type { LockRowsOptions, Where } from './transaction.ts'

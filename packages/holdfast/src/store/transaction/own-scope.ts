@@ -1,8 +1,8 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { Session } from '../engine.ts'
-import { BorrowedClient, borrowedClients } from '../orm/borrowed-client.ts'
+import { BorrowedClient, borrowedClients } from '../engine/borrowed-client.ts'
+import type { Deadline } from '../engine/deadline.ts'
+import type { Session } from '../engine/engine.ts'
 import type { Store } from '../store.ts'
-import type { Deadline } from './deadline.ts'
 import { Scope } from './scope.ts'
 import type { OwnTransaction } from './transaction.ts'
 

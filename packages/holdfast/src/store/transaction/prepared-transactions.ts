@@ -2,10 +2,10 @@ import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
-import type { Session } from '../engine.ts'
+import { Deadline } from '../engine/deadline.ts'
+import type { Session } from '../engine/engine.ts'
 import { runHooks } from './after-commit.ts'
 import { awaitReply } from './await-reply.ts'
-import { Deadline } from './deadline.ts'
 import type { OwnScope } from './own-scope.ts'
 import {
   type EndOptions,

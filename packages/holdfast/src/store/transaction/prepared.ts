@@ -1,4 +1,4 @@
-import type { Isolation } from '../dialect.ts'
+import type { Isolation } from '../sql/dialect.ts'
 import type { OwnTransaction } from './transaction.ts'
 
 export interface PrepareOptions {

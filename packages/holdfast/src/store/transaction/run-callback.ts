@@ -6,10 +6,10 @@
  * - SQLite: `#tryBeginSync`, `#beginWrite` or `#beginRead` in `sqlite/sqlite-session.ts`.
  */
 import { isHoldfastError } from '../../core/errors/errors.ts'
-import type { Engine, Session } from '../engine.ts'
+import type { Deadline } from '../engine/deadline.ts'
+import type { Engine, Session } from '../engine/engine.ts'
 import type { Store, TransactionOptions } from '../store.ts'
 import { awaitReply, isLateReply } from './await-reply.ts'
-import type { Deadline } from './deadline.ts'
 import { isRetriable } from './is-retriable.ts'
 import { OwnScope } from './own-scope.ts'
 

@@ -1,10 +1,10 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { Statement, Statements } from '../engine.ts'
+import type { Statement, Statements } from '../engine/engine.ts'
+import { finished, StatementPromise, unwrap } from '../engine/statement-promise.ts'
 import type { Sql, SqlValue } from '../sql/sql.ts'
-import { toStatement } from '../sql/to-statement.ts'
 import type { Store } from '../store.ts'
 import { lockRequest } from './lock-request.ts'
-import { finished, StatementPromise, unwrap } from './statement-promise.ts'
+import { toStatement } from './to-statement.ts'
 import type { Flush, LockRowsOptions, Row, Transaction, TransactionBase, Where } from './transaction.ts'
 
 /**

@@ -5,9 +5,9 @@
  * `await x` with `yield* wait(x)`. The generator pauses only if `x` is a promise.
  */
 
+import { unwrap } from '../engine/statement-promise.ts'
 import type { Sql } from '../sql/sql.ts'
 import { JoinedScope } from './joined-scope.ts'
-import { unwrap } from './statement-promise.ts'
 import type { Row, Transaction } from './transaction.ts'
 
 export type Steps<T> = Generator<PromiseLike<unknown>, T, unknown>

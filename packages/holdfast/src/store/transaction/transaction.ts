@@ -2,7 +2,7 @@
  * The types of the `tx` object. `run-transaction.ts` runs transactions. BEGIN is delayed until the first
  * statement, and is sent in `postgres/postgres-begin.ts` or `sqlite/sqlite-session.ts`.
  */
-import type { LockStrength, LockWait } from '../dialect.ts'
+import type { LockStrength, LockWait } from '../sql/dialect.ts'
 import type { Sql, SqlValue } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 

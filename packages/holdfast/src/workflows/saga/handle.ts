@@ -13,7 +13,7 @@ import type { ErrorRecord } from './journal/describe-thrown.ts'
 import type { SagaState } from './journal/rows.ts'
 import { insertSignal, requestCancel } from './journal/signals.ts'
 import { decodeSagaValue, encodeSagaValue } from './journal/value.ts'
-import { runnersOf, type SagaEnd } from './runner/local-runners.ts'
+import { runnersOf, type SagaEnd } from './local-runners.ts'
 
 export interface SagaHandle<Output = unknown> {
   readonly id: string

@@ -7,6 +7,8 @@ export {
   type SagaOperations,
   sagaOperations,
 } from './admin/operations.ts'
+export type { RetryPolicy } from './attempts/retry-policy.ts'
+export type { AttemptContext } from './attempts/single-attempt.ts'
 export type {
   ForwardContext,
   ForwardOptions,
@@ -21,9 +23,7 @@ export type {
   TwoPhaseForwardOptions,
   TwoPhaseStepOptions,
   UndoContext,
-} from './context.ts'
-export type { RetryPolicy } from './execution/retry-policy.ts'
-export type { AttemptContext } from './execution/single-attempt.ts'
+} from './definition.ts'
 export { type SagaHandle, sagaHandle } from './handle.ts'
 export type { ErrorRecord } from './journal/describe-thrown.ts'
 export type { CallKind, CallRow, SagaState, Stage } from './journal/rows.ts'

@@ -28,7 +28,7 @@ import {
   SAGA_PARTITIONS,
 } from './journal/rows.ts'
 import { encodeSagaValue, hashValue } from './journal/value.ts'
-import { runnersOf } from './runner/local-runners.ts'
+import { runnersOf } from './local-runners.ts'
 import type { Saga } from './saga.ts'
 
 export interface StartOptions {

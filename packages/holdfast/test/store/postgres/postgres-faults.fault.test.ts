@@ -7,8 +7,8 @@ import { type FreshPool, freshPool } from '../../../../../test/support/postgres.
 import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { Deadline } from '../../../src/store/engine/deadline.ts'
 import { PostgresSession } from '../../../src/store/postgres/postgres-session.ts'
-import { Deadline } from '../../../src/store/transaction/deadline.ts'
 
 let database: FreshPool
 let direct: Store

@@ -1,6 +1,6 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
-import type { InsertColumn } from '../../../store/dialect.ts'
+import type { InsertColumn } from '../../../store/sql/dialect.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { OwnTransaction, Transaction } from '../../../store/transaction/transaction.ts'
 import type { Message } from '../broker.ts'

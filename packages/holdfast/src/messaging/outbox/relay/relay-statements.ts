@@ -8,7 +8,7 @@
  * - `deleteMessages` deletes published messages.
  */
 
-import type { Dialect, InsertColumn } from '../../../store/dialect.ts'
+import type { Dialect, InsertColumn } from '../../../store/sql/dialect.ts'
 import { replanned } from '../../../store/sql/replanned.ts'
 import { type Sql, type SqlValue, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'

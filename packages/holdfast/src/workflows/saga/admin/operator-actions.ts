@@ -6,7 +6,6 @@ import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import type { OwnTransaction } from '../../../store/transaction/transaction.ts'
 import type { CompensationCause, StuckReason } from '../execution/saga-run.ts'
-import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from '../journal/claim.ts'
 import { insertCalls, insertSagas, readCalls } from '../journal/journal-statements.ts'
 import {
   type CallRow,
@@ -17,6 +16,7 @@ import {
   sagaIdentity,
 } from '../journal/rows.ts'
 import { encodeSagaValue } from '../journal/value.ts'
+import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from '../runner/claim.ts'
 
 const SkipOptions = v.object({ result: v.optional(v.unknown()) })
 const ForkOptions = v.object({ from: text, newId: storedName(SAGA_ID_LENGTH_MAX) })

@@ -6,10 +6,10 @@
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { anySignal } from '../../../core/time/abort.ts'
 import { never } from '../execution/active-calls.ts'
+import { assertName, BranchPosition, type PositionedCall } from '../execution/branch-position.ts'
 import { callsUnder, compensate } from '../execution/compensate.ts'
 import { STAGE } from '../journal/rows.ts'
 import { hashValue } from '../journal/value.ts'
-import { assertName, BranchPosition, type PositionedCall } from './branch-position.ts'
 import { contextOf } from './context-of.ts'
 import { mayBegin, settledAs } from './perform.ts'
 

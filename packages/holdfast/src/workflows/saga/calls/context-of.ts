@@ -1,5 +1,5 @@
-import type { ForwardContext, SagaContext } from '../context.ts'
-import type { BranchPosition } from './branch-position.ts'
+import type { ForwardContext, SagaContext } from '../definition.ts'
+import type { BranchPosition } from '../execution/branch-position.ts'
 import { callAll, callRace } from './branches.ts'
 import { callChild } from './child.ts'
 import { callMessage } from './message.ts'

@@ -1,8 +1,8 @@
 import { callStep, callThriftStep } from '../../participant/index.ts'
-import type { HttpCall, ThriftCall } from '../context.ts'
-import type { AttemptContext, AttemptPhase } from '../execution/single-attempt.ts'
+import type { AttemptContext, AttemptPhase } from '../attempts/single-attempt.ts'
+import type { HttpCall, ThriftCall } from '../definition.ts'
+import type { BranchPosition } from '../execution/branch-position.ts'
 import { encodeSagaValue } from '../journal/value.ts'
-import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, perform } from './perform.ts'
 
 export function callHttp(branch: BranchPosition, name: string, http: HttpCall<unknown>): Promise<unknown> {

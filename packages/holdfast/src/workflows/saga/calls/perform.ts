@@ -12,22 +12,22 @@
 import * as v from 'valibot'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { durationMs, flag, resolveOptions } from '../../../core/validation/option-schemas.ts'
-import type { UndoContext } from '../context.ts'
-import { never } from '../execution/active-calls.ts'
-import { compensate, NEVER_ABORTED, type Reversal } from '../execution/compensate.ts'
-import { takeAttempt } from '../execution/late-attempts.ts'
-import { attemptWithRetries, type RetryLoopResult } from '../execution/retry-loop.ts'
+import { takeAttempt } from '../attempts/late-attempts.ts'
 import {
   type ResolvedPolicy,
   type RetryPolicy,
   resolvePolicy,
   retryPolicy,
-} from '../execution/retry-policy.ts'
-import type { AttemptContext, AttemptPhase } from '../execution/single-attempt.ts'
+} from '../attempts/retry-policy.ts'
+import type { AttemptContext, AttemptPhase } from '../attempts/single-attempt.ts'
+import type { UndoContext } from '../definition.ts'
+import { never } from '../execution/active-calls.ts'
+import type { BranchPosition, PositionedCall } from '../execution/branch-position.ts'
+import { compensate, NEVER_ABORTED, type Reversal } from '../execution/compensate.ts'
+import { attemptWithRetries, type RetryLoopResult } from '../execution/retry-loop.ts'
 import { describeThrown } from '../journal/describe-thrown.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
 import { decodeSagaValue, encodeSagaValue, hashValue } from '../journal/value.ts'
-import type { BranchPosition, PositionedCall } from './branch-position.ts'
 
 /** Describes how to run and compensate a step of any kind. */
 interface StepSpec extends Omit<Reversal, 'phase'> {

@@ -1,8 +1,8 @@
-import type { ForwardOptions } from '../context.ts'
+import type { AttemptContext } from '../attempts/single-attempt.ts'
+import type { ForwardOptions } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
+import type { BranchPosition } from '../execution/branch-position.ts'
 import { confirmAll } from '../execution/compensate.ts'
-import type { AttemptContext } from '../execution/single-attempt.ts'
-import type { BranchPosition } from './branch-position.ts'
 import { contextOf } from './context-of.ts'
 import { commonSpec, perform } from './perform.ts'
 

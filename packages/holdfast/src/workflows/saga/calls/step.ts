@@ -1,8 +1,8 @@
 import { HoldfastError } from '../../../core/errors/errors.ts'
-import type { StepOptions } from '../context.ts'
-import type { AttemptContext } from '../execution/single-attempt.ts'
+import type { AttemptContext } from '../attempts/single-attempt.ts'
+import type { StepOptions } from '../definition.ts'
+import type { BranchPosition } from '../execution/branch-position.ts'
 import { encodeSagaValue } from '../journal/value.ts'
-import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, perform, wrapUndo } from './perform.ts'
 
 type StepFunction = (context: AttemptContext & { input: unknown }) => unknown

@@ -1,5 +1,5 @@
-import type { Tcc } from '../context.ts'
-import type { BranchPosition } from './branch-position.ts'
+import type { Tcc } from '../definition.ts'
+import type { BranchPosition } from '../execution/branch-position.ts'
 import { commonSpec, perform, wrapUndo } from './perform.ts'
 
 /** Runs the `try` phase. The `confirm` or `cancel` phase runs later, in compensate.ts. */

@@ -1,14 +1,14 @@
 import type { Store } from '../../../store/store.ts'
 import type { OwnTransaction } from '../../../store/transaction/transaction.ts'
 import type { Participant } from '../../participant/index.ts'
-import type { TransactionStepOptions } from '../context.ts'
+import type { AttemptContext } from '../attempts/single-attempt.ts'
+import type { TransactionStepOptions } from '../definition.ts'
+import type { BranchPosition } from '../execution/branch-position.ts'
 import { finishedAs } from '../execution/compensate.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
-import type { AttemptContext } from '../execution/single-attempt.ts'
 import { staleEpochError } from '../journal/journal.ts'
 import { readCalls, writeCall } from '../journal/journal-statements.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
-import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, encodeStepResult, perform, RecordedByAttempt, settledAs } from './perform.ts'
 
 type TransactionFunction = (tx: OwnTransaction, context: AttemptContext) => Promise<unknown>

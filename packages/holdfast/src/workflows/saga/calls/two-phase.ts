@@ -1,9 +1,9 @@
 import type { OwnTransaction, Store } from '../../../store/index.ts'
 import type { Participant } from '../../participant/index.ts'
 import type { TwoPhase } from '../../two-phase/index.ts'
-import type { TwoPhaseStepOptions } from '../context.ts'
-import type { AttemptContext, AttemptPhase } from '../execution/single-attempt.ts'
-import type { BranchPosition } from './branch-position.ts'
+import type { AttemptContext, AttemptPhase } from '../attempts/single-attempt.ts'
+import type { TwoPhaseStepOptions } from '../definition.ts'
+import type { BranchPosition } from '../execution/branch-position.ts'
 import { commonSpec, perform } from './perform.ts'
 
 type TwoPhaseFunction = (txs: readonly OwnTransaction[], context: AttemptContext) => Promise<unknown>

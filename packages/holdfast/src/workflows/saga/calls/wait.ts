@@ -2,11 +2,11 @@ import * as v from 'valibot'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { durationMs, resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { checkSchema } from '../../../core/validation/standard-schema.ts'
-import type { ReceiveOptions } from '../context.ts'
+import type { ReceiveOptions } from '../definition.ts'
+import type { BranchPosition } from '../execution/branch-position.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
 import type { Signal } from '../journal/signals.ts'
 import { decodeSagaValue, standardSchema } from '../journal/value.ts'
-import type { BranchPosition } from './branch-position.ts'
 import { mayBegin, settledAs } from './perform.ts'
 
 /** A wait can last up to 100 years. */

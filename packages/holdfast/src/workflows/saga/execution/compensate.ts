@@ -26,14 +26,14 @@
  */
 import { setMaxListeners } from 'node:events'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import { abandonedAttempts } from '../attempts/late-attempts.ts'
+import type { ResolvedPolicy } from '../attempts/retry-policy.ts'
+import { type AttemptContext, attemptOnce, phaseKeyName } from '../attempts/single-attempt.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
 import { decodeSagaValue } from '../journal/value.ts'
 import { never } from './active-calls.ts'
-import { abandonedAttempts } from './late-attempts.ts'
 import { attemptWithRetries } from './retry-loop.ts'
-import type { ResolvedPolicy } from './retry-policy.ts'
 import type { CompensationCause, SagaRun } from './saga-run.ts'
-import { type AttemptContext, attemptOnce, phaseKeyName } from './single-attempt.ts'
 
 /** How to compensate or confirm a call. */
 export interface Reversal {

@@ -1,8 +1,8 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { HoldfastError } from '../../../core/errors/errors.ts'
-import type { BranchPosition } from '../calls/branch-position.ts'
 import { describeThrown } from '../journal/describe-thrown.ts'
 import { encodeSagaValue } from '../journal/value.ts'
+import type { BranchPosition } from './branch-position.ts'
 import { compensateSaga, compensateUnknownCalls, confirmAll } from './compensate.ts'
 import type { CompensationCause, SagaRun } from './saga-run.ts'
 

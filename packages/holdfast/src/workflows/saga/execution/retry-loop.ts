@@ -1,17 +1,23 @@
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
-import { describeThrown } from '../journal/describe-thrown.ts'
-import { type CallRow, STAGE } from '../journal/rows.ts'
-import { never } from './active-calls.ts'
-import { isFinal, isNotApplied, isUnavailable, type ResolvedPolicy, waitMs } from './retry-policy.ts'
-import type { SagaRun } from './saga-run.ts'
+import {
+  isFinal,
+  isNotApplied,
+  isUnavailable,
+  type ResolvedPolicy,
+  waitMs,
+} from '../attempts/retry-policy.ts'
 import {
   AbortedError,
   type AttemptContext,
   type AttemptPhase,
   attemptOnce,
   phaseKeyName,
-} from './single-attempt.ts'
+} from '../attempts/single-attempt.ts'
+import { describeThrown } from '../journal/describe-thrown.ts'
+import { type CallRow, STAGE } from '../journal/rows.ts'
+import { never } from './active-calls.ts'
+import type { SagaRun } from './saga-run.ts'
 
 export type RetryLoopResult<T> =
   | { readonly kind: 'done'; readonly value: T }

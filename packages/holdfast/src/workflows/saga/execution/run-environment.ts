@@ -3,7 +3,7 @@ import type { Store } from '../../../store/store.ts'
 import type { Journal, NamedStatements } from '../journal/journal.ts'
 import type { Guard } from '../journal/journal-statements.ts'
 import type { SagaState } from '../journal/rows.ts'
-import type { SagaEnd } from '../runner/local-runners.ts'
+import type { SagaEnd } from '../local-runners.ts'
 import type { Barriers } from './barriers.ts'
 import type { SagaRun } from './saga-run.ts'
 

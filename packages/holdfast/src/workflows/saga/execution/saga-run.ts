@@ -23,6 +23,8 @@
 
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { backoffMs } from '../../../core/time/backoff.ts'
+import { abandonAttempt, keepAttempt } from '../attempts/late-attempts.ts'
+import type { AttemptPhase } from '../attempts/single-attempt.ts'
 import { describeThrown, type ErrorRecord } from '../journal/describe-thrown.ts'
 import {
   AheadOfStore,
@@ -41,15 +43,13 @@ import {
   sagaIdentity,
 } from '../journal/rows.ts'
 import type { Signal } from '../journal/signals.ts'
-import type { SagaEnd } from '../runner/local-runners.ts'
+import type { SagaEnd } from '../local-runners.ts'
 import { ActiveCalls, never } from './active-calls.ts'
 import { Cancellation } from './cancellation.ts'
 import type { Reversal } from './compensate.ts'
-import { abandonAttempt, keepAttempt } from './late-attempts.ts'
 import { Mailbox } from './mailbox.ts'
 import { RecordedCalls } from './recorded-calls.ts'
 import type { RunEnvironment } from './run-environment.ts'
-import type { AttemptPhase } from './single-attempt.ts'
 
 export interface CompensationCause {
   readonly kind: 'failed' | 'cancelled'

@@ -1,5 +1,5 @@
 /** The journal's SQL statements. A runner's writes take effect only while it holds the partition's lease. */
-import type { Dialect, InsertColumn } from '../../../store/dialect.ts'
+import type { Dialect, InsertColumn } from '../../../store/sql/dialect.ts'
 import { Sql, type SqlPart, type SqlValue, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { query, type Steps } from '../../../store/transaction/steps.ts'

@@ -2,8 +2,10 @@ import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
 import type { HeldLease } from '../../../primitives/lease/index.ts'
 import type { Store } from '../../../store/store.ts'
-import { isNotApplied } from '../execution/retry-policy.ts'
+import { isNotApplied } from '../attempts/retry-policy.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
+import type { Guard } from '../journal/journal-statements.ts'
+import type { SagaRow } from '../journal/rows.ts'
 import {
   type Claim,
   type ClaimedSaga,
@@ -14,9 +16,7 @@ import {
   readEvents,
   readHeld,
   release,
-} from '../journal/claim.ts'
-import type { Guard } from '../journal/journal-statements.ts'
-import type { SagaRow } from '../journal/rows.ts'
+} from './claim.ts'
 import { guardOf, type Partitions } from './partitions.ts'
 import type { AnySaga } from './runner-options.ts'
 import type { SagasInMemory } from './sagas-in-memory.ts'

@@ -17,7 +17,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../../../test/support/files.ts'
 import { freshStore, storeKinds } from '../../../../../../test/support/stores.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
-import { addRelay } from '../../../../src/messaging/outbox/wake.ts'
+import { addRelay } from '../../../../src/messaging/local-relays.ts'
 import type { Foreign } from '../../../../src/store/orm/watch.ts'
 import { type Library, libraries, loader } from './libraries.ts'
 

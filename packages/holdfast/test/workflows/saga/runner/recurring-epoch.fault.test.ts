@@ -7,7 +7,7 @@ import { saga } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
 import type { HeldLease } from '../../../../src/primitives/lease/index.ts'
-import { claim, markRead, readEvents, release } from '../../../../src/workflows/saga/journal/claim.ts'
+import { claim, markRead, readEvents, release } from '../../../../src/workflows/saga/runner/claim.ts'
 import { note } from '../program.ts'
 import { effectsOf, gate, journalOf, keepStateAt, startRunner, stores } from '../stores.ts'
 

@@ -1,4 +1,4 @@
-import type { Store } from '../../store/store.ts'
+import type { Store } from '../store/store.ts'
 
 /** Lets an outbox notify a relay in the same process. */
 export interface LocalRelay {

@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { type Control, controlOf } from '../sql/control.ts'
 import { refuseTransactionControl } from '../sql/forbidden-statements.ts'
 import type { OwnScope } from '../transaction/own-scope.ts'
-import { type Control, controlOf } from './control.ts'
 
 /** Maps each `tx.client` to the `BorrowedClient` that connects it to its Holdfast transaction. */
 export const borrowedClients = new WeakMap<object, BorrowedClient>()

@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { afterEach, expect, it, onTestFinished, vi } from 'vitest'
 import { timersOf } from '../../../../../test/support/timers.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { Deadline } from '../../../src/store/transaction/deadline.ts'
+import { Deadline } from '../../../src/store/engine/deadline.ts'
 
 afterEach(() => {
   vi.useRealTimers()

@@ -26,7 +26,7 @@
  *
  * `race/` and `hunt/` intercept drivers directly, so supporting a database there is separate work.
  */
-import type { Sql, SqlValue } from './sql/sql.ts'
+import type { Sql, SqlValue } from './sql.ts'
 
 export type DialectName = 'postgres' | 'sqlite' | 'mysql'
 

@@ -1,11 +1,11 @@
-import type { Dialect, Isolation, LockStrength, LockWait } from './dialect.ts'
-import type { BorrowedClient } from './orm/borrowed-client.ts'
-import type { LibraryLink } from './orm/link.ts'
-import type { Sql, SqlValue } from './sql/sql.ts'
-import type { Deadline } from './transaction/deadline.ts'
-import type { PreparedEnd, PreparedEngine } from './transaction/prepared.ts'
-import type { StatementPromise } from './transaction/statement-promise.ts'
-import type { Row } from './transaction/transaction.ts'
+import type { LibraryLink } from '../orm/link.ts'
+import type { Dialect, Isolation, LockStrength, LockWait } from '../sql/dialect.ts'
+import type { Sql, SqlValue } from '../sql/sql.ts'
+import type { PreparedEnd, PreparedEngine } from '../transaction/prepared.ts'
+import type { Row } from '../transaction/transaction.ts'
+import type { BorrowedClient } from './borrowed-client.ts'
+import type { Deadline } from './deadline.ts'
+import type { StatementPromise } from './statement-promise.ts'
 
 /**
  * The interface of a database adapter. It covers only the behavior specific to a database and its driver.

@@ -3,12 +3,12 @@ import type { HeldLease } from '../../../primitives/lease/index.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import type { OwnTransaction } from '../../../store/transaction/transaction.ts'
-import { admit } from '../runner/limits.ts'
-import type { AnySaga } from '../runner/runner-options.ts'
-import { markUnknown, readCalls } from './journal-statements.ts'
-import { ownedLeases } from './owned-leases.ts'
-import type { CallRow, SagaRow, SagaState } from './rows.ts'
-import { readSignals, type Signal } from './signals.ts'
+import { markUnknown, readCalls } from '../journal/journal-statements.ts'
+import { ownedLeases } from '../journal/owned-leases.ts'
+import type { CallRow, SagaRow, SagaState } from '../journal/rows.ts'
+import { readSignals, type Signal } from '../journal/signals.ts'
+import { admit } from './limits.ts'
+import type { AnySaga } from './runner-options.ts'
 
 export interface ClaimedSaga {
   readonly row: SagaRow

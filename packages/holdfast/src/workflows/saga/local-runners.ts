@@ -1,6 +1,6 @@
-import type { Store } from '../../../store/store.ts'
-import type { Guard } from '../journal/journal-statements.ts'
-import type { NewSaga, SagaState } from '../journal/rows.ts'
+import type { Store } from '../../store/store.ts'
+import type { Guard } from './journal/journal-statements.ts'
+import type { NewSaga, SagaState } from './journal/rows.ts'
 
 export interface SagaEnd {
   readonly state: SagaState

@@ -5,8 +5,8 @@ import type { Store } from '../../store/store.ts'
 import type { OwnTransaction } from '../../store/transaction/transaction.ts'
 import type { ThriftClientTls } from '../participant/index.ts'
 import type { RunOptions, TransactionsOf, TwoPhase } from '../two-phase/index.ts'
-import type { RetryPolicy } from './execution/retry-policy.ts'
-import type { AttemptContext } from './execution/single-attempt.ts'
+import type { RetryPolicy } from './attempts/retry-policy.ts'
+import type { AttemptContext } from './attempts/single-attempt.ts'
 import type { Saga } from './saga.ts'
 
 export interface UndoContext<Input, Result> extends AttemptContext {

@@ -1,6 +1,6 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
-import { systemClock } from '../time/clock.ts'
-import type { ChannelCalls } from './channel-calls.ts'
+import type { ChannelCalls } from '../core/diagnostics/channel-calls.ts'
+import { systemClock } from '../core/time/clock.ts'
 
 type OnEnd = (seconds: number) => void
 

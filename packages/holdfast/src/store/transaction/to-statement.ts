@@ -1,10 +1,10 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isList } from '../../core/validation/arguments.ts'
-import type { DialectName } from '../dialect.ts'
-import type { Statement } from '../engine.ts'
+import type { Statement } from '../engine/engine.ts'
+import type { DialectName } from '../sql/dialect.ts'
+import { refuseTransactionControl } from '../sql/forbidden-statements.ts'
+import { compileSql, type Sql, type SqlValue } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
-import { refuseTransactionControl } from './forbidden-statements.ts'
-import { compileSql, type Sql, type SqlValue } from './sql.ts'
 
 /**
  * Compiles and validates a statement for the engine.

@@ -1,5 +1,5 @@
-import type { DialectName } from '../dialect.ts'
-import { stripQuoted } from '../sql/strip-quoted.ts'
+import type { DialectName } from './dialect.ts'
+import { stripQuoted } from './strip-quoted.ts'
 
 /** A statement that begins or ends a transaction or a savepoint. */
 export interface Control {

@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, isName } from '../../../core/validation/arguments.ts'
-import { never } from '../execution/active-calls.ts'
-import type { SagaRun } from '../execution/saga-run.ts'
-import { runningStep } from '../execution/single-attempt.ts'
+import { runningStep } from '../attempts/single-attempt.ts'
 import type { ErrorRecord } from '../journal/describe-thrown.ts'
 import { type CallKind, type CallRow, STAGE } from '../journal/rows.ts'
+import { never } from './active-calls.ts'
+import type { SagaRun } from './saga-run.ts'
 
 /** One call that a saga's code makes, such as `s.step(…)`, with its position in the journal. */
 export interface PositionedCall {
