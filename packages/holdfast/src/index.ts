@@ -24,13 +24,14 @@ export { type MigrationStep, migrate, type TableSet } from './store/migrations/m
 // Transactions.
 export type { Isolation, LockStrength, LockWait } from './store/sql/dialect.ts'
 export { Sql, type SqlValue, sql } from './store/sql/sql.ts'
-export type { Store, TransactionOptions } from './store/store.ts'
 export type {
   AnyTransaction,
   JoinedTransaction,
   LibraryTransaction,
   LockRowsOptions,
   OwnTransaction,
+  Store,
   SyncTransaction,
   Transaction,
-} from './store/transaction/transaction.ts'
+  TransactionOptions,
+} from './store/store.ts'

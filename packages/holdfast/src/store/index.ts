@@ -2,6 +2,7 @@ export { createStore, type StoreOptions } from './create-store.ts'
 export type {
   BeginOptions,
   Engine,
+  PreparedEngine,
   RowLockRequest,
   Session,
   Statement,
@@ -20,28 +21,26 @@ export {
 } from './migrations/migration-runner.ts'
 export type { Dialect, DialectName, InsertColumn, Isolation, LockStrength, LockWait } from './sql/dialect.ts'
 export { type CompiledSql, compileSql, Sql, type SqlValue, sql } from './sql/sql.ts'
-export type { Store, TransactionOptions } from './store.ts'
-export { type PruneWitnessesOptions, pruneWitnesses } from './transaction/commit-marker.ts'
-export { storeTables } from './transaction/commit-marker-tables.ts'
-export type {
-  EndOptions,
-  PreparedEnd,
-  PreparedEngine,
-  PreparedTransaction,
-  PreparedTransactions,
-  PreparedWork,
-  PrepareOptions,
-} from './transaction/prepared.ts'
 export type {
   AnyTransaction,
+  EndOptions,
   Flush,
   JoinedTransaction,
   LibraryTransaction,
   LockRowsOptions,
   OwnTransaction,
+  PreparedEnd,
+  PreparedTransaction,
+  PreparedTransactions,
+  PreparedWork,
+  PrepareOptions,
   Row,
+  Store,
   SyncTransaction,
   Transaction,
   TransactionBase,
+  TransactionOptions,
   Where,
-} from './transaction/transaction.ts'
+} from './store.ts'
+export { type PruneWitnessesOptions, pruneWitnesses } from './transaction/commit-marker.ts'
+export { storeTables } from './transaction/commit-marker-tables.ts'

@@ -12,7 +12,7 @@ import {
   valueThat,
 } from '../../core/validation/option-schemas.ts'
 import { encodeSagaValue } from '../../workflows/saga/journal/value.ts'
-import { isReply } from './actions/named-sagas.ts'
+import { isReply } from '../../workflows/saga/message-step.ts'
 import type {
   ActionName,
   ActionRequest,

@@ -1,4 +1,4 @@
-import type { AnySaga } from '../../workflows/saga/runner/runner-options.ts'
+import type { AnySaga } from '../../workflows/saga/definition.ts'
 import { usageError } from '../cli-error.ts'
 import { importModule } from '../loader/import-module.ts'
 

@@ -4,8 +4,8 @@
  */
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { compileSql, type Sql, sql } from '../../store/sql/sql.ts'
+import type { Transaction } from '../../store/store.ts'
 import { query, type Steps } from '../../store/transaction/steps.ts'
-import type { Transaction } from '../../store/transaction/transaction.ts'
 
 export interface VersionColumn {
   /** The table's name, with or without a schema: `orders` or `shop.orders`. */

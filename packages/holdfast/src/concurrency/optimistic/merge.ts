@@ -13,8 +13,7 @@ import {
 import { isStore } from '../../store/arguments.ts'
 import { callIn } from '../../store/orm/call-in.ts'
 import type { SqlValue } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
-import type { AnyTransaction, Row, Transaction } from '../../store/transaction/transaction.ts'
+import type { AnyTransaction, Row, Store, Transaction } from '../../store/store.ts'
 import {
   type Changes,
   checkRow,

@@ -13,8 +13,8 @@ import { type EntriesOf, oneOf, resolveOptions, storedName } from '../../core/va
 import { stepsIn } from '../../store/orm/call-in.ts'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import { equalTo } from '../../store/sql/where.ts'
+import type { AnyTransaction, Row, Transaction } from '../../store/store.ts'
 import { query, type Steps } from '../../store/transaction/steps.ts'
-import type { AnyTransaction, Row, Transaction } from '../../store/transaction/transaction.ts'
 import { writeChecked } from '../../store/transaction/write-checked.ts'
 import { invalidColumn, queryColumn, tableOf, type VersionColumn, versionSql, versionText } from './column.ts'
 

@@ -23,10 +23,9 @@ import {
 import { isStore } from '../../store/arguments.ts'
 import type { InsertColumn } from '../../store/sql/dialect.ts'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
-import type { Transaction } from '../../store/transaction/transaction.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 import { wakeRelays } from '../local-relays.ts'
-import { outboxOf } from '../outbox/tables.ts'
+import { outboxOf } from './source.ts'
 
 /** A message that failed permanently. */
 export interface DeadLetter {

@@ -3,7 +3,7 @@ import { isHoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isCount, isName, isObject, isText, show } from '../../core/validation/arguments.ts'
 import { isTransaction } from '../../store/arguments.ts'
 import type { InsertColumn } from '../../store/sql/dialect.ts'
-import type { Transaction } from '../../store/transaction/transaction.ts'
+import type { Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
 
 /** A message that failed permanently, and the reason. */

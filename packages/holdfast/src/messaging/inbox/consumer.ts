@@ -23,11 +23,11 @@ import { pruneAttempts } from './crash-records.ts'
 import { retryDeadLetters } from './dead-letter-retries.ts'
 import type { InboxRules } from './handle.ts'
 import { handlerConnectionsMax } from './handler-turns.ts'
+import type { MessageSource } from './message-source.ts'
 import { ConsumerPartition } from './partition.ts'
 import { HandlerRunner, type HandlerTotals } from './runner.ts'
 import { MessageScheduler } from './scheduler.ts'
 import { inboxTables } from './tables.ts'
-import type { MessageSource } from './work.ts'
 
 export interface ConsumerFigures extends Readonly<HandlerTotals> {
   readonly group: string

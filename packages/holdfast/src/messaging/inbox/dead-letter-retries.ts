@@ -29,8 +29,8 @@ import {
   restoreRequest,
   takeRequest,
 } from './dead-letter-statements.ts'
+import type { MessageSource } from './message-source.ts'
 import type { MessageScheduler } from './scheduler.ts'
-import type { MessageSource } from './work.ts'
 
 /** Polls for retry requests and passes their dead letters to the scheduler, until the consumer stops. */
 export async function retryDeadLetters(

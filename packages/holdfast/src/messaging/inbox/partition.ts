@@ -12,10 +12,10 @@ import type { Subscription } from '../broker/index.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { type ConsumerSession, closeSession, openSession } from './crash-records.ts'
 import { holdLease } from './hold-lease.ts'
+import type { MessageSource } from './message-source.ts'
 import { readKeyQueues } from './parked-rows.ts'
 import { Parking } from './parking.ts'
 import type { MessageScheduler } from './scheduler.ts'
-import type { MessageSource } from './work.ts'
 
 /**
  * The time limit for deleting this consumer's row from `inbox_session`. If the row stays, the next holder of

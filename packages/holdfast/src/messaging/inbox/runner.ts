@@ -11,10 +11,11 @@ import { countAttempt, deleteAttempts } from './crash-records.ts'
 import { storeDeadLetter } from './dead-letter-statements.ts'
 import { type Handled, handleBatch, handleMessage, type InboxRules, idempotencyRecordOf } from './handle.ts'
 import { handlerTurns, waitForTurn } from './handler-turns.ts'
+import type { MessageSource } from './message-source.ts'
 import { deleteParked } from './parked-rows.ts'
 import { decideHandlerRetry, type HandlerRetryDecision, isStoreFailure } from './retry-policy.ts'
 import { traceHandling } from './trace-handling.ts'
-import type { DeadLetterRetry, Disposition, MessageSource, Work } from './work.ts'
+import type { DeadLetterRetry, Disposition, Work } from './work.ts'
 
 export interface HandlerTotals {
   handled: number

@@ -2,16 +2,10 @@ import type { Life } from '../../primitives/worker/background.ts'
 import type { Delivery, Message } from '../broker/index.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { type KeyQueue, KeyQueues } from './key-queues.ts'
+import type { MessageSource } from './message-source.ts'
 import { toStorableMessage } from './received-message.ts'
 import type { HandlerRunner } from './runner.ts'
-import {
-  type DeadLetterRetry,
-  type Disposition,
-  type MessageSource,
-  mayBatch,
-  newWork,
-  type Work,
-} from './work.ts'
+import { type DeadLetterRetry, type Disposition, mayBatch, newWork, type Work } from './work.ts'
 
 /**
  * A message is parked after this many consecutive store failures, so that it cannot block other keys. The

@@ -6,6 +6,7 @@ export {
   type DeadLetters,
   deadLetters,
 } from '../dead-letters/dead-letters.ts'
+export { deadLetterTables } from '../dead-letters/tables.ts'
 export type { TopicName, TopicOptions, Topics } from '../topics.ts'
 export type { OutboundMessage, PayloadOf } from './message.ts'
 export { createOutbox, type Outbox, type OutboxFigures, type Published } from './outbox.ts'
@@ -13,4 +14,4 @@ export type { OutboxOptions } from './outbox-options.ts'
 export type { RelayFigures } from './relay/figures.ts'
 export type { Relay } from './relay/relay.ts'
 export type { RelayOptions } from './relay/relay-options.ts'
-export { deadLetterTables, outboxTables } from './tables.ts'
+export { outboxTables } from './tables.ts'

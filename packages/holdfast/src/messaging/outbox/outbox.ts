@@ -4,15 +4,10 @@ import { checkArguments, isObject } from '../../core/validation/arguments.ts'
 import { isStore } from '../../store/arguments.ts'
 import { stepsIn, wakeAfter } from '../../store/orm/call-in.ts'
 import type { Sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
+import type { AnyTransaction, Flush, Store, SyncTransaction, Transaction } from '../../store/store.ts'
 import { JoinedScope } from '../../store/transaction/joined-scope.ts'
 import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
-import type {
-  AnyTransaction,
-  Flush,
-  SyncTransaction,
-  Transaction,
-} from '../../store/transaction/transaction.ts'
+import { outboxSource } from '../dead-letters/source.ts'
 import { expectAtRelays, wakeRelays } from '../local-relays.ts'
 import type { TopicName, Topics } from '../topics.ts'
 import { type Announcements, announceCommit, createAnnouncements } from './announcements.ts'
@@ -30,7 +25,6 @@ import {
 import { addToRate, createOutboxTotals, type OutboxTotals, ratePerSecond } from './relay/figures.ts'
 import { OutboxRelay, type Relay } from './relay/relay.ts'
 import type { RelayOptions } from './relay/relay-options.ts'
-import { outboxSource } from './tables.ts'
 
 /** Identifies a published message. Consumers drop duplicates by this id. */
 export interface Published {

@@ -1,5 +1,5 @@
 /**
- * The tables of the outbox and of dead letters.
+ * The tables of the outbox.
  *
  * To change a table, add a revision. A database runs each revision only once, so never edit an existing
  * revision or its SQL fragments. To add a column:
@@ -13,9 +13,9 @@
  * 4. Update docs/reference/tables.md, and state in the changelog that users must run `holdfast migrate`.
  */
 
-import { auditTables } from '../../store/migrations/audit-tables.ts'
 import { createTables } from '../../store/migrations/create-tables.ts'
 import type { TableSet } from '../../store/migrations/migration-runner.ts'
+import { MESSAGE, NOW } from '../message-columns.ts'
 
 /**
  * The number of partitions in every outbox, which is also the maximum number of active relays. It is not an
@@ -23,18 +23,6 @@ import type { TableSet } from '../../store/migrations/migration-runner.ts'
  * partition number.
  */
 export const OUTBOX_PARTITIONS = 16
-
-const PREFIX = 'outbox/'
-
-/** Returns `outbox/<name>`. This is the scope of the outbox's leases and the `source` of its dead letters. */
-export function outboxSource(name: string): string {
-  return PREFIX + name
-}
-
-/** Returns the outbox of a dead letter, or undefined if the dead letter is from an inbox. */
-export function outboxOf(source: string): string | undefined {
-  return source.startsWith(PREFIX) ? source.slice(PREFIX.length) : undefined
-}
 
 /**
  * - `outbox` holds the messages that are ready. The relay deletes a row when the broker has stored the
@@ -89,62 +77,10 @@ ${MESSAGE},
   ],
 }
 
-/**
- * The dead letters of outboxes and inboxes, distinguished by `source`. This is a separate table set, because
- * a service that only consumes has no outbox.
- *
- * The `cause` column groups similar failures. Only a prefix of long texts is indexed, because PostgreSQL
- * limits the size of an index entry.
- */
-export const deadLetterTables: TableSet = {
-  capability: 'dead-letter',
-  needs: [auditTables],
-  migrations: [
-    {
-      revision: 1,
-      readableFrom: 1,
-      statements: createTables(({ table, index }, { dialect, bigint }) => [
-        `create table ${table('dead_letter')} (
-  id text primary key,
-  source text not null,
-  partition_no integer,
-  attempts integer not null,
-  retry_requested integer not null default 0,
-  failed_at_ms ${bigint} not null default ${NOW[dialect]},
-  published_at_ms ${bigint},
-${MESSAGE},
-  reason text not null,
-  error_code text,
-  stack text,
-  reason_pattern text,
-  cause text generated always as (substr(coalesce(reason_pattern, reason), 1, 200)) stored
-)`,
-        `create index ${index('dead_letter_source')} on ${table('dead_letter')} (source, failed_at_ms, id)`,
-        `create index ${index('dead_letter_topic')} on ${table('dead_letter')} (topic, failed_at_ms, id)`,
-        `create index ${index('dead_letter_cause')} on ${table('dead_letter')} (topic, cause, failed_at_ms, id)`,
-        `create index ${index('dead_letter_key')} on ${table('dead_letter')} (substr(message_key, 1, 200), failed_at_ms, id)`,
-        `create index ${index('dead_letter_retry')} on ${table('dead_letter')} (source, topic, failed_at_ms) where retry_requested = 1`,
-      ]),
-    },
-  ],
-}
-
-const NOW = {
-  postgres: '(extract(epoch from clock_timestamp()) * 1000)::bigint',
-  sqlite: "(cast((julianday('now') - 2440587.5) * 86400000.0 as integer))",
-}
-
 const SERIAL_KEY = {
   postgres: 'bigint generated always as identity primary key',
   sqlite: 'integer primary key autoincrement',
 }
-
-/** The message columns that several tables share. */
-const MESSAGE = `  message_id text not null,
-  topic text not null,
-  message_key text,
-  payload text not null,
-  headers text`
 
 /**
  * Makes autovacuum run after a fixed number of dead rows, instead of a percentage of the table. These tables

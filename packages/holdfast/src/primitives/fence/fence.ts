@@ -10,8 +10,8 @@ import {
 } from '../../core/validation/option-schemas.ts'
 import { stepsIn } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
+import type { AnyTransaction, Transaction } from '../../store/store.ts'
 import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
-import type { AnyTransaction, Transaction } from '../../store/transaction/transaction.ts'
 
 export interface FenceOptions {
   /** The name of the protected resource, such as `account/42`. All writers must use the same name. */

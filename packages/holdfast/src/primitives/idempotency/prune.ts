@@ -11,8 +11,7 @@ import {
 } from '../../core/validation/option-schemas.ts'
 import { isStore } from '../../store/arguments.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
-import type { Transaction } from '../../store/transaction/transaction.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 
 export interface PruneOptions {
   readonly scope: string

@@ -8,9 +8,8 @@ import {
 } from '../../core/validation/option-schemas.ts'
 import { stepsIn } from '../../store/orm/call-in.ts'
 import { Sql, sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
+import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
 import { execute, query, type Steps } from '../../store/transaction/steps.ts'
-import type { AnyTransaction, Transaction } from '../../store/transaction/transaction.ts'
 import { type EffectKey, recordKeyEntries } from './record-key.ts'
 
 export interface EffectOptions extends EffectKey {

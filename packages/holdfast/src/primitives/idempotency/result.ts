@@ -5,7 +5,7 @@ import { encodeJson } from '../../core/validation/json.ts'
 import { resolveOptions } from '../../core/validation/option-schemas.ts'
 import { callIn } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { AnyTransaction, Transaction } from '../../store/transaction/transaction.ts'
+import type { AnyTransaction, Transaction } from '../../store/store.ts'
 import { type EffectOptions, recordEffect } from './record.ts'
 import { type EffectKey, recordKeyEntries } from './record-key.ts'
 

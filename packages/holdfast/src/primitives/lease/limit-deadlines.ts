@@ -1,5 +1,5 @@
 import { sql } from '../../store/sql/sql.ts'
-import type { Transaction } from '../../store/transaction/transaction.ts'
+import type { Transaction } from '../../store/store.ts'
 
 /**
  * Limits the remaining time of each lease to its `ttl_ms`. This is needed if the store's clock was set back.

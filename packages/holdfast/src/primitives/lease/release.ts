@@ -3,8 +3,7 @@ import { type Check, checkArguments, show } from '../../core/validation/argument
 import { abortSignal, durationMs, resolveOptions } from '../../core/validation/option-schemas.ts'
 import { isStore } from '../../store/arguments.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
-import type { Transaction } from '../../store/transaction/transaction.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 import type { LeaseRef } from './lease.ts'
 
 type OwnedLease = LeaseRef & { readonly owner: string }

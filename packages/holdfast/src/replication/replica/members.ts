@@ -2,8 +2,7 @@
 
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
-import type { Transaction } from '../../store/transaction/transaction.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 import type { ReplicaId, VersionVector } from '../crdt/index.ts'
 
 /** The state of one peer. A field is null if the event has not happened or its time is unknown. */

@@ -1,5 +1,5 @@
 import { checkSchema } from '../../core/validation/standard-schema.ts'
-import type { Transaction } from '../../store/transaction/transaction.ts'
+import type { Transaction } from '../../store/store.ts'
 import { checkDrift } from '../crdt/hybrid-clock.ts'
 import { decodeStamp, type Stamp } from '../crdt/index.ts'
 import type { Collection } from './collection.ts'

@@ -11,8 +11,7 @@
  */
 
 import { sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
-import type { Transaction } from '../../store/transaction/transaction.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 import { emptyVector, mergeVectors, type ReplicaId, type VersionVector } from '../crdt/index.ts'
 import { deleteFutureInstants, raiseFloors, readPeers } from './members.ts'
 import { decodeContextColumn } from './record-rows.ts'

@@ -2,8 +2,7 @@
 
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
-import type { Transaction } from '../../store/transaction/transaction.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 import { decodeVector, encodeVector, type VersionVector } from '../crdt/index.ts'
 import { digestOf, isTombstone, type RecordId, type RecordState, recordState } from './record-state.ts'
 

@@ -4,8 +4,7 @@ import { checkArguments, isFunction, isName, isObject } from '../../core/validat
 import { ageMs, resolveOptions } from '../../core/validation/option-schemas.ts'
 import { createOutbox, type Outbox } from '../../messaging/outbox/index.ts'
 import { isStore, isStoreOrTransaction, isTransaction } from '../../store/arguments.ts'
-import type { Store } from '../../store/store.ts'
-import type { Transaction } from '../../store/transaction/transaction.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import type { Collections, ValueOf } from './collection.ts'
 import { type ConfirmOptions, insertAck, waitForMembers } from './confirm.ts'
@@ -275,11 +274,13 @@ class StoreReplica implements Replica {
   }
 
   start(options: ReplicaStartOptions): Running {
-    return startReplica(this, options, {
+    return startReplica(options, {
       store: this.#store,
       options: this.#options,
       onLostWrites: this.#onLostWrites,
+      outbox: this.outbox,
       identify: (tx) => this.#identify(tx),
+      receive: (tx, payload, messageAgeMaxMs) => this.receive(tx, payload, { messageAgeMaxMs }),
     })
   }
 

@@ -7,21 +7,19 @@ import { checkArguments, isText } from '../../core/validation/arguments.ts'
 import { TIMER_MAX_MS } from '../../core/validation/option-schemas.ts'
 import type { Broker } from '../../messaging/broker/index.ts'
 import { type Consumer, type ConsumerFigures, createInbox } from '../../messaging/inbox/index.ts'
-import type { Relay, RelayFigures } from '../../messaging/outbox/index.ts'
+import type { Outbox, Relay, RelayFigures } from '../../messaging/outbox/index.ts'
 import { type Background, background, type Life } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
 import { backgroundGroup } from '../../primitives/worker/group.ts'
 import type { Health } from '../../primitives/worker/health.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import { requireRevision } from '../../store/migrations/migration-runner.ts'
-import type { Store } from '../../store/store.ts'
-import type { Transaction } from '../../store/transaction/transaction.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import type { MergeSettings } from './merge-incoming.ts'
 import { encodeReplicaMessage, topicOf } from './message.ts'
 import { prune } from './prune.ts'
 import { type PullReport, pull } from './pull.ts'
-import type { Replica } from './replica.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 import { type ReplicaStartOptions, type ResolvedStart, resolveStartOptions } from './start-options.ts'
 import { replicaTables } from './tables.ts'
@@ -43,17 +41,15 @@ interface RunningParts extends MergeSettings {
   readonly store: Store
   readonly options: ResolvedReplica
   readonly log: Log
+  readonly outbox: Outbox
   identify(tx: Transaction): Promise<void>
+  receive(tx: Transaction, payload: unknown, messageAgeMaxMs: number | undefined): Promise<unknown>
 }
 
 /** @throws CONFIG_INVALID with a list of all invalid options */
-export function startReplica(
-  replica: Replica,
-  given: ReplicaStartOptions,
-  parts: Omit<RunningParts, 'log'>,
-): Running {
+export function startReplica(given: ReplicaStartOptions, parts: Omit<RunningParts, 'log'>): Running {
   const options = resolveStartOptions(given, parts.options)
-  return new RunningReplica(replica, options, { ...parts, log: options.log ?? parts.options.log })
+  return new RunningReplica(options, { ...parts, log: options.log ?? parts.options.log })
 }
 
 class RunningReplica implements Running {
@@ -62,7 +58,6 @@ class RunningReplica implements Running {
   readonly #part: Background
   readonly #parts: RunningParts
   readonly #given: ResolvedStart
-  readonly #replica: Replica
   /** Aborts calls of `pull()` when the replica stops. */
   readonly #ended = new AbortController()
   #relay: Relay | undefined
@@ -70,8 +65,7 @@ class RunningReplica implements Running {
   #pulls = 0
   #pullsFailed = 0
 
-  constructor(replica: Replica, given: ResolvedStart, parts: RunningParts) {
-    this.#replica = replica
+  constructor(given: ResolvedStart, parts: RunningParts) {
     this.#given = given
     this.#parts = parts
     const { store, options, log } = parts
@@ -191,7 +185,7 @@ class RunningReplica implements Running {
     const log = withInfoAsDebug(this.#parts.log)
     // If no peers are configured, deleted records are never pruned, so a message of any age can be merged.
     const ageMaxMs = Object.keys(peers).length > 0 ? messageAgeMaxMs : undefined
-    const relay = this.#replica.outbox.relay({ broker, ttlMs, log })
+    const relay = this.#parts.outbox.relay({ broker, ttlMs, log })
     const inbox = createInbox(store, { windowMs: INBOX_WINDOW_MS, payloadLimitBytes: 268_435_456 })
     const consumer = inbox.consumer({
       broker,
@@ -200,7 +194,7 @@ class RunningReplica implements Running {
       concurrency,
       ttlMs,
       log,
-      handler: (tx, message) => this.#replica.receive(tx, message.payload, { messageAgeMaxMs: ageMaxMs }),
+      handler: (tx, message) => this.#parts.receive(tx, message.payload, ageMaxMs),
     })
     this.#relay = relay
     this.#consumer = consumer

@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { type Control, controlOf } from '../sql/control.ts'
 import { refuseTransactionControl } from '../sql/forbidden-statements.ts'
-import type { OwnScope } from '../transaction/own-scope.ts'
+import type { OwnTransaction } from '../store.ts'
 
 /** Maps each `tx.client` to the `BorrowedClient` that connects it to its Holdfast transaction. */
 export const borrowedClients = new WeakMap<object, BorrowedClient>()
@@ -24,12 +24,26 @@ interface Savepoint {
   readonly discard: () => void
 }
 
+/** The transaction that a `tx.client` belongs to. */
+export interface ClientOwner extends OwnTransaction {
+  /** Throws if the transaction cannot run a statement now. */
+  assertOpen(): void
+  /** Runs a statement of `tx.client`. */
+  statement<T>(send: () => Promise<T>): Promise<T>
+  /** Runs a public function. The transaction waits for it, and fails if its error is not handled. */
+  track<T>(call: () => T | Promise<T>, throwsSynchronously: boolean): Promise<T>
+  /** Returns a function that discards the messages and hooks that are queued after this call. */
+  mark(): () => void
+  /** Makes the transaction fail even if the application catches the error. */
+  doom(cause: unknown): void
+}
+
 /**
  * Lets a database library run statements in a Holdfast transaction through `tx.client`. If the library begins
  * its own transaction, that transaction becomes a savepoint.
  */
 export class BorrowedClient {
-  readonly owner: OwnScope
+  readonly owner: ClientOwner
   /** True if the library has sent BEGIN and has not yet sent COMMIT or ROLLBACK. */
   hasBegun = false
   #hasOwnSavepoints = false
@@ -38,7 +52,7 @@ export class BorrowedClient {
   /** The savepoints that the last RELEASE removed. They are restored if that RELEASE fails. */
   #released: Savepoint[] = []
 
-  constructor(owner: OwnScope) {
+  constructor(owner: ClientOwner) {
     this.owner = owner
   }
 

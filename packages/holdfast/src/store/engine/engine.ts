@@ -1,8 +1,6 @@
-import type { LibraryLink } from '../orm/link.ts'
 import type { Dialect, Isolation, LockStrength, LockWait } from '../sql/dialect.ts'
 import type { Sql, SqlValue } from '../sql/sql.ts'
-import type { PreparedEnd, PreparedEngine } from '../transaction/prepared.ts'
-import type { Row } from '../transaction/transaction.ts'
+import type { PreparedEnd, PreparedTransaction, Row } from '../store.ts'
 import type { BorrowedClient } from './borrowed-client.ts'
 import type { Deadline } from './deadline.ts'
 import type { StatementPromise } from './statement-promise.ts'
@@ -22,7 +20,7 @@ export interface Engine {
   /** How many transactions wait for a connection, or for their turn to write. */
   readonly waiting: number
   /** Joins a library's transaction. `send` runs a statement in that transaction. */
-  adopt(send: LibraryLink['send']): Statements
+  adopt(send: SendToDriver): Statements
   /** Joins the open transaction of a synchronous connection. */
   adoptSync(connection: unknown): SyncMembership
   /** Undefined if the database does not support prepared transactions. */
@@ -53,6 +51,20 @@ export interface StatementResult {
   /** The number of rows that the statement inserted, updated or deleted. */
   readonly changes: number
 }
+
+export interface DriverStatement {
+  readonly name?: string
+  readonly text: string
+  readonly values: readonly unknown[]
+}
+
+export interface DriverResult {
+  readonly rows: unknown[]
+  readonly rowCount: number | null
+}
+
+/** Runs a statement in a library's open transaction. */
+export type SendToDriver = (statement: DriverStatement) => Promise<DriverResult>
 
 export interface Statements {
   /** Runs one statement. Translates the driver's errors to HoldfastError. */
@@ -123,4 +135,11 @@ export interface RowLockRequest {
   readonly limit: number | undefined
   readonly strength: LockStrength
   readonly wait: LockWait
+}
+
+/** The adapter's interface for prepared transactions. Each call acquires its own connection. */
+export interface PreparedEngine {
+  end(gid: string, how: 'commit' | 'rollback', signal: AbortSignal): Promise<PreparedEnd>
+  list(prefix: string, signal: AbortSignal): Promise<PreparedTransaction[]>
+  obstacles(signal: AbortSignal): Promise<string[]>
 }

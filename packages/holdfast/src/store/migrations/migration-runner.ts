@@ -30,8 +30,7 @@ import { abortSignal, resolveOptions } from '../../core/validation/option-schema
 import { isStore, isTransaction } from '../arguments.ts'
 import type { DialectName } from '../sql/dialect.ts'
 import { type Sql, sql } from '../sql/sql.ts'
-import type { Store } from '../store.ts'
-import type { Transaction } from '../transaction/transaction.ts'
+import type { Store, Transaction } from '../store.ts'
 
 /**
  * The tables of one capability. Revisions count from 1 and are never edited once released.

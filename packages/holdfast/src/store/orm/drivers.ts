@@ -1,11 +1,6 @@
+import type { DriverResult, DriverStatement } from '../engine/engine.ts'
 import { returnsRows } from '../sql/control.ts'
-import {
-  type DetectedTransaction,
-  type DriverResult,
-  type DriverStatement,
-  noTransaction,
-  unsupportedDriver,
-} from './link.ts'
+import { type DetectedTransaction, noTransaction, unsupportedDriver } from './link.ts'
 import { type Foreign, watch } from './watch.ts'
 
 export function isSyncSqlite(client: Foreign): boolean {

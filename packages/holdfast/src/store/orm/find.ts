@@ -4,11 +4,12 @@
  */
 
 import { borrowedClients } from '../engine/borrowed-client.ts'
+import type { SendToDriver } from '../engine/engine.ts'
 import type { DialectName } from '../sql/dialect.ts'
 import { isPg, isSyncSqlite, ofDriver, sendToSqlite } from './drivers.ts'
 import type { CommitGate } from './gate.ts'
 import { ofKysely } from './kysely.ts'
-import { type DetectedTransaction, type LibraryLink, noTransaction, unsupportedDriver } from './link.ts'
+import { type DetectedTransaction, noTransaction, unsupportedDriver } from './link.ts'
 import { ofPrisma } from './prisma.ts'
 import { type Foreign, watch } from './watch.ts'
 
@@ -54,7 +55,7 @@ function ofTypeOrm(runner: Foreign): DetectedTransaction {
   const dialect = dialectOf(library, runner.driver.options.type)
   if (dialect === 'postgres') return ofDriver(library, runner.databaseConnection)
   const { gate } = watch(runner, 'query', dialect)
-  const send: LibraryLink['send'] = (statement) => sendToSqlite(runner.driver.databaseConnection, statement)
+  const send: SendToDriver = (statement) => sendToSqlite(runner.driver.databaseConnection, statement)
   return { dialect, link: () => ({ library, gate, send }) }
 }
 
@@ -76,7 +77,7 @@ function ofKnex(trx: Foreign): DetectedTransaction {
   const gate = gateOf(trx)
   // Knex marks a transaction as completed even while Holdfast is delaying its COMMIT (see gate.ts).
   if (trx.isCompleted() && !gate.isHolding) throw noTransaction(library)
-  const send: LibraryLink['send'] = async (statement) => {
+  const send: SendToDriver = async (statement) => {
     const connection = await trx.client.acquireConnection()
     if (gate.state === 'idle' || (trx.isCompleted() && !gate.isHolding)) throw noTransaction(library)
     return dialect === 'postgres' ? connection.query(statement) : sendToSqlite(connection, statement)

@@ -1,18 +1,8 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
+import type { SendToDriver } from '../engine/engine.ts'
 import type { DialectName } from '../sql/dialect.ts'
 import type { CommitGate } from './gate.ts'
 import type { Foreign } from './watch.ts'
-
-export interface DriverStatement {
-  readonly name?: string
-  readonly text: string
-  readonly values: readonly unknown[]
-}
-
-export interface DriverResult {
-  readonly rows: unknown[]
-  readonly rowCount: number | null
-}
 
 /** Sends statements in a library's open transaction. */
 export interface LibraryLink {
@@ -22,7 +12,7 @@ export interface LibraryLink {
   readonly client?: Foreign
   /** True if the transaction might not be open. If `gate.state` is `unknown` too, Holdfast asks the server. */
   readonly isUncertain?: boolean
-  send(statement: DriverStatement): Promise<DriverResult>
+  readonly send: SendToDriver
 }
 
 /**

@@ -1,6 +1,6 @@
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { borrowedClients } from '../engine/borrowed-client.ts'
-import type { Engine, Membership } from '../engine/engine.ts'
+import type { Engine, Membership, SendToDriver } from '../engine/engine.ts'
 import type { StatementPromise } from '../engine/statement-promise.ts'
 import type { GateCall } from './gate.ts'
 import { type LibraryLink, noTransaction } from './link.ts'
@@ -24,7 +24,7 @@ export function enterGate(
   const entered = linking instanceof Promise ? linking.then(enter) : void enter(linking)
   entered?.catch(() => {}) // the first statement reports the error
 
-  const send: LibraryLink['send'] = (statement) => {
+  const send: SendToDriver = (statement) => {
     if (link === undefined) return (entered as Promise<void>).then(() => send(statement))
     const open = link
     const { gate } = open

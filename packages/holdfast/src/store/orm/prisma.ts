@@ -1,6 +1,7 @@
+import type { SendToDriver } from '../engine/engine.ts'
 import { type Control, returnsRows } from '../sql/control.ts'
 import { CommitGate } from './gate.ts'
-import { type DetectedTransaction, type LibraryLink, noTransaction, unsupportedDriver } from './link.ts'
+import { type DetectedTransaction, noTransaction, unsupportedDriver } from './link.ts'
 import type { Foreign } from './watch.ts'
 
 const library = 'Prisma'
@@ -26,7 +27,7 @@ export function ofPrisma(tx: Foreign): DetectedTransaction {
   const open = transactions.get(id) ?? { gate: new CommitGate(), depth: (stack?.length ?? 1) - 1 }
   transactions.set(id, open)
 
-  const send: LibraryLink['send'] = async ({ text, values }) => {
+  const send: SendToDriver = async ({ text, values }) => {
     try {
       // Prisma cannot read the type `void`, which an advisory lock returns.
       if (!returnsRows(text, dialect) || text.startsWith('select pg_advisory_xact_lock('))

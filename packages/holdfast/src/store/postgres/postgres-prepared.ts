@@ -1,6 +1,7 @@
 import { expiryOf } from '../engine/deadline.ts'
+import type { PreparedEngine } from '../engine/engine.ts'
+import type { PreparedEnd, PreparedTransaction } from '../store.ts'
 import { awaitReply, isLateReply } from '../transaction/await-reply.ts'
-import type { PreparedEnd, PreparedEngine, PreparedTransaction } from '../transaction/prepared.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { translatePostgresError } from './postgres-errors.ts'
 import type { UrgentConnections } from './postgres-urgent.ts'

@@ -1,7 +1,7 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { BorrowedClient } from '../engine/borrowed-client.ts'
 import type { BeginOptions, Session, Statement, StatementResult } from '../engine/engine.ts'
-import type { PreparedEnd } from '../transaction/prepared.ts'
+import type { PreparedEnd } from '../store.ts'
 import { DelayedBegin } from './postgres-begin.ts'
 import { PostgresBorrowedClient } from './postgres-borrowed-client.ts'
 import { cancelStatement } from './postgres-cancel.ts'

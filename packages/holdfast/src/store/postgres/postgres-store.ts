@@ -3,12 +3,17 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { type EntriesOf, flag, resolveOptions } from '../../core/validation/option-schemas.ts'
 import { createStore, type StoreOptions, storeEntries } from '../create-store.ts'
-import type { BeginOptions, Engine, Session, Statements } from '../engine/engine.ts'
-import type { LibraryLink } from '../orm/link.ts'
+import type {
+  BeginOptions,
+  Engine,
+  PreparedEngine,
+  SendToDriver,
+  Session,
+  Statements,
+} from '../engine/engine.ts'
 import { poolOfStore } from '../pool-of.ts'
 import { PrioritySemaphore } from '../priority-semaphore.ts'
 import type { Store } from '../store.ts'
-import type { PreparedEngine } from '../transaction/prepared.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { postgresDialect } from './postgres-dialect.ts'
 import { translatePostgresError } from './postgres-errors.ts'
@@ -104,7 +109,7 @@ class PostgresEngine implements Engine {
     return (this.#permits?.waiting ?? 0) + (this.#pool.waitingCount ?? 0)
   }
 
-  adopt(send: LibraryLink['send']): Statements {
+  adopt(send: SendToDriver): Statements {
     return new PostgresStatements(this.#options, (statement) => send(statement) as Promise<PgResultLike>)
   }
 

@@ -2,7 +2,7 @@
  * How to add a database, for example MySQL. Paths are relative to `src/`.
  *
  * 1. Write the adapter in `store/mysql/`, with `store/postgres/` as the model: a `Dialect` (below), an
- *    `Engine` and a `Session` (`store/engine.ts`), a table that translates the driver's errors, and a
+ *    `Engine` and a `Session` (`store/engine/engine.ts`), a table that translates the driver's errors, and a
  *    function that passes the engine to `createStore`. `DialectName` already includes `mysql`.
  * 2. Define the tables. Add the database to `store/migrations/create-tables.ts`. In `migration-runner.ts`, remove the
  *    two exclusions of `mysql` and extend `lockSchema`; `migrate` assumes transactional DDL. Then review the

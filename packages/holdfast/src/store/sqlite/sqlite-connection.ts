@@ -2,7 +2,7 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Statement, StatementResult } from '../engine/engine.ts'
 import { returnsRows } from '../sql/control.ts'
 import type { SqlValue } from '../sql/sql.ts'
-import type { Row } from '../transaction/transaction.ts'
+import type { Row } from '../store.ts'
 import type { SqliteDatabaseLike, SqliteStatementLike } from './sqlite-client.ts'
 import { translateSqliteError } from './sqlite-errors.ts'
 

@@ -1,14 +1,20 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { borrowedClients } from '../engine/borrowed-client.ts'
-import type { Statement, StatementResult, Statements, SyncMembership } from '../engine/engine.ts'
+import type {
+  SendToDriver,
+  Statement,
+  StatementResult,
+  Statements,
+  SyncMembership,
+} from '../engine/engine.ts'
 import { transactionEndedError } from '../orm/gate.ts'
-import { type LibraryLink, noTransaction } from '../orm/link.ts'
+import { noTransaction } from '../orm/link.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 import { fromSqlite, SqliteConnection, toSqlite } from './sqlite-connection.ts'
 import { translateSqliteError } from './sqlite-errors.ts'
 import { toLockStatement } from './sqlite-lock.ts'
 
-export function adoptSqlite(send: LibraryLink['send'], prefix: string): Statements {
+export function adoptSqlite(send: SendToDriver, prefix: string): Statements {
   return statementsOf(async ({ text, values }) => {
     try {
       const { rows, rowCount } = await send({ text, values: values.map(toSqlite) })

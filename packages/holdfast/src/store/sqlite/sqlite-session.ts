@@ -2,13 +2,13 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import { type BorrowedClient, NOT_BEGUN } from '../engine/borrowed-client.ts'
 import { expiryOf } from '../engine/deadline.ts'
 import type { BeginOptions, RowLockRequest, Session, Statement, StatementResult } from '../engine/engine.ts'
-import type { Row } from '../transaction/transaction.ts'
+import type { Row } from '../store.ts'
 import { borrowSqliteClient } from './sqlite-borrowed-client.ts'
 import { inTransaction } from './sqlite-client.ts'
 import type { SqliteConnection } from './sqlite-connection.ts'
-import type { SqliteEngine } from './sqlite-engine.ts'
 import { isBusy, isFull, translateSqliteError } from './sqlite-errors.ts'
 import { toLockStatement } from './sqlite-lock.ts'
+import type { SqlitePool } from './sqlite-pool.ts'
 
 interface HeldConnection {
   readonly connection: SqliteConnection
@@ -29,7 +29,7 @@ interface HeldConnection {
  * session, so the methods check `#released` again after they have waited.
  */
 export class SqliteSession implements Session {
-  readonly #engine: SqliteEngine
+  readonly #pool: SqlitePool
   readonly #options: BeginOptions
   #open: HeldConnection | undefined
   #opening: Promise<void> | undefined
@@ -39,8 +39,8 @@ export class SqliteSession implements Session {
   /** Set after a rollback. Later statements throw this error, because they would otherwise autocommit. */
   #ended: HoldfastError<'TRANSACTION_STATE'> | HoldfastError<'TRANSACTION_ABORTED'> | undefined
 
-  constructor(engine: SqliteEngine, options: BeginOptions) {
-    this.#engine = engine
+  constructor(pool: SqlitePool, options: BeginOptions) {
+    this.#pool = pool
     this.#options = options
   }
 
@@ -89,7 +89,7 @@ export class SqliteSession implements Session {
 
   /** Handles a failed COMMIT: retries if the file was busy, and throws otherwise. */
   async #handleCommitError(connection: SqliteConnection, error: unknown): Promise<void> {
-    const { clock, prefix } = this.#engine.options
+    const { clock, prefix } = this.#pool.options
     const stillOpen = inTransaction(connection.db)
     // Outside WAL mode, a reader can block COMMIT. SQLite allows a retry in that case.
     if (stillOpen && isBusy(error) && !this.#options.deadline.fired) {
@@ -145,15 +145,15 @@ export class SqliteSession implements Session {
     if (this.#released) throw endedError()
     if (this.#open !== undefined) return this.#waitingForBegin === 0
     if (this.#opening !== undefined || this.#options.readOnly) return false
-    const connection = this.#engine.openWriter
-    const leave = connection && this.#engine.writers.tryEnter()
+    const connection = this.#pool.openWriter
+    const leave = connection && this.#pool.writers.tryEnter()
     if (leave === undefined) return false
     try {
       connection?.control('begin immediate')
     } catch (error) {
       leave()
       if (isBusy(error)) return false
-      throw translateSqliteError(error, this.#engine.options.prefix)
+      throw translateSqliteError(error, this.#pool.options.prefix)
     }
     this.#open = this.#writing(connection as SqliteConnection, leave)
     return true
@@ -178,7 +178,7 @@ export class SqliteSession implements Session {
 
   async #begin(waitMs: number | undefined): Promise<void> {
     const open =
-      this.#options.readOnly && !(await this.#engine.inMemory())
+      this.#options.readOnly && !(await this.#pool.inMemory())
         ? await this.#beginRead()
         : await this.#beginWrite(waitMs)
     if (this.#released) open.release(false)
@@ -187,21 +187,21 @@ export class SqliteSession implements Session {
 
   /** In WAL mode, a reader sees one snapshot. Readers and the writer do not block each other. */
   async #beginRead(): Promise<HeldConnection> {
-    const engine = this.#engine
-    const leave = engine.readers.tryEnter() ?? (await engine.readers.enter(this.#options.deadline))
+    const pool = this.#pool
+    const leave = pool.readers.tryEnter() ?? (await pool.readers.enter(this.#options.deadline))
     try {
-      const connection = await engine.takeReader()
+      const connection = await pool.takeReader()
       connection.exec('begin')
       return {
         connection,
         release: (broken) => {
-          engine.releaseReader(connection, broken)
+          pool.releaseReader(connection, broken)
           leave()
         },
       }
     } catch (error) {
       leave()
-      throw translateSqliteError(error, engine.options.prefix)
+      throw translateSqliteError(error, pool.options.prefix)
     }
   }
 
@@ -212,13 +212,13 @@ export class SqliteSession implements Session {
    * writers in this process, and `busyWaitMs` limits the wait for other processes.
    */
   async #beginWrite(waitMs: number | undefined): Promise<HeldConnection> {
-    const engine = this.#engine
-    const { clock, prefix, busyWaitMs } = engine.options
+    const pool = this.#pool
+    const { clock, prefix, busyWaitMs } = pool.options
     const startMs = clock.monotonic()
-    const leave = engine.writers.tryEnter() ?? (await this.#queue(waitMs))
+    const leave = pool.writers.tryEnter() ?? (await this.#queue(waitMs))
     const deadline = waitMs === undefined ? clock.monotonic() + busyWaitMs : startMs + waitMs
     try {
-      const connection = await engine.writer()
+      const connection = await pool.writer()
       for (let tries = 1; !this.#released; tries++) {
         try {
           connection.control('begin immediate')
@@ -250,7 +250,7 @@ export class SqliteSession implements Session {
       release: (broken) => {
         try {
           if (this.#options.readOnly) connection.exec('pragma query_only = off')
-          this.#engine.releaseWriter(connection, broken)
+          this.#pool.releaseWriter(connection, broken)
         } finally {
           leave()
         }
@@ -259,8 +259,8 @@ export class SqliteSession implements Session {
   }
 
   async #queue(waitMs: number | undefined): Promise<() => void> {
-    const { clock } = this.#engine.options
-    const { writers } = this.#engine
+    const { clock } = this.#pool.options
+    const { writers } = this.#pool
     const { urgent, deadline } = this.#options
     if (waitMs === undefined) return writers.enter(deadline, { urgent })
     const busy = new HoldfastError('STORE_BUSY', { heldBy: 'another transaction', waitMs })

@@ -15,8 +15,7 @@ import { type Check, checkArguments, show } from '../../core/validation/argument
 import { abortSignal, ageMs, resolveOptions } from '../../core/validation/option-schemas.ts'
 import { isStore } from '../arguments.ts'
 import { sql } from '../sql/sql.ts'
-import type { Store } from '../store.ts'
-import type { Flush } from './transaction.ts'
+import type { Flush, Store } from '../store.ts'
 
 const COLUMNS = [
   { name: 'id', type: 'text' },

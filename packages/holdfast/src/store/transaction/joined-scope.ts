@@ -1,10 +1,9 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Membership, StatementResult } from '../engine/engine.ts'
 import type { Sql } from '../sql/sql.ts'
-import type { Store } from '../store.ts'
+import type { JoinedTransaction, Store } from '../store.ts'
 import { Scope } from './scope.ts'
 import { toStatement } from './to-statement.ts'
-import type { JoinedTransaction } from './transaction.ts'
 
 /** The `tx` that a Holdfast function uses inside the transaction of a library, such as Kysely. */
 export class JoinedScope extends Scope implements JoinedTransaction {

@@ -11,7 +11,7 @@ import {
 import type { RowLockRequest } from '../engine/engine.ts'
 import { Sql, sql } from '../sql/sql.ts'
 import { equalTo } from '../sql/where.ts'
-import type { LockRowsOptions, Where } from './transaction.ts'
+import type { LockRowsOptions, Where } from '../store.ts'
 
 const waitOption = valueThat<NonNullable<LockRowsOptions['wait']>>(
   '"block", "nowait", "skip-locked" or { waitMs } with a number of milliseconds',

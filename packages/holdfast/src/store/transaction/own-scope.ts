@@ -1,13 +1,13 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
+import type { ClientOwner } from '../engine/borrowed-client.ts'
 import { BorrowedClient, borrowedClients } from '../engine/borrowed-client.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { Session } from '../engine/engine.ts'
-import type { Store } from '../store.ts'
+import type { OwnTransaction, Store } from '../store.ts'
 import { Scope } from './scope.ts'
-import type { OwnTransaction } from './transaction.ts'
 
 /** The `tx` of a transaction that Holdfast began. Each nested transaction has its own instance. */
-export class OwnScope extends Scope implements OwnTransaction {
+export class OwnScope extends Scope implements ClientOwner {
   readonly joined = false
   readonly attempt: number
   hooks: (() => void | Promise<void>)[] = []

@@ -3,19 +3,11 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
 import { Deadline } from '../engine/deadline.ts'
-import type { Session } from '../engine/engine.ts'
+import type { PreparedEngine, Session } from '../engine/engine.ts'
+import type { EndOptions, PreparedEnd, PreparedTransactions, PreparedWork, PrepareOptions } from '../store.ts'
 import { runHooks } from './after-commit.ts'
 import { awaitReply } from './await-reply.ts'
 import type { OwnScope } from './own-scope.ts'
-import {
-  type EndOptions,
-  isGid,
-  type PreparedEnd,
-  type PreparedEngine,
-  type PreparedTransactions,
-  type PreparedWork,
-  type PrepareOptions,
-} from './prepared.ts'
 import { runCallback, type StoreContext } from './run-callback.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
 
@@ -147,4 +139,12 @@ function preparedWork<T>({
     rollback: () => end('rollback'),
     leave: () => session.release(false),
   }
+}
+
+/**
+ * Returns whether `gid` is a valid name for a prepared transaction. The name is inserted into SQL text, so
+ * only characters that need no escaping are allowed.
+ */
+function isGid(gid: unknown): boolean {
+  return typeof gid === 'string' && /^[\w:.-]{1,199}$/.test(gid)
 }

@@ -2,10 +2,9 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Statement, Statements } from '../engine/engine.ts'
 import { finished, StatementPromise, unwrap } from '../engine/statement-promise.ts'
 import type { Sql, SqlValue } from '../sql/sql.ts'
-import type { Store } from '../store.ts'
+import type { Flush, LockRowsOptions, Row, Store, Transaction, TransactionBase, Where } from '../store.ts'
 import { lockRequest } from './lock-request.ts'
 import { toStatement } from './to-statement.ts'
-import type { Flush, LockRowsOptions, Row, Transaction, TransactionBase, Where } from './transaction.ts'
 
 /**
  * The state of one transaction object.

@@ -7,8 +7,8 @@
 
 import { unwrap } from '../engine/statement-promise.ts'
 import type { Sql } from '../sql/sql.ts'
+import type { Row, Transaction } from '../store.ts'
 import { JoinedScope } from './joined-scope.ts'
-import type { Row, Transaction } from './transaction.ts'
 
 export type Steps<T> = Generator<PromiseLike<unknown>, T, unknown>
 

@@ -1,9 +1,8 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { SyncMembership } from '../engine/engine.ts'
 import type { Sql, SqlValue } from '../sql/sql.ts'
-import type { Store } from '../store.ts'
+import type { Row, Store, SyncTransaction } from '../store.ts'
 import { toStatement } from './to-statement.ts'
-import type { Row, SyncTransaction } from './transaction.ts'
 
 /** The `tx` that `store.joinSync` passes to its callback. */
 export class SyncScope implements SyncTransaction {

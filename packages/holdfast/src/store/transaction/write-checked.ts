@@ -1,8 +1,8 @@
 import { sql } from '../sql/sql.ts'
+import type { Transaction } from '../store.ts'
 import { JoinedScope } from './joined-scope.ts'
 import type { Scope } from './scope.ts'
 import { execute, type Steps } from './steps.ts'
-import type { Transaction } from './transaction.ts'
 
 /**
  * Runs a write and then checks its result. If `check` throws, the write never commits, even if the caller

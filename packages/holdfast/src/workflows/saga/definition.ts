@@ -1,13 +1,70 @@
-/** The types and guarantees of `s`, the first argument of a saga's code. calls/ implements them. */
+/**
+ * The types and guarantees of a saga definition, and of `s`, the first argument of its code. They share a
+ * file because each refers to the other. saga.ts implements the definition, and calls/ implements `s`.
+ */
+
 import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import type { Outbox } from '../../messaging/outbox/index.ts'
-import type { Store } from '../../store/store.ts'
-import type { OwnTransaction } from '../../store/transaction/transaction.ts'
+import type { AnyTransaction, OwnTransaction, Store, SyncTransaction } from '../../store/store.ts'
 import type { ThriftClientTls } from '../participant/index.ts'
 import type { RunOptions, TransactionsOf, TwoPhase } from '../two-phase/index.ts'
 import type { RetryPolicy } from './attempts/retry-policy.ts'
 import type { AttemptContext } from './attempts/single-attempt.ts'
-import type { Saga } from './saga.ts'
+import type { SagaHandle } from './handle.ts'
+
+/** A saga definition: a named durable function with methods to start it. */
+export interface Saga<Input, Output> {
+  readonly name: string
+  readonly options: ResolvedSagaOptions
+  /** True if the definition has a concurrency or rate limit. */
+  readonly isLimited: boolean
+  readonly code: (s: SagaContext, input: Input) => Promise<Output>
+
+  /**
+   * Starts the saga. If `target` is a transaction, the saga exists if and only if that transaction commits.
+   * If `target` is a store, the start has committed when the promise resolves.
+   *
+   * Guarantee: idempotent by `id`. Repeating a start changes nothing. Reusing an id with a different
+   * definition or input is an error.
+   *
+   * The input must be `undefined` or plain JSON of at most 1 MiB. Bigints, dates, class instances, non-finite
+   * numbers and circular references are rejected.
+   * @throws PAYLOAD_INVALID, CONFIG_INVALID before anything was written; SAGA_ID_TAKEN
+   */
+  start(target: AnyTransaction | Store, input: Input, options?: StartOptions): Promise<SagaHandle<Output>>
+  /**
+   * The synchronous form of `start`, for SQLite transactions. The saga exists once the transaction commits.
+   * @throws CONFIG_INVALID if the input schema validates asynchronously
+   */
+  startSync(tx: SyncTransaction, input: Input, options?: StartOptions): SagaHandle<Output>
+  /** Starts the saga and waits for its result. */
+  run(store: Store, input: Input, options?: StartOptions): Promise<Output>
+  /** Returns a handle for an existing saga, which any process may have started. */
+  get(store: Store, id: string): SagaHandle<Output>
+}
+
+// biome-ignore lint/suspicious/noExplicitAny: sagas of any input and output
+export type AnySaga = Saga<any, any>
+
+export interface ResolvedSagaOptions {
+  readonly timeoutMs: number | undefined
+  readonly schema: StandardSchemaV1<unknown, unknown> | undefined
+  readonly concurrency: number | undefined
+  readonly key: ((input: never) => string) | undefined
+  readonly concurrencyPerKey: number | undefined
+  readonly rate: { readonly limit: number; readonly perMs: number } | undefined
+}
+
+export interface StartOptions {
+  /** Names the saga and makes its start idempotent. At most 380 characters. Default: a random id. */
+  readonly id?: string
+  /** Sagas with a higher priority begin first if several wait. From 0 (the default) to 1,000. */
+  readonly priority?: number
+  /** Delays the start. Signals that arrive in the meantime do not shorten the delay. */
+  readonly afterMs?: number
+  /** Overrides the `timeoutMs` of the saga's definition. */
+  readonly timeoutMs?: number
+}
 
 export interface UndoContext<Input, Result> extends AttemptContext {
   /** The step's declared input, or undefined if it has none. */

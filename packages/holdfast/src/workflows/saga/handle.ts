@@ -7,13 +7,12 @@ import { abortSignal, resolveOptions, storedName, valueThat } from '../../core/v
 import { isStore } from '../../store/arguments.ts'
 import { callIn, wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
-import type { AnyTransaction, Transaction } from '../../store/transaction/transaction.ts'
+import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
 import type { ErrorRecord } from './journal/describe-thrown.ts'
-import type { SagaState } from './journal/rows.ts'
+import type { SagaEnd, SagaState } from './journal/rows.ts'
 import { insertSignal, requestCancel } from './journal/signals.ts'
 import { decodeSagaValue, encodeSagaValue } from './journal/value.ts'
-import { runnersOf, type SagaEnd } from './local-runners.ts'
+import { runnersOf } from './local-runners.ts'
 
 export interface SagaHandle<Output = unknown> {
   readonly id: string

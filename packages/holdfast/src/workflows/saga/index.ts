@@ -10,12 +10,15 @@ export {
 export type { RetryPolicy } from './attempts/retry-policy.ts'
 export type { AttemptContext } from './attempts/single-attempt.ts'
 export type {
+  AnySaga,
   ForwardContext,
   ForwardOptions,
   HttpCall,
   MessageCall,
   ReceiveOptions,
+  Saga,
   SagaContext,
+  StartOptions,
   StepOptions,
   Tcc,
   ThriftCall,
@@ -31,6 +34,5 @@ export { sagaTables } from './journal/tables.ts'
 export { deliverReply, MESSAGE_HEADERS, replyToSaga } from './message-step.ts'
 export type { Recurring } from './runner/recurring.ts'
 export { type SagaRunner, type SagaRunnerFigures, sagaRunner } from './runner/runner.ts'
-export type { AnySaga, SagaRunnerOptions } from './runner/runner-options.ts'
-export { type Saga, type SagaOptions, saga } from './saga.ts'
-export type { StartOptions } from './start.ts'
+export type { SagaRunnerOptions } from './runner/runner-options.ts'
+export { type SagaOptions, saga } from './saga.ts'

@@ -1,12 +1,6 @@
 import type { Store } from '../../store/store.ts'
 import type { Guard } from './journal/journal-statements.ts'
-import type { NewSaga, SagaState } from './journal/rows.ts'
-
-export interface SagaEnd {
-  readonly state: SagaState
-  readonly output: string | null
-  readonly reason: string | null
-}
+import type { NewSaga, SagaEnd } from './journal/rows.ts'
 
 /** Direct access to a runner in this process, so that sagas started here do not wait for a poll. */
 export interface LocalRunner {

@@ -6,7 +6,7 @@ import { resolveOptions, storedName } from '../../core/validation/option-schemas
 import type { Message } from '../../messaging/broker/index.ts'
 import type { OutboundMessage, Outbox } from '../../messaging/outbox/index.ts'
 import { callIn } from '../../store/orm/call-in.ts'
-import type { AnyTransaction } from '../../store/transaction/transaction.ts'
+import type { AnyTransaction } from '../../store/store.ts'
 import type { AttemptPhase } from './attempts/single-attempt.ts'
 import type { MessageCall } from './definition.ts'
 import type { PositionedCall } from './execution/branch-position.ts'
@@ -114,6 +114,11 @@ export function deliverReply(
       payload: encodeSagaValue('a reply', message.payload),
     })
   })
+}
+
+/** Replies reach a saga as signals with a reserved prefix. Operators must not send such signals. */
+export function isReply(signalName: string): boolean {
+  return signalName.startsWith('reply:')
 }
 
 function readSagaHeaders(subject: string, headers: Message['headers']): { saga: string; step: string } {

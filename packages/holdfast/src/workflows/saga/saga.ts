@@ -12,13 +12,12 @@ import {
 import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import { isStore } from '../../store/arguments.ts'
 import { stepsIn } from '../../store/orm/call-in.ts'
-import type { Store } from '../../store/store.ts'
+import type { AnyTransaction, Store } from '../../store/store.ts'
 import { wait } from '../../store/transaction/steps.ts'
-import type { AnyTransaction, SyncTransaction } from '../../store/transaction/transaction.ts'
-import type { SagaContext } from './definition.ts'
+import type { ResolvedSagaOptions, Saga, SagaContext, StartOptions } from './definition.ts'
 import { type SagaHandle, sagaHandle } from './handle.ts'
 import { standardSchema } from './journal/value.ts'
-import { prepareStart, type StartOptions, startOnStore, startSteps, startSync } from './start.ts'
+import { prepareStart, startOnStore, startSteps, startSync } from './start.ts'
 
 export interface SagaOptions<Input> {
   /** Cancels a saga that has neither ended nor reached its pivot within this time. Default: no limit. */
@@ -48,46 +47,6 @@ const Options = v.object({
   concurrencyPerKey: v.optional(limitSize),
   rate: v.optional(v.object({ limit: limitSize, perMs }, 'must be { limit, perMs }')),
 } satisfies EntriesOf<SagaOptions<unknown>>)
-
-interface ResolvedSagaOptions {
-  readonly timeoutMs: number | undefined
-  readonly schema: StandardSchemaV1<unknown, unknown> | undefined
-  readonly concurrency: number | undefined
-  readonly key: ((input: never) => string) | undefined
-  readonly concurrencyPerKey: number | undefined
-  readonly rate: { readonly limit: number; readonly perMs: number } | undefined
-}
-
-/** A saga definition: a named durable function with methods to start it. */
-export interface Saga<Input, Output> {
-  readonly name: string
-  readonly options: ResolvedSagaOptions
-  /** True if the definition has a concurrency or rate limit. */
-  readonly isLimited: boolean
-  readonly code: (s: SagaContext, input: Input) => Promise<Output>
-
-  /**
-   * Starts the saga. If `target` is a transaction, the saga exists if and only if that transaction commits.
-   * If `target` is a store, the start has committed when the promise resolves.
-   *
-   * Guarantee: idempotent by `id`. Repeating a start changes nothing. Reusing an id with a different
-   * definition or input is an error.
-   *
-   * The input must be `undefined` or plain JSON of at most 1 MiB. Bigints, dates, class instances, non-finite
-   * numbers and circular references are rejected.
-   * @throws PAYLOAD_INVALID, CONFIG_INVALID before anything was written; SAGA_ID_TAKEN
-   */
-  start(target: AnyTransaction | Store, input: Input, options?: StartOptions): Promise<SagaHandle<Output>>
-  /**
-   * The synchronous form of `start`, for SQLite transactions. The saga exists once the transaction commits.
-   * @throws CONFIG_INVALID if the input schema validates asynchronously
-   */
-  startSync(tx: SyncTransaction, input: Input, options?: StartOptions): SagaHandle<Output>
-  /** Starts the saga and waits for its result. */
-  run(store: Store, input: Input, options?: StartOptions): Promise<Output>
-  /** Returns a handle for an existing saga, which any process may have started. */
-  get(store: Store, id: string): SagaHandle<Output>
-}
 
 /**
  * Defines a saga. Its code is a plain async function that must use `s` for all side effects and for anything

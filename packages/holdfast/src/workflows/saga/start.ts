@@ -14,9 +14,9 @@ import { checkSchema } from '../../core/validation/standard-schema.ts'
 import { partitionOf } from '../../messaging/broker/partition.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
+import type { Store, SyncTransaction, Transaction } from '../../store/store.ts'
 import { query, runSteps, type Steps } from '../../store/transaction/steps.ts'
-import type { SyncTransaction, Transaction } from '../../store/transaction/transaction.ts'
+import type { Saga, StartOptions } from './definition.ts'
 import { type Guard, insertSaga, insertSagaSync } from './journal/journal-statements.ts'
 import { ownedLeases } from './journal/owned-leases.ts'
 import {
@@ -29,18 +29,6 @@ import {
 } from './journal/rows.ts'
 import { encodeSagaValue, hashValue } from './journal/value.ts'
 import { runnersOf } from './local-runners.ts'
-import type { Saga } from './saga.ts'
-
-export interface StartOptions {
-  /** Names the saga and makes its start idempotent. At most 380 characters. Default: a random id. */
-  readonly id?: string
-  /** Sagas with a higher priority begin first if several wait. From 0 (the default) to 1,000. */
-  readonly priority?: number
-  /** Delays the start. Signals that arrive in the meantime do not shorten the delay. */
-  readonly afterMs?: number
-  /** Overrides the `timeoutMs` of the saga's definition. */
-  readonly timeoutMs?: number
-}
 
 const Options = v.object({
   id: v.optional(storedName(SAGA_ID_LENGTH_MAX)),

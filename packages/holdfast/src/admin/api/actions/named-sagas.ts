@@ -3,6 +3,7 @@ import { checkArguments } from '../../../core/validation/arguments.ts'
 import type { Store } from '../../../store/index.ts'
 import { listSagas, type SagaInfo } from '../../../workflows/saga/admin/queries.ts'
 import { type SagaHandle, sagaHandle } from '../../../workflows/saga/handle.ts'
+import { isReply } from '../../../workflows/saga/message-step.ts'
 
 /**
  * Returns the sagas in the order of `ids`. Does not read their journals, so it is cheap enough for polling.
@@ -22,11 +23,6 @@ export async function findSagas(
       throw new HoldfastError('SAGA_NOT_FOUND', { sagaId })
     return saga
   })
-}
-
-/** Replies reach a saga as signals with a reserved prefix. Operators must not send such signals. */
-export function isReply(signalName: string): boolean {
-  return signalName.startsWith('reply:')
 }
 
 /** Sends a signal from outside the application. Returns false if the saga has ended. */

@@ -3,8 +3,6 @@ import type { Count } from './lists.ts'
 import type { LockFilter } from './locks.ts'
 import type { SagaSelection } from './sagas.ts'
 
-export type SagaAction = `sagas.${'retry' | 'skip' | 'compensate' | 'cancel' | 'signal' | 'purge'}`
-
 /** A filter needs at least one field. Only `{ all: true }` selects everything. */
 export type ActionTarget<Filter> = Filter | { readonly all: true }
 

@@ -1,4 +1,3 @@
-import type { SagaAction } from './actions.ts'
 import type { Content } from './content.ts'
 import type { DeadLetterSummary } from './dead-letters.ts'
 import type { Count } from './lists.ts'
@@ -24,6 +23,8 @@ export type SagaWait =
   | 'queue'
   | 'runner'
   | 'step'
+
+export type SagaAction = `sagas.${'retry' | 'skip' | 'compensate' | 'cancel' | 'signal' | 'purge'}`
 
 export interface SagaSelection {
   readonly ids?: readonly string[]

@@ -3,8 +3,9 @@
  * down publishing. A list therefore reads only the first messages (the "head") of each partition.
  */
 import { partitionOf } from '../../../messaging/broker/partition.ts'
+import { outboxOf } from '../../../messaging/dead-letters/source.ts'
 import { KEY_QUEUE_PREFIX } from '../../../messaging/outbox/relay/relay-statements.ts'
-import { OUTBOX_PARTITIONS, outboxOf } from '../../../messaging/outbox/tables.ts'
+import { OUTBOX_PARTITIONS } from '../../../messaging/outbox/tables.ts'
 import { type Sql, type Store, sql } from '../../../store/index.ts'
 import type { MessageAddress } from '../input.ts'
 import type { MessageDetails, MessageQuery, MessageState, Page, WaitingMessage } from '../model.ts'

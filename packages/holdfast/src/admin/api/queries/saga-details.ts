@@ -1,6 +1,7 @@
 import { sql } from '../../../store/index.ts'
 import { readReason } from '../../../workflows/saga/admin/queries.ts'
-import type { CompensationCause, StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
+import type { CompensationCause } from '../../../workflows/saga/execution/cancellation.ts'
+import type { StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
 import { type CallRow, parseIdentity, STAGE, sagaIdentity } from '../../../workflows/saga/journal/rows.ts'
 import { readReceived } from '../../../workflows/saga/journal/signals.ts'
 import type { ContentOrigin, SagaAction, SagaDetailsView, SagaSummary, TimelineEntry } from '../model.ts'

@@ -1,7 +1,7 @@
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { plural } from '../../../core/text/plural.ts'
 import { printAge } from '../../../core/text/print-age.ts'
-import { outboxSource } from '../../../messaging/outbox/tables.ts'
+import { outboxSource } from '../../../messaging/dead-letters/source.ts'
 import { type Sql, type Store, sql } from '../../../store/index.ts'
 import { countGroups, type Group, type Grouping, mergeGroups } from '../paging/groups.ts'
 import { type BoundedReader, exactReader } from '../paging/reader.ts'

@@ -2,7 +2,7 @@ import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import type { InsertColumn } from '../../../store/sql/dialect.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import type { OwnTransaction, Transaction } from '../../../store/transaction/transaction.ts'
+import type { OwnTransaction, Transaction } from '../../../store/store.ts'
 import type { Message } from '../broker.ts'
 import { serverChanged } from './origin-verifier.ts'
 

@@ -1,8 +1,13 @@
 import { randomInt } from 'node:crypto'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
-import type { Store } from '../../../store/store.ts'
-import type { Transaction } from '../../../store/transaction/transaction.ts'
-import type { LogPosition } from './read.ts'
+import type { Store, Transaction } from '../../../store/store.ts'
+
+/** Identifies a message in the log. The offset is not enough, because offsets are reused after a restore. */
+export interface LogPosition {
+  readonly offset: bigint
+  readonly messageId: string
+  readonly appendedAtMs: bigint
+}
 
 /** The position of a group in one partition. */
 export interface CursorPosition {

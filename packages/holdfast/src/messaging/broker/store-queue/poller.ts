@@ -17,9 +17,9 @@ import { PollInterval } from '../../../core/time/poll-interval.ts'
 import { Wakeup } from '../../../core/time/wakeup.ts'
 import type { Life } from '../../../primitives/worker/background.ts'
 import type { Store } from '../../../store/store.ts'
-import type { Cursor, CursorPosition } from './cursors.ts'
+import type { Cursor, CursorPosition, LogPosition } from './cursors.ts'
 import { queueDataLost } from './data-lost.ts'
-import { type CursorState, type LogEntry, type LogPosition, readCursorStates, readRanges } from './read.ts'
+import { type CursorState, type LogEntry, readCursorStates, readRanges } from './read.ts'
 
 /** The part of a subscription that the poller uses. */
 export interface PolledSubscription {

@@ -1,7 +1,7 @@
 import { type Sql, sql } from '../../../store/sql/sql.ts'
-import type { Transaction } from '../../../store/transaction/transaction.ts'
+import type { Transaction } from '../../../store/store.ts'
 import type { Message } from '../broker.ts'
-import type { CursorPosition } from './cursors.ts'
+import type { CursorPosition, LogPosition } from './cursors.ts'
 
 /** A stored cursor, and the end offset of its partition. The next appended message gets that offset. */
 export interface CursorState extends CursorPosition {
@@ -52,13 +52,6 @@ export interface LogEntry {
   /** Size of payload and headers. */
   readonly bytes: number
   /** When the message was appended, by the store's clock. */
-  readonly appendedAtMs: bigint
-}
-
-/** Identifies a message in the log. The offset is not enough, because offsets are reused after a restore. */
-export interface LogPosition {
-  readonly offset: bigint
-  readonly messageId: string
   readonly appendedAtMs: bigint
 }
 

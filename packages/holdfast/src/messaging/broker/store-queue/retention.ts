@@ -1,7 +1,6 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import type { Store } from '../../../store/store.ts'
-import type { Transaction } from '../../../store/transaction/transaction.ts'
+import type { Store, Transaction } from '../../../store/store.ts'
 
 interface QueueRetentionOptions {
   /** The age at which a message is deleted if all registered groups have acknowledged it. */

@@ -1,9 +1,9 @@
 import { deferred } from '../../../core/time/deferred.ts'
 import type { Delivery, SubscribeOptions, Subscription } from '../broker.ts'
 import type { CursorOwner } from './cursor-writer.ts'
-import type { Cursor, CursorPosition, CursorProgress } from './cursors.ts'
+import type { Cursor, CursorPosition, CursorProgress, LogPosition } from './cursors.ts'
 import type { PolledSubscription } from './poller.ts'
-import { type LogEntry, type LogPosition, RANGE_BYTES_MAX } from './read.ts'
+import { type LogEntry, RANGE_BYTES_MAX } from './read.ts'
 import { Window, type WindowEntry } from './window.ts'
 
 interface SubscriptionHooks {

@@ -1,7 +1,6 @@
 import { requireRevision } from '../../../store/migrations/migration-runner.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import type { Store } from '../../../store/store.ts'
-import type { Transaction } from '../../../store/transaction/transaction.ts'
+import type { Store, Transaction } from '../../../store/store.ts'
 import { partitionCountMismatch } from '../check.ts'
 import { OncePerKey } from '../once-per-key.ts'
 import { queueTables } from './tables.ts'

@@ -25,10 +25,9 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { replanned } from '../../../store/sql/replanned.ts'
 import { type Sql, type SqlValue, sql } from '../../../store/sql/sql.ts'
-import type { Store } from '../../../store/store.ts'
-import type { Transaction } from '../../../store/transaction/transaction.ts'
+import type { Store, Transaction } from '../../../store/store.ts'
 import { describeError, putDeadLetters } from '../../dead-letters/insert-dead-letter.ts'
-import { outboxSource } from '../tables.ts'
+import { outboxSource } from '../../dead-letters/source.ts'
 import type { PublishFailure } from './failures.ts'
 import {
   deleteMessages,

@@ -7,7 +7,7 @@ import { within } from '../../../core/time/timer.ts'
 import { raiseEpoch } from '../../../primitives/lease/raise-epoch.ts'
 import { readServerRun } from '../../../store/server-run.ts'
 import type { Message, PublishResult } from '../../broker/broker.ts'
-import { outboxSource } from '../tables.ts'
+import { outboxSource } from '../../dead-letters/source.ts'
 import type { Deleter } from './deleter.ts'
 import {
   classifyPublishResults,

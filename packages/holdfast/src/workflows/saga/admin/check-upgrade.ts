@@ -4,6 +4,7 @@ import { isStore } from '../../../store/arguments.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { contextOf } from '../calls/context-of.ts'
+import type { AnySaga } from '../definition.ts'
 import { Barriers } from '../execution/barriers.ts'
 import { BranchPosition } from '../execution/branch-position.ts'
 import { executeSaga } from '../execution/execute.ts'
@@ -13,7 +14,6 @@ import { readCalls } from '../journal/journal-statements.ts'
 import type { CallRow, SagaRow } from '../journal/rows.ts'
 import { decodeSagaValue } from '../journal/value.ts'
 import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from '../runner/claim.ts'
-import type { AnySaga } from '../runner/runner-options.ts'
 
 export interface UpgradeProblem {
   readonly id: string

@@ -1,6 +1,5 @@
 import { sql } from '../../../store/sql/sql.ts'
-import type { Store } from '../../../store/store.ts'
-import type { TransactionBase } from '../../../store/transaction/transaction.ts'
+import type { Store, TransactionBase } from '../../../store/store.ts'
 import { readReason } from './queries.ts'
 import { readStepMs, type StepMs } from './step-durations.ts'
 

@@ -3,9 +3,9 @@ import * as v from 'valibot'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { resolveOptions, storedName, text } from '../../../core/validation/option-schemas.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import type { Store } from '../../../store/store.ts'
-import type { OwnTransaction } from '../../../store/transaction/transaction.ts'
-import type { CompensationCause, StuckReason } from '../execution/saga-run.ts'
+import type { OwnTransaction, Store } from '../../../store/store.ts'
+import type { CompensationCause } from '../execution/cancellation.ts'
+import type { StuckReason } from '../execution/saga-run.ts'
 import { insertCalls, insertSagas, readCalls } from '../journal/journal-statements.ts'
 import {
   type CallRow,

@@ -1,5 +1,5 @@
 import { sql } from '../../../store/sql/sql.ts'
-import type { TransactionBase } from '../../../store/transaction/transaction.ts'
+import type { TransactionBase } from '../../../store/store.ts'
 
 /** Percentiles of step durations, in milliseconds. */
 export interface StepMs {

@@ -6,11 +6,11 @@
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { anySignal } from '../../../core/time/abort.ts'
 import { never } from '../execution/active-calls.ts'
+import type { ContextOf } from '../execution/branch-position.ts'
 import { assertName, BranchPosition, type PositionedCall } from '../execution/branch-position.ts'
 import { callsUnder, compensate } from '../execution/compensate.ts'
 import { STAGE } from '../journal/rows.ts'
 import { hashValue } from '../journal/value.ts'
-import { contextOf } from './context-of.ts'
 import { mayBegin, settledAs } from './perform.ts'
 
 type Branches = Readonly<Record<string, (s: never) => Promise<unknown>>>
@@ -20,9 +20,14 @@ type BranchOutcome =
   | { readonly ok: false; readonly error: unknown }
 
 /** Runs all branches. If a branch fails, aborts the other branches and throws its error. */
-export function callAll(branch: BranchPosition, name: string, branches: Branches): Promise<unknown> {
+export function callAll(
+  contextOf: ContextOf,
+  branch: BranchPosition,
+  name: string,
+  branches: Branches,
+): Promise<unknown> {
   return branch.begin('all', name, async (call) => {
-    const { outcomes, decider } = await runBranches(branch, call, branches, 'all')
+    const { outcomes, decider } = await runBranches(contextOf, branch, call, branches, 'all')
     const failed =
       decider === undefined ? [...outcomes.values()].find(({ ok }) => !ok) : outcomes.get(decider)
     if (failed !== undefined) throw failed.ok ? branch.signal.reason : failed.error
@@ -31,14 +36,19 @@ export function callAll(branch: BranchPosition, name: string, branches: Branches
 }
 
 /** Runs all branches. The first branch to finish wins. The other branches are aborted and compensated. */
-export function callRace(branch: BranchPosition, name: string, branches: Branches): Promise<unknown> {
+export function callRace(
+  contextOf: ContextOf,
+  branch: BranchPosition,
+  name: string,
+  branches: Branches,
+): Promise<unknown> {
   return branch.begin('race', name, async (call) => {
     if (Object.keys(branches).length === 0)
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `race "${name}"`,
         problems: ['it has no branches'],
       })
-    const { outcomes, decider } = await runBranches(branch, call, branches, 'race')
+    const { outcomes, decider } = await runBranches(contextOf, branch, call, branches, 'race')
     const won = decider === undefined ? undefined : outcomes.get(decider)
     if (won === undefined) throw branch.signal.reason
     if (!won.ok) throw won.error
@@ -52,6 +62,7 @@ export function callRace(branch: BranchPosition, name: string, branches: Branche
  * replay aborts all other branches in advance, so it has the same outcome.
  */
 async function runBranches(
+  contextOf: ContextOf,
   branch: BranchPosition,
   call: PositionedCall,
   branches: Branches,

@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import { resolvePolicy } from '../attempts/retry-policy.ts'
-import type { StepOptions } from '../definition.ts'
+import type { Saga, StepOptions } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
 import { compensate, NEVER_ABORTED } from '../execution/compensate.ts'
@@ -11,7 +11,6 @@ import { type CallRow, parseIdentity, type SagaState, STAGE } from '../journal/r
 import { requestCancel } from '../journal/signals.ts'
 import { decodeSagaValue, encodeSagaValue, hashValue } from '../journal/value.ts'
 import { runnersOf } from '../local-runners.ts'
-import type { Saga } from '../saga.ts'
 import { newSaga } from '../start.ts'
 import { mayBegin, STEP_TIMEOUT_MS, settledAs, UNDO_ATTEMPTS, wrapUndo } from './perform.ts'
 

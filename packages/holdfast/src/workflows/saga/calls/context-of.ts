@@ -20,18 +20,18 @@ const CALLS = {
   thrift: callThrift,
   message: callMessage,
   child: callChild,
-  pivot: callPivot,
+  pivot: callPivot.bind(undefined, contextOf),
   sleep: callSleep,
   receive: callReceive,
-  all: callAll,
-  race: callRace,
+  all: callAll.bind(undefined, contextOf),
+  race: callRace.bind(undefined, contextOf),
   patched: (branch: BranchPosition, id: string) => branch.patched(id),
   now: (branch: BranchPosition) => branch.lastMs,
   random: (branch: BranchPosition) => branch.draw().readUIntBE(0, 6) / 2 ** 48,
   id: (branch: BranchPosition) => toUuid(branch.draw()),
 }
 
-/** Builds the `s` argument of a saga's code. See context.ts for the types and guarantees of its methods. */
+/** Builds the `s` argument of a saga's code. See definition.ts for the types and guarantees of its methods. */
 export function contextOf(branch: BranchPosition): SagaContext & ForwardContext {
   const context: Record<string, unknown> = { sagaId: branch.run.id }
   for (const [name, call] of Object.entries(CALLS))

@@ -1,13 +1,13 @@
 import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { ForwardOptions } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
-import type { BranchPosition } from '../execution/branch-position.ts'
+import type { BranchPosition, ContextOf } from '../execution/branch-position.ts'
 import { confirmAll } from '../execution/compensate.ts'
-import { contextOf } from './context-of.ts'
 import { commonSpec, perform } from './perform.ts'
 
 /** Runs the pivot and returns a new context with its result. The old context rejects all further calls. */
 export function callPivot(
+  contextOf: ContextOf,
   branch: BranchPosition,
   name: string,
   work: (context: AttemptContext) => unknown,

@@ -1,5 +1,4 @@
-import type { Store } from '../../../store/store.ts'
-import type { OwnTransaction } from '../../../store/transaction/transaction.ts'
+import type { OwnTransaction, Store } from '../../../store/store.ts'
 import type { Participant } from '../../participant/index.ts'
 import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { TransactionStepOptions } from '../definition.ts'

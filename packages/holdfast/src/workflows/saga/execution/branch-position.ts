@@ -17,6 +17,9 @@ export interface PositionedCall {
   readonly row: CallRow | undefined
 }
 
+/** Builds the `s` argument for the code of a branch. */
+export type ContextOf = (branch: BranchPosition) => object
+
 const NAME_MAX = 100
 
 /** The maximum number of calls per saga. A replay loads all calls and blocks the event loop while it runs. */

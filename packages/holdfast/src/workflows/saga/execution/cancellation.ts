@@ -9,10 +9,14 @@
  */
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { TIMER_MAX_MS } from '../../../core/validation/option-schemas.ts'
-import { describeThrown } from '../journal/describe-thrown.ts'
+import { describeThrown, type ErrorRecord } from '../journal/describe-thrown.ts'
 import { STAGE } from '../journal/rows.ts'
 import type { RecordedCalls } from './recorded-calls.ts'
-import type { CompensationCause } from './saga-run.ts'
+
+export interface CompensationCause {
+  readonly kind: 'failed' | 'cancelled'
+  readonly error: ErrorRecord
+}
 
 export class Cancellation {
   readonly #sagaId: string

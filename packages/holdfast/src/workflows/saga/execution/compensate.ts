@@ -24,37 +24,18 @@
  * `confirmAll` runs the confirm phase of try-confirm-cancel calls, with the same retry rules.
  * Source: Garcia-Molina and Salem, "Sagas", 1987.
  */
+
 import { setMaxListeners } from 'node:events'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { abandonedAttempts } from '../attempts/late-attempts.ts'
-import type { ResolvedPolicy } from '../attempts/retry-policy.ts'
-import { type AttemptContext, attemptOnce, phaseKeyName } from '../attempts/single-attempt.ts'
+import { attemptOnce, phaseKeyName } from '../attempts/single-attempt.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
 import { decodeSagaValue } from '../journal/value.ts'
 import { never } from './active-calls.ts'
+import type { CompensationCause } from './cancellation.ts'
 import { attemptWithRetries } from './retry-loop.ts'
-import type { CompensationCause, SagaRun } from './saga-run.ts'
-
-/** How to compensate or confirm a call. */
-export interface Reversal {
-  readonly policy: ResolvedPolicy
-  readonly timeoutMs: number
-  /** If true, a call with an unknown outcome is compensated in the background while the saga continues. */
-  readonly undoLater: boolean
-  /** True if no barrier protects the call. A late attempt can then take effect after the compensation. */
-  readonly lacksBarrier: boolean
-  readonly phase: 'undo' | 'cancel'
-  /**
-   * The call's compensation, if it has one. `result` is undefined if the call's outcome is unknown. If the
-   * compensation writes the journal row in its own transaction, it must return that row.
-   */
-  readonly undo:
-    | ((context: AttemptContext, result: unknown, row: CallRow) => Promise<CallRow | undefined>)
-    | undefined
-  /** Runs before `undo`, without a time limit. Returns the `result` for `undo`, or false to skip `undo`. */
-  readonly prepare?: (row: CallRow) => Promise<false | { readonly result: unknown }>
-  readonly confirm?: (context: AttemptContext, result: unknown) => unknown
-}
+import type { Reversal } from './reversal.ts'
+import type { SagaRun } from './saga-run.ts'
 
 /** The signal for work that must not be cancelled. */
 export const NEVER_ABORTED: AbortSignal = new AbortController().signal

@@ -3,8 +3,9 @@ import { HoldfastError } from '../../../core/errors/errors.ts'
 import { describeThrown } from '../journal/describe-thrown.ts'
 import { encodeSagaValue } from '../journal/value.ts'
 import type { BranchPosition } from './branch-position.ts'
+import type { CompensationCause } from './cancellation.ts'
 import { compensateSaga, compensateUnknownCalls, confirmAll } from './compensate.ts'
-import type { CompensationCause, SagaRun } from './saga-run.ts'
+import type { SagaRun } from './saga-run.ts'
 
 /** A saga becomes stuck if its runner crashes this many times in a row while the saga makes no progress. */
 const CRASHES_MAX = 6

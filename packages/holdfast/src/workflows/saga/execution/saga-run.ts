@@ -21,11 +21,14 @@
  * See also recorded-calls.ts (the rows), active-calls.ts (waits) and cancellation.ts (deadline and pivot).
  */
 
+import type { Log } from '../../../core/diagnostics/log.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { backoffMs } from '../../../core/time/backoff.ts'
+import type { Store } from '../../../store/store.ts'
 import { abandonAttempt, keepAttempt } from '../attempts/late-attempts.ts'
 import type { AttemptPhase } from '../attempts/single-attempt.ts'
 import { describeThrown, type ErrorRecord } from '../journal/describe-thrown.ts'
+import type { Journal, NamedStatements } from '../journal/journal.ts'
 import {
   AheadOfStore,
   AlreadyStarted,
@@ -33,34 +36,50 @@ import {
   type PendingWrites,
   WriteOutcomeUnknown,
 } from '../journal/journal.ts'
+import type { Guard } from '../journal/journal-statements.ts'
 import { markUnknown } from '../journal/journal-statements.ts'
-import {
-  type CallRow,
-  type SagaChange,
-  type SagaRow,
-  type SagaState,
-  STAGE,
-  sagaIdentity,
-} from '../journal/rows.ts'
+import type { SagaEnd, SagaState } from '../journal/rows.ts'
+import { type CallRow, type SagaChange, type SagaRow, STAGE, sagaIdentity } from '../journal/rows.ts'
 import type { Signal } from '../journal/signals.ts'
-import type { SagaEnd } from '../local-runners.ts'
 import { ActiveCalls, never } from './active-calls.ts'
-import { Cancellation } from './cancellation.ts'
-import type { Reversal } from './compensate.ts'
+import type { Barriers } from './barriers.ts'
+import { Cancellation, type CompensationCause } from './cancellation.ts'
 import { Mailbox } from './mailbox.ts'
 import { RecordedCalls } from './recorded-calls.ts'
-import type { RunEnvironment } from './run-environment.ts'
-
-export interface CompensationCause {
-  readonly kind: 'failed' | 'cancelled'
-  readonly error: ErrorRecord
-}
+import type { Reversal } from './reversal.ts'
 
 /** The content of the `reason` column of a stuck saga. Operator commands read it. */
 export interface StuckReason extends ErrorRecord {
   /** The position of the failed call. Undefined if the saga is not stuck on a particular call. */
   readonly position?: string
   readonly phase?: AttemptPhase
+}
+
+/** The services, settings and callbacks that a runner provides to a `SagaRun`. */
+export interface RunEnvironment {
+  readonly store: Store
+  readonly journal: Journal
+  readonly guard: Guard
+  readonly barriers: Barriers
+  readonly log: Log
+  readonly parkAfterMs: number
+  readonly abandonMs: number
+  /** Parks the saga after each call, so that the code is replayed each time. For tests. */
+  readonly alwaysReplay: boolean
+  /** If true, the run only checks that the code matches the journal. It runs no steps and writes nothing. */
+  readonly dry: boolean
+  /** Returns the current time on the store's clock. */
+  nowMs(): number
+  /** Raises the partition's epoch to a value greater than `above`, if this runner still holds the lease. */
+  raiseEpoch(above: bigint): Promise<void>
+  /** Called when the saga has left memory. The saga has not necessarily ended: it can resume later. */
+  onOver(run: SagaRun, ended: SagaEnd | undefined): void
+  /** Called if the saga leaves memory without a successful write. Its row might still need to be released. */
+  onDropped(): void
+  /** Called when all calls of the run start waiting, and again when a call becomes active. */
+  onIdle(run: SagaRun, idle: boolean): void
+  /** Returns extra statements for the transaction that parks the saga, ends it, or marks it as stuck. */
+  statementsOnLeaving(run: SagaRun, state: SagaState): NamedStatements
 }
 
 export class SagaRun {

@@ -1,9 +1,8 @@
 /** The journal's SQL statements. A runner's writes take effect only while it holds the partition's lease. */
 import type { Dialect, InsertColumn } from '../../../store/sql/dialect.ts'
 import { Sql, type SqlPart, type SqlValue, sql } from '../../../store/sql/sql.ts'
-import type { Store } from '../../../store/store.ts'
+import type { Store, SyncTransaction, Transaction, TransactionBase } from '../../../store/store.ts'
 import { query, type Steps } from '../../../store/transaction/steps.ts'
-import type { SyncTransaction, Transaction, TransactionBase } from '../../../store/transaction/transaction.ts'
 import { ownedLeases } from './owned-leases.ts'
 import { type CallRow, type NewSaga, type SagaChange, STAGE } from './rows.ts'
 

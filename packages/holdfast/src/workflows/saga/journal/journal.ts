@@ -18,8 +18,7 @@ import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import type { Log } from '../../../core/diagnostics/log.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { backoffMs } from '../../../core/time/backoff.ts'
-import type { Store } from '../../../store/store.ts'
-import type { Transaction } from '../../../store/transaction/transaction.ts'
+import type { Store, Transaction } from '../../../store/store.ts'
 import {
   type BatchResult,
   commitBatch,

@@ -122,6 +122,12 @@ export interface SagaRow {
   readonly continues: string | null
 }
 
+export interface SagaEnd {
+  readonly state: SagaState
+  readonly output: string | null
+  readonly reason: string | null
+}
+
 export interface NewSaga {
   readonly id: string
   readonly incarnation: number

@@ -1,7 +1,7 @@
 /** The SQL statements that send signals and cancellation requests to sagas, and that read signals. */
 import { createHash, randomUUID } from 'node:crypto'
 import { sql } from '../../../store/sql/sql.ts'
-import type { Transaction } from '../../../store/transaction/transaction.ts'
+import type { Transaction } from '../../../store/store.ts'
 
 export interface Signal {
   /**

@@ -1,14 +1,13 @@
 /** The SQL statements with which a runner finds, loads and releases sagas. */
 import type { HeldLease } from '../../../primitives/lease/index.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
-import type { Store } from '../../../store/store.ts'
-import type { OwnTransaction } from '../../../store/transaction/transaction.ts'
+import type { OwnTransaction, Store } from '../../../store/store.ts'
+import type { AnySaga } from '../definition.ts'
 import { markUnknown, readCalls } from '../journal/journal-statements.ts'
 import { ownedLeases } from '../journal/owned-leases.ts'
 import type { CallRow, SagaRow, SagaState } from '../journal/rows.ts'
 import { readSignals, type Signal } from '../journal/signals.ts'
 import { admit } from './limits.ts'
-import type { AnySaga } from './runner-options.ts'
 
 export interface ClaimedSaga {
   readonly row: SagaRow

@@ -11,11 +11,9 @@
 
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import type { Store } from '../../../store/store.ts'
-import type { OwnTransaction, Transaction } from '../../../store/transaction/transaction.ts'
+import type { OwnTransaction, Store, Transaction } from '../../../store/store.ts'
+import type { AnySaga, Saga } from '../definition.ts'
 import type { SagaRow } from '../journal/rows.ts'
-import type { Saga } from '../saga.ts'
-import type { AnySaga } from './runner-options.ts'
 
 type Limits = Saga<never, unknown>['options']
 

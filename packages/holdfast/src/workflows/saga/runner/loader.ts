@@ -3,6 +3,7 @@ import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
 import type { HeldLease } from '../../../primitives/lease/index.ts'
 import type { Store } from '../../../store/store.ts'
 import { isNotApplied } from '../attempts/retry-policy.ts'
+import type { AnySaga } from '../definition.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
 import type { Guard } from '../journal/journal-statements.ts'
 import type { SagaRow } from '../journal/rows.ts'
@@ -18,7 +19,6 @@ import {
   release,
 } from './claim.ts'
 import { guardOf, type Partitions } from './partitions.ts'
-import type { AnySaga } from './runner-options.ts'
 import type { SagasInMemory } from './sagas-in-memory.ts'
 import { wakeMisdated } from './wake-misdated.ts'
 

@@ -5,7 +5,7 @@ import { type Check, isName, isObject, show } from '../../../core/validation/arg
 import type { Life } from '../../../primitives/worker/background.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import type { AnySaga } from './runner-options.ts'
+import type { AnySaga } from '../definition.ts'
 
 /** A saga that starts on a schedule. Each scheduled time is called a tick. */
 export interface Recurring {

@@ -1,10 +1,9 @@
 import type { Life } from '../../../primitives/worker/background.ts'
 import { every } from '../../../primitives/worker/every.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
-import type { Store } from '../../../store/store.ts'
-import type { OwnTransaction } from '../../../store/transaction/transaction.ts'
+import type { OwnTransaction, Store } from '../../../store/store.ts'
+import type { AnySaga } from '../definition.ts'
 import type { Barriers } from '../execution/barriers.ts'
-import type { AnySaga } from './runner-options.ts'
 
 const EVERY_MS = 60_000
 const BATCH = 1_000

@@ -13,11 +13,8 @@ import {
   valueThat,
 } from '../../../core/validation/option-schemas.ts'
 import { OWNER_LABEL_MAX } from '../../../primitives/lease/owner.ts'
-import type { Saga } from '../saga.ts'
+import type { AnySaga } from '../definition.ts'
 import { type Recurring, recurringChecks } from './recurring.ts'
-
-// biome-ignore lint/suspicious/noExplicitAny: sagas of any input and output
-export type AnySaga = Saga<any, any>
 
 export interface SagaRunnerOptions {
   /** The saga definitions that this runner executes. It ignores sagas with other names. */

@@ -1,6 +1,6 @@
 import { type Deferred, deferred } from '../../../core/time/deferred.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
-import type { SagaEnd } from '../local-runners.ts'
+import type { SagaEnd } from '../journal/rows.ts'
 
 interface Held {
   readonly run: SagaRun

@@ -3,18 +3,25 @@
  * affected items, and watches the progress.
  */
 import { useEffect, useState } from 'preact/hooks'
-import type { ActionPlan } from '../../../api/model.ts'
+import type { ActionName, ActionPlan, ActionRequest } from '../../../api/model.ts'
 import { type ApiResult, call } from '../api.ts'
 import { capitalized, duration, formatCounted } from '../format.ts'
 import { Facts } from '../parts/basics.tsx'
 import { Dialog } from '../parts/dialog.tsx'
-import type { Intent } from './actions.tsx'
 import { ActionProgress } from './progress.tsx'
 import { ACTION_WORDS } from './words.ts'
 
 interface Props {
   readonly intent: Intent
   readonly onClose: () => void
+}
+
+/** An action that the operator has chosen but not yet confirmed. */
+export interface Intent {
+  readonly action: ActionName
+  readonly filter: ActionRequest['filter']
+  readonly signalName?: string | undefined
+  readonly onStart?: () => void
 }
 
 export function ActionDialog(props: Props) {

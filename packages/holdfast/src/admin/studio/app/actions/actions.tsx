@@ -1,17 +1,9 @@
 import { createContext } from 'preact'
 import { useContext, useState } from 'preact/hooks'
-import type { ActionName, ActionRequest } from '../../../api/model.ts'
+import type { ActionName } from '../../../api/model.ts'
 import type { Parent } from '../parts/basics.tsx'
-import { ActionDialog } from './action-dialog.tsx'
+import { ActionDialog, type Intent } from './action-dialog.tsx'
 import { ACTION_WORDS } from './words.ts'
-
-/** An action that the operator has chosen but not yet confirmed. */
-export interface Intent {
-  readonly action: ActionName
-  readonly filter: ActionRequest['filter']
-  readonly signalName?: string | undefined
-  readonly onStart?: () => void
-}
 
 const ActionsContext = createContext({ allowed: [] as readonly ActionName[], begin: (_: Intent): void => {} })
 

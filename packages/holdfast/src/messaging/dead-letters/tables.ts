@@ -1,0 +1,44 @@
+import { auditTables } from '../../store/migrations/audit-tables.ts'
+import { createTables } from '../../store/migrations/create-tables.ts'
+import type { TableSet } from '../../store/migrations/migration-runner.ts'
+import { MESSAGE, NOW } from '../message-columns.ts'
+
+/**
+ * The dead letters of outboxes and inboxes, distinguished by `source`. This is a separate table set, because
+ * a service that only consumes has no outbox.
+ *
+ * The `cause` column groups similar failures. Only a prefix of long texts is indexed, because PostgreSQL
+ * limits the size of an index entry.
+ */
+export const deadLetterTables: TableSet = {
+  capability: 'dead-letter',
+  needs: [auditTables],
+  migrations: [
+    {
+      revision: 1,
+      readableFrom: 1,
+      statements: createTables(({ table, index }, { dialect, bigint }) => [
+        `create table ${table('dead_letter')} (
+  id text primary key,
+  source text not null,
+  partition_no integer,
+  attempts integer not null,
+  retry_requested integer not null default 0,
+  failed_at_ms ${bigint} not null default ${NOW[dialect]},
+  published_at_ms ${bigint},
+${MESSAGE},
+  reason text not null,
+  error_code text,
+  stack text,
+  reason_pattern text,
+  cause text generated always as (substr(coalesce(reason_pattern, reason), 1, 200)) stored
+)`,
+        `create index ${index('dead_letter_source')} on ${table('dead_letter')} (source, failed_at_ms, id)`,
+        `create index ${index('dead_letter_topic')} on ${table('dead_letter')} (topic, failed_at_ms, id)`,
+        `create index ${index('dead_letter_cause')} on ${table('dead_letter')} (topic, cause, failed_at_ms, id)`,
+        `create index ${index('dead_letter_key')} on ${table('dead_letter')} (substr(message_key, 1, 200), failed_at_ms, id)`,
+        `create index ${index('dead_letter_retry')} on ${table('dead_letter')} (source, topic, failed_at_ms) where retry_requested = 1`,
+      ]),
+    },
+  ],
+}

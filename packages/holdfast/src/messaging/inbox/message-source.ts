@@ -1,0 +1,21 @@
+import type { LeaseEpoch } from '../../primitives/idempotency/index.ts'
+import type { Activity } from '../../primitives/worker/background.ts'
+import type { Parking } from './parking.ts'
+
+/** A subscription to one partition, and the lease for that partition. */
+export interface MessageSource {
+  readonly topic: string
+  readonly partition: number
+  readonly lease: LeaseEpoch
+  /**
+   * Set after the previous consumer has crashed. This many of the next messages may have caused the crash.
+   */
+  suspects: number
+  /** Fires if handlers must stop: the lease is lost, or `stop` has waited for `drainMs`. */
+  readonly signal: AbortSignal
+  /** Reports store failures during message handling to the log and to `health()`. */
+  readonly handling: Activity
+  readonly parking: Parking
+  /** Ends the subscription. Called if a statement finds that another process has taken over the partition. */
+  lose(error: unknown): void
+}

@@ -1,0 +1,212 @@
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import type { Clock } from '../../core/time/clock.ts'
+import { PrioritySemaphore } from '../priority-semaphore.ts'
+import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
+import { SqliteConnection } from './sqlite-connection.ts'
+import { isBusy, translateSqliteError } from './sqlite-errors.ts'
+
+export interface PoolOptions {
+  readonly open: () => SqliteDatabaseLike
+  readonly busyWaitMs: number
+  readonly readersMax: number
+  readonly synchronous: 'full' | 'normal'
+  readonly prefix: string
+  readonly clock: Clock
+}
+
+/**
+ * Manages the connections to one SQLite file: one writer and up to `readersMax` readers.
+ *
+ * A transaction needs a permit from `writers` to use the writer, or from `readers` to use a reader.
+ */
+export class SqlitePool {
+  readonly options: PoolOptions
+  readonly writers = new PrioritySemaphore()
+  readonly readers: PrioritySemaphore
+  #writer: SqliteConnection | undefined
+  #opening: Promise<SqliteConnection> | undefined
+  readonly #idleReaders: SqliteConnection[] = []
+  #inMemory: boolean | undefined
+  #closing: Promise<void> | undefined
+  #closed = false
+
+  constructor(options: PoolOptions) {
+    this.options = options
+    this.readers = new PrioritySemaphore(options.readersMax)
+  }
+
+  get isClosing(): boolean {
+    return this.#closing !== undefined
+  }
+
+  get openWriter(): SqliteConnection | undefined {
+    return this.#closed ? undefined : this.#writer
+  }
+
+  /** Returns the write connection, and opens it if necessary. Concurrent callers share one attempt. */
+  async writer(): Promise<SqliteConnection> {
+    if (this.#closed) throw new HoldfastError('STORE_CLOSED', undefined)
+    if (this.#writer !== undefined) return this.#writer
+    this.#opening ??= this.#openWriter()
+    return this.#opening
+  }
+
+  /** An in-memory database has only one connection, so readers and writers must share it. */
+  async inMemory(): Promise<boolean> {
+    if (this.#inMemory === undefined) {
+      const [main] = (await this.writer()).run({
+        text: 'pragma database_list',
+        values: [],
+        prepare: false,
+      }).rows
+      this.#inMemory = main?.file === ''
+    }
+    return this.#inMemory
+  }
+
+  async takeReader(): Promise<SqliteConnection> {
+    if (this.#closed) throw new HoldfastError('STORE_CLOSED', undefined)
+    const idle = this.#idleReaders.pop()
+    if (idle !== undefined) return idle
+    const reader = await this.#open()
+    reader.exec('pragma query_only = on')
+    return reader
+  }
+
+  releaseReader(reader: SqliteConnection, broken: boolean): void {
+    if (!broken && !this.#closed && endTransaction(reader)) this.#idleReaders.push(reader)
+    else discard(reader)
+  }
+
+  /** Discards the connection if it is broken or cannot roll back. The caller must hold the write permit. */
+  releaseWriter(writer: SqliteConnection, broken: boolean): void {
+    if (endTransaction(writer) && !broken) return
+    // Closing the connection would destroy an in-memory database.
+    if (this.#inMemory === true) return
+    this.#writer = undefined
+    discard(writer)
+  }
+
+  /** Waits for running transactions and rejects new ones. */
+  close(): Promise<void> {
+    this.#closing ??= this.#end()
+    return this.#closing
+  }
+
+  async #end(): Promise<void> {
+    const permits = [
+      this.writers.enter(),
+      ...Array.from({ length: this.options.readersMax }, () => this.readers.enter()),
+    ]
+    const leaves = await Promise.all(permits)
+    this.#closed = true
+    for (const reader of this.#idleReaders.splice(0)) discard(reader)
+    if (this.#writer !== undefined) discard(this.#writer)
+    this.#writer = undefined
+    for (const leave of leaves) leave()
+  }
+
+  /** Sets `#writer` before it clears `#opening`, so that no caller opens a second writer in between. */
+  async #openWriter(): Promise<SqliteConnection> {
+    try {
+      const writer = await this.#open()
+      if (this.#closed) {
+        discard(writer)
+        throw new HoldfastError('STORE_CLOSED', undefined)
+      }
+      this.#writer = writer
+      return writer
+    } finally {
+      this.#opening = undefined
+    }
+  }
+
+  async #open(): Promise<SqliteConnection> {
+    const { open, prefix, synchronous } = this.options
+    let connection: SqliteConnection | undefined
+    try {
+      connection = new SqliteConnection(openHandle(open, prefix), prefix)
+      // The driver blocks the event loop while it waits for a lock. Disable that wait, because a lock holder
+      // in this process could not finish during that wait.
+      connection.exec('pragma busy_timeout = 0')
+      await this.#useWal(connection)
+      // Set this on every connection, because some drivers default to NORMAL for a file in WAL mode.
+      connection.exec(`pragma synchronous = ${synchronous}`)
+      return connection
+    } catch (error) {
+      if (connection !== undefined) discard(connection)
+      throw translateSqliteError(error, prefix)
+    }
+  }
+
+  /**
+   * Enables WAL mode, and retries while the file is busy. The first switch to WAL and crash recovery both
+   * need a brief exclusive lock, and several processes may start at the same time.
+   */
+  async #useWal(connection: SqliteConnection): Promise<void> {
+    const { clock, busyWaitMs } = this.options
+    const deadline = clock.monotonic() + busyWaitMs
+    for (;;) {
+      try {
+        const [answer] = connection.db.prepare('pragma journal_mode = wal').all() as {
+          journal_mode: string
+        }[]
+        if (answer?.journal_mode === 'wal' || answer?.journal_mode === 'memory') return
+        throw new HoldfastError('CONFIG_INVALID', {
+          subject: 'sqlite',
+          problems: [
+            `the file stays in journal mode ${answer?.journal_mode}, and Holdfast needs WAL; is it on a network drive?`,
+          ],
+        })
+      } catch (error) {
+        if (!isBusy(error) || clock.monotonic() >= deadline) throw error
+        await clock.sleep(1 + clock.random() * 4)
+      }
+    }
+  }
+}
+
+/** Rolls back any open transaction. Returns false if that fails, which makes the connection unusable. */
+function endTransaction({ db }: SqliteConnection): boolean {
+  try {
+    if (!inTransaction(db)) return true
+    db.exec('rollback')
+    return !inTransaction(db)
+  } catch {
+    return false
+  }
+}
+
+/** @throws STORE_UNAVAILABLE if `open` throws; CONFIG_INVALID if it does not return a connection */
+function openHandle(open: () => SqliteDatabaseLike, prefix: string): SqliteDatabaseLike {
+  let handle: SqliteDatabaseLike | undefined
+  try {
+    handle = open()
+  } catch (error) {
+    const known = translateSqliteError(error, prefix)
+    if (isHoldfastError(known)) throw known
+    throw new HoldfastError(
+      'STORE_UNAVAILABLE',
+      { reason: 'SQLite could not open the file' },
+      { outcome: 'not-applied', cause: error },
+    )
+  }
+  if (typeof handle?.exec === 'function' && typeof handle.prepare === 'function') return handle
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject: 'sqlite',
+    problems: ['open must return a connection of node:sqlite, libsql or better-sqlite3'],
+  })
+}
+
+/**
+ * Closes the connection. Rolls back first, because libsql would otherwise keep the file locked until the
+ * connection is garbage-collected.
+ */
+function discard(connection: SqliteConnection): void {
+  endTransaction(connection)
+  try {
+    connection.db.close()
+  } catch {
+    // The connection is never used again, so the error does not matter.
+  }
+}
