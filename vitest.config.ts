@@ -68,7 +68,10 @@ const usual = [
 
 const twoWorkers = { maxWorkers: 2, sequence: { groupOrder: 1 } }
 
-/** These need more than `npm ci`, or take minutes. Each runs only by name: `npm run test:long -- --project kafka`. */
+/**
+ * These need more than `npm ci`, or take minutes. Each runs only by name: `npm run test:long -- --project
+ * kafka`.
+ */
 const further = [
   system('libraries', `${LIBRARIES}/*.test.ts`, { globalSetup: [`${LIBRARIES}/global-setup.ts`, SERVERS] }),
   system('saga-programs', 'packages/holdfast/test/workflows/saga/programs.fault.test.ts', {

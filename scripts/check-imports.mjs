@@ -88,8 +88,8 @@ function layerViolation({ path, specifier, target }) {
 }
 
 /**
- * Returns the two entries of one folder that an import connects. Each is a file or a subfolder. For example, an
- * import of `a/c/y.ts` in `a/b/x.ts` connects `a/b/` with `a/c/`.
+ * Returns the two entries of one folder that an import connects. Each is a file or a subfolder. For example,
+ * an import of `a/c/y.ts` in `a/b/x.ts` connects `a/b/` with `a/c/`.
  */
 function siblingsOf({ path, target }) {
   const both = [path, target].map((one) => one.split(/(?<=\/)/))

@@ -1,4 +1,6 @@
-/** Fails if two files of the packages define an export with the same name, so that each name has one meaning. */
+/**
+ * Fails if two files of the packages define an export with the same name, so that each name has one meaning.
+ */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { filesUnder, PACKAGES, root } from './tool.mjs'

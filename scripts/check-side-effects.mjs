@@ -12,7 +12,8 @@ const PROGRAMS = /^packages\/\w+\/src\/(cli\/|hunt\/agent\/main\.ts|admin\/studi
 
 /**
  * Background work must use the timers and back-off of primitives/worker, so that it all starts, retries and
- * stops in the same way. The files in TIMING_FILES are exempt, because they only retry or time out a single call.
+ * stops in the same way. The files in TIMING_FILES are exempt, because they only retry or time out a single
+ * call.
  */
 const TIMING_FOLDERS = /^(core|primitives\/worker|testing)\//
 const TIMING_FILES = {

@@ -1,4 +1,7 @@
-/** `npm run docs` regenerates the page of errors. `npm run docs -- pictures` also retakes the README's pictures. */
+/**
+ * `npm run docs` regenerates the page of errors. `npm run docs -- pictures` also retakes the README's
+ * pictures.
+ */
 import { buildIfStale, runOrExit } from './tool.mjs'
 
 const args = process.argv.slice(2)

@@ -1,4 +1,6 @@
-/** Runs in a package's folder before `npm pack`. Builds, and copies the shared files that the package ships. */
+/**
+ * Runs in a package's folder before `npm pack`. Builds, and copies the shared files that the package ships.
+ */
 import { cpSync, rmSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { buildIfStale, root } from './tool.mjs'

@@ -1,4 +1,6 @@
-/** `npm run docs -- pictures` runs the example race and saves a screenshot of its HTML report for the README. */
+/**
+ * `npm run docs -- pictures` runs the example race and saves a screenshot of its HTML report for the README.
+ */
 import assert from 'node:assert'
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync } from 'node:fs'

@@ -29,7 +29,9 @@ export function runOrExit(command, args, options) {
   if (status !== 0) process.exit(status)
 }
 
-/** Builds unless the build is current. Errors go to standard error, so that the caller's output stays clean. */
+/**
+ * Builds unless the build is current. Errors go to standard error, so that the caller's output stays clean.
+ */
 export function buildIfStale() {
   runOrExit(process.execPath, ['scripts/build.mjs', '--if-stale'], { stdio: ['ignore', 2, 2] })
 }

@@ -1,7 +1,7 @@
 /**
  * The textbook saga: a trip needs a flight, a hotel and a car from three services with separate databases.
- * Either all three are booked, or none is. `npm run example -- travel` starts a worker process, kills it during
- * a booking, starts a second worker, and prints the final bookings.
+ * Either all three are booked, or none is. `npm run example -- travel` starts a worker process, kills it
+ * during a booking, starts a second worker, and prints the final bookings.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'

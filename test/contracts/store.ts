@@ -15,8 +15,8 @@ import type { TestKit } from './test-kit.ts'
 export type { StoreUnderTest } from './store/fixture.ts'
 
 /**
- * Registers the tests. `open` must return two stores on one empty database. It is called before each test, and
- * its result is closed afterwards.
+ * Registers the tests. `open` must return two stores on one empty database. It is called before each test,
+ * and its result is closed afterwards.
  */
 export function describeStoreContract(kit: TestKit, name: string, open: () => Promise<StoreUnderTest>): void {
   kit.describe(`store contract: ${name}`, () => {

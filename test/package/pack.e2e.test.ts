@@ -1,6 +1,6 @@
 /**
- * Packs and installs both packages with the README's own lines, runs the README's examples in that folder, and
- * uses the production package with each supported Node version.
+ * Packs and installs both packages with the README's own lines, runs the README's examples in that folder,
+ * and uses the production package with each supported Node version.
  */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'

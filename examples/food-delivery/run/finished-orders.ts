@@ -1,6 +1,8 @@
 import { type DatabaseLocation, openReadOnly, type ReadOnly } from '../audit/read-only.ts'
 
-/** Tracks finished orders by polling the order service's database, which also works while the service is down. */
+/**
+ * Tracks finished orders by polling the order service's database, which also works while the service is down.
+ */
 export class FinishedOrders {
   readonly #place: DatabaseLocation
   readonly #waitMs: number

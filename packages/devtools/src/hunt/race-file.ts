@@ -43,8 +43,8 @@ export function writeRaceFile(
   writeFileSync(
     file,
     `// Written by "holdfast hunt". Run this file with "npx holdfast race FILE", which fails until the race is fixed.
-// The search starts "command", pauses it at "entry", loads the rows in "state", and interleaves the "actions".
-// ${SECRETS_WARNING}
+// The search starts "command", pauses it at "entry", loads the rows in "state", and interleaves the
+// "actions". ${SECRETS_WARNING}
 ${names.length > 0 ? 'const { env } = process\n' : ''}${names.map((name) => `if (!env.${name}) throw new Error('this race needs the variable ${name}')\n`).join('')}export const recordedByHunt = ${text}\n`,
     { mode: 0o600 },
   )

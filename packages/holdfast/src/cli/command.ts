@@ -25,7 +25,10 @@ export interface Command {
   /** The words that select the command, such as `status` or `dead-letters list`. */
   readonly name: string
   readonly summary: string
-  /** Details that the help prints below the summary. The help wraps them, and keeps a line break after a full stop. */
+  /**
+   * Details that the help prints below the summary. The help wraps them, and keeps a line break after a full
+   * stop.
+   */
   readonly description?: string
   /** Replaces the standard line about exit codes at the end of the help. */
   readonly exitCodes?: string

@@ -32,8 +32,8 @@ export interface Model<State = unknown> {
    */
   partition?(operation: ModelOperation & { readonly key: unknown }): unknown
   /**
-   * Splits an operation into several steps, for example a batch into single writes. In each step, set `partOf`
-   * to the original operation and `after` to the previous step. Default: each operation is one step.
+   * Splits an operation into several steps, for example a batch into single writes. In each step, set
+   * `partOf` to the original operation and `after` to the previous step. Default: each operation is one step.
    * @param unit the name of a position in error messages, such as `line`
    */
   steps?(operations: readonly Operation[], unit: string): readonly Operation[]

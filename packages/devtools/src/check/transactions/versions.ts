@@ -116,7 +116,9 @@ function inferFromReads(h: TransactionHistory, reads: Reads, chains: Chains): vo
   }
 }
 
-/** Places `write` directly after `seen`, the version that its transaction has read, or reports a lost update. */
+/**
+ * Places `write` directly after `seen`, the version that its transaction has read, or reports a lost update.
+ */
 function inferSuccessor(
   h: TransactionHistory,
   reads: Reads,

@@ -15,7 +15,9 @@ interface OuterTransaction {
   client: Any
   /** Identifies the server and database of the client. */
   address: string
-  /** Set when the checkout starts. Resolves after BEGIN to a proxy of the client whose `release` does nothing. */
+  /**
+   * Set when the checkout starts. Resolves after BEGIN to a proxy of the client whose `release` does nothing.
+   */
   shared: Promise<Any> | undefined
   /** How many transactions the task itself has open. Each of them runs as a savepoint. */
   savepoints: number

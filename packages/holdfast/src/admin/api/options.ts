@@ -5,7 +5,9 @@ import type { Store } from '../../store/index.ts'
 import type { Redact } from './model.ts'
 
 export interface OperationsOptions {
-  /** Removes secrets from application data before it is shown or searched. Error messages are not redacted. */
+  /**
+   * Removes secrets from application data before it is shown or searched. Error messages are not redacted.
+   */
   readonly redact?: Redact | undefined
   /** The result of `createLocks`. Set this if your locks are not kept in the store's own tables. */
   readonly locks?: Locks | undefined

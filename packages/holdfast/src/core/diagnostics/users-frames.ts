@@ -14,7 +14,9 @@ const OWN_FOLDERS = ['../..', '../../../../devtools/src/', '../../../../devtools
 )
 const ABSOLUTE = String.raw`(?:file://|/|[A-Za-z]:[\\/])`
 const ABSOLUTE_PATH = new RegExp(`^${ABSOLUTE}`)
-/** A frame is `at PLACE` or `at NAME (PLACE)`. Paths may contain parentheses, so the last character decides. */
+/**
+ * A frame is `at PLACE` or `at NAME (PLACE)`. Paths may contain parentheses, so the last character decides.
+ */
 const UNNAMED_FRAME = new RegExp(String.raw`^at (?:async )?(${ABSOLUTE}.*):(\d+):\d+$`)
 const NAMED_FRAME = new RegExp(String.raw`^at (?!.* \(eval at ).*? \((${ABSOLUTE}.*):(\d+):\d+\)$`)
 
@@ -38,9 +40,9 @@ export function isUsersFile(path: string): boolean {
 }
 
 /**
- * Reads `error.stack`. V8 passes the call sites to `Error.prepareStackTrace` at the first read, and then keeps
- * only the text. Test runners replace that function to apply source maps that Node does not know. Only their
- * text has the right lines, so this function returns no call sites then.
+ * Reads `error.stack`. V8 passes the call sites to `Error.prepareStackTrace` at the first read, and then
+ * keeps only the text. Test runners replace that function to apply source maps that Node does not know. Only
+ * their text has the right lines, so this function returns no call sites then.
  */
 function readStack(error: unknown): { stack: unknown; sites: NodeJS.CallSite[] | undefined } {
   const format = Error.prepareStackTrace

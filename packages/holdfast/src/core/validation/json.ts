@@ -82,7 +82,9 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
       reject(path, 'an invalid date cannot be encoded as JSON')
   }
 
-  /** Rejects objects that have more than JSON keeps: symbol keys, named properties of an array, or a class. */
+  /**
+   * Rejects objects that have more than JSON keeps: symbol keys, named properties of an array, or a class.
+   */
   function checkShape(v: object, path: string): void {
     if (Object.getOwnPropertySymbols(v).length > 0)
       reject(path, 'a property with a symbol key cannot be encoded as JSON')

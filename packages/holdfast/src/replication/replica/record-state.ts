@@ -1,8 +1,9 @@
 /**
  * The state of a replicated record, and the pure functions that write and merge it.
  *
- * Every record is a multi-value register (see replication/crdt/live-dots.ts), whatever its merge policy. Concurrent
- * versions are all stored, and a deletion is a version too. The policy applies only to reads (policy.ts).
+ * Every record is a multi-value register (see replication/crdt/live-dots.ts), whatever its merge policy.
+ * Concurrent versions are all stored, and a deletion is a version too. The policy applies only to reads
+ * (policy.ts).
  *
  * If the policy were applied on arrival, one member could store f(f(a, b), c) and another f(f(c, b), a). They
  * would disagree forever unless f were commutative and associative. Storing a, b and c works for every f.

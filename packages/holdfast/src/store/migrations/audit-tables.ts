@@ -2,8 +2,8 @@ import { createTables } from './create-tables.ts'
 import type { TableSet } from './migration-runner.ts'
 
 /**
- * The audit log, with one row per operator action (see src/admin/api/actions/audit.ts). Every capability that has
- * operator actions installs this table.
+ * The audit log, with one row per operator action (see src/admin/api/actions/audit.ts). Every capability that
+ * has operator actions installs this table.
  */
 export const auditTables: TableSet = {
   capability: 'audit',

@@ -1,8 +1,9 @@
 /**
  * Runs migrations and checks which revision a database has.
  *
- * The migrations themselves are in the `tables.ts` of each capability, for example `src/messaging/outbox/tables.ts`. To
- * add a column, append an entry to the `migrations` array there, and never edit an existing entry:
+ * The migrations themselves are in the `tables.ts` of each capability, for example
+ * `src/messaging/outbox/tables.ts`. To add a column, append an entry to the `migrations` array there, and
+ * never edit an existing entry:
  *
  *     {
  *       revision: 2,

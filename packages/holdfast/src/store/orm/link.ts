@@ -10,7 +10,9 @@ export interface LibraryLink {
   readonly gate: CommitGate
   /** The connection of the driver, if the library exposes it. */
   readonly client?: Foreign
-  /** True if the transaction might not be open. If `gate.state` is `unknown` too, Holdfast asks the server. */
+  /**
+   * True if the transaction might not be open. If `gate.state` is `unknown` too, Holdfast asks the server.
+   */
   readonly isUncertain?: boolean
   readonly send: SendToDriver
 }

@@ -4,17 +4,19 @@
  * 1. Write the adapter in `store/mysql/`, with `store/postgres/` as the model: a `Dialect` (below), an
  *    `Engine` and a `Session` (`store/engine/engine.ts`), a table that translates the driver's errors, and a
  *    function that passes the engine to `createStore`. `DialectName` already includes `mysql`.
- * 2. Define the tables. Add the database to `store/migrations/create-tables.ts`. In `migration-runner.ts`, remove the
- *    two exclusions of `mysql` and extend `lockSchema`; `migrate` assumes transactional DDL. Then review the
- *    `tables.ts` of each capability (`tables/index.ts` lists them). Several have SQL for each database.
+ * 2. Define the tables. Add the database to `store/migrations/create-tables.ts`. In `migration-runner.ts`,
+ *    remove the two exclusions of `mysql` and extend `lockSchema`; `migrate` assumes transactional DDL. Then
+ *    review the `tables.ts` of each capability (`tables/index.ts` lists them). Several have SQL for each
+ *    database.
  * 3. Extend the code that inspects SQL text: `store/sql/strip-quoted.ts` (quotes and comments),
  *    `store/sql/forbidden-statements.ts` and `store/sql/lock-clause.ts`.
  * 4. Recognize the driver in the transactions of database libraries: `drivers.ts`, `find.ts`, `kysely.ts` and
- *    `prisma.ts` in `store/libraries/`.
+ *    `prisma.ts` in `store/orm/`.
  * 5. Extend the code that tests `dialect.name`. The compiler reports few of these places, and most would
  *    send PostgreSQL's or SQLite's SQL to a third database. `git grep 'dialect\.name'` finds most:
  *    - `fence/sql.ts`, `lock/store/statements.ts`, `outbox/outbox.ts`, `concurrency/optimistic/column.ts`
- *    - `admin/api/paging/groups.ts`, `admin/api/paging/reader.ts`, `admin/api/queries/sagas.ts`, `admin/api/paging/scan.ts`
+ *    - `admin/api/paging/groups.ts`, `admin/api/paging/reader.ts`, `admin/api/queries/sagas.ts`,
+ *      `admin/api/paging/scan.ts`
  *    - `cli/missing-tables.ts`, `cli/revisions.ts`, `cli/status/measure-rates.ts`
  * 6. Review the SQL that capabilities write directly. It uses syntax that PostgreSQL and SQLite share but
  *    MySQL lacks: RETURNING, ON CONFLICT, partial indexes and primary keys of type `text`.

@@ -1,6 +1,6 @@
 /**
- * Keeps existing revisions of the tables unchanged. If this test fails, add a migration instead of updating the
- * recorded file: docs/contributing/migrations.md.
+ * Keeps existing revisions of the tables unchanged. If this test fails, add a migration instead of updating
+ * the recorded file: docs/contributing/migrations.md.
  */
 import { readdirSync } from 'node:fs'
 import { allTables } from 'holdfast/tables'

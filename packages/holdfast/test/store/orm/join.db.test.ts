@@ -45,7 +45,9 @@ describe('join on PostgreSQL', () => {
   ]
 
   const mine = pgTable('mine', { id: pgInteger('id').primaryKey() })
-  /** Each function opens a library transaction, inserts an application row, and passes its handle to `work`. */
+  /**
+   * Each function opens a library transaction, inserts an application row, and passes its handle to `work`.
+   */
   const libraries: Readonly<Record<string, (work: (handle: unknown) => Promise<void>) => Promise<void>>> = {
     pg: (work) =>
       inTransaction(database.pool, async (client) => {

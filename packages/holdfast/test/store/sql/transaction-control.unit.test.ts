@@ -6,7 +6,9 @@ const TRIGGER = `create trigger t after insert on a begin
   delete from b;
 end`
 
-/** Each text with the reason for its rejection on SQLite and on PostgreSQL. An empty string means accepted. */
+/**
+ * Each text with the reason for its rejection on SQLite and on PostgreSQL. An empty string means accepted.
+ */
 const TEXTS: readonly (readonly [text: string, sqlite: string, postgres: string])[] = [
   ['select 1', '', ''],
   ['select 1;', '', ''],

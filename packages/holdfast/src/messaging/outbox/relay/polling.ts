@@ -8,8 +8,8 @@
  * - After that, the pause is a fifth of the elapsed time. For example, it is 200 ms after one idle second.
  * - The pause never exceeds `pollMaxMs` (default 1 s, or 5 s while LISTEN/NOTIFY works).
  *
- * By default, an idle relay therefore polls once per second. `PollInterval` in core/time/poll-interval.ts does the
- * arithmetic, because the store queue follows the same rule.
+ * By default, an idle relay therefore polls once per second. `PollInterval` in core/time/poll-interval.ts
+ * does the arithmetic, because the store queue follows the same rule.
  */
 import type { PollBounds } from '../../../core/time/poll-interval.ts'
 

@@ -31,7 +31,9 @@ const CALLS = {
   id: (branch: BranchPosition) => toUuid(branch.draw()),
 }
 
-/** Builds the `s` argument of a saga's code. See definition.ts for the types and guarantees of its methods. */
+/**
+ * Builds the `s` argument of a saga's code. See definition.ts for the types and guarantees of its methods.
+ */
 export function contextOf(branch: BranchPosition): SagaContext & ForwardContext {
   const context: Record<string, unknown> = { sagaId: branch.run.id }
   for (const [name, call] of Object.entries(CALLS))

@@ -1,4 +1,7 @@
-/** `npm test` covers the libraries in devDependencies. `npm run test:long -- --project libraries` covers all supported ones. */
+/**
+ * `npm test` covers the libraries in devDependencies. `npm run test:long -- --project libraries` covers all
+ * supported ones.
+ */
 import { randomUUID } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { migrate, type Store, silentLog } from 'holdfast'

@@ -1,4 +1,6 @@
-/** A common interface for all libraries. Pools have size 1, so a call that needs a second connection hangs. */
+/**
+ * A common interface for all libraries. Pools have size 1, so a call that needs a second connection hangs.
+ */
 import { createRequire } from 'node:module'
 import type { Foreign } from '../../../../src/store/orm/watch.ts'
 

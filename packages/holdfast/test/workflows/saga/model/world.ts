@@ -79,7 +79,10 @@ export interface Faults {
   /** The database answers, but rejects writes for a while. */
   readOnly: number
   cancel: number
-  /** The reply to the commit that starts the saga is lost, and the database is available again before the lease expires. */
+  /**
+   * The reply to the commit that starts the saga is lost, and the database is available again before the
+   * lease expires.
+   */
   startLost: number
   /** An operator retries a stuck saga. */
   retry: number
