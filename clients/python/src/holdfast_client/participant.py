@@ -191,7 +191,8 @@ class Participant:
         ]
         marks = ", ".join([f"(?, ?, ?, ?, ?, {db.now_ms})"] * len(rows))
         written = db.run(
-            f"insert into {db.table('idempotency_record')} as present (scope, id, phase, epoch, result, recorded_at_ms)"
+            f"insert into {db.table('idempotency_record')} as present"
+            " (scope, id, phase, epoch, result, recorded_at_ms)"
             f" values {marks} on conflict (scope, id, phase) do update set epoch = excluded.epoch,"
             " recorded_at_ms = case"
             f" when present.recorded_at_ms < excluded.recorded_at_ms - {_GATE_REFRESH_MS}"
@@ -221,7 +222,9 @@ class Participant:
         if result is None:
             return None
         stored = encode_json(f"result of {_name_of(call)}", result, _RESULT_LIMIT_BYTES)
-        text = f"update {db.table('idempotency_record')} set result = ? where scope = ? and id = ? and phase = ?"
+        text = (
+            f"update {db.table('idempotency_record')} set result = ? where scope = ? and id = ? and phase = ?"
+        )
         db.run(text, stored, self._scope, call.saga, _key_of(call, call.phase))
         return json.loads(stored)
 
