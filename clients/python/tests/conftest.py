@@ -1,4 +1,7 @@
-"""Real databases with the tables of `holdfast migrate`. Run the tests with `npm run test:long -- --project python`."""
+"""Real databases with the tables of `holdfast migrate`.
+
+Run the tests with `npm run test:long -- --project python`.
+"""
 
 import os
 import sqlite3

@@ -20,7 +20,7 @@ from thriftpy2.transport import TFramedTransportFactory
 from holdfast_client import HoldfastError, check_fence
 from holdfast_client.client import Client
 
-DIST = Path(__file__).parents[3] / "dist"
+DIST = Path(__file__).parents[3] / "packages/holdfast/dist"
 CLI = ["node", DIST / "cli/main.js"]
 TOKEN = "a token for the tests"
 
