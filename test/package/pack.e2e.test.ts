@@ -111,7 +111,7 @@ it('installs no driver, no tool and no server', () => {
 it('has no examples and no demo command', () => {
   expect(existsSync(application.file('node_modules/holdfast/dist/examples'))).toBe(false)
   const cli = application.file('node_modules/holdfast/dist/cli/main.js')
-  expect(() => run(process.execPath, [cli, 'demo'], application.path)).toThrow('no command "demo"')
+  expect(() => run(process.execPath, [cli, 'demo'], application.path)).toThrow("unknown command 'demo'")
 })
 
 describe.each(['20', '22', '24'])('on Node %s', (major) => {

@@ -1,6 +1,6 @@
 /** Runs `holdfast locks` as a process against Redis, etcd and ZooKeeper. Requires a build. */
 import { randomUUID } from 'node:crypto'
-import { cpSync, mkdirSync, readFileSync } from 'node:fs'
+import { cpSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { Etcd3 } from 'etcd3'
@@ -97,11 +97,9 @@ describe('with an unreachable server or a missing driver', () => {
   mkdirSync(installed, { recursive: true })
   cpSync(join(root, 'packages/holdfast/dist'), join(installed, 'dist'), { recursive: true })
   cpSync(join(root, 'packages/holdfast/package.json'), join(installed, 'package.json'))
-  // Copy the dependencies of the package, but not the drivers.
+  // Link the dependencies of the package, but not the drivers.
   for (const name of Object.keys(dependencies))
-    cpSync(join(root, 'node_modules', name), join(folder.path, 'bare/node_modules', name), {
-      recursive: true,
-    })
+    symlinkSync(join(root, 'node_modules', name), join(folder.path, 'bare/node_modules', name))
   const bare = { file: join(installed, 'dist/cli/main.js'), cwd: join(folder.path, 'bare') }
 
   it.each([

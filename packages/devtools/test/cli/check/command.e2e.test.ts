@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url'
 import { gzipSync } from 'node:zlib'
 import { afterAll, expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
+import { runCli } from '../../../../holdfast/src/cli/run-cli.ts'
 
 const main = fileURLToPath(new URL('../../../../holdfast/dist/cli/main.js', import.meta.url))
 const folder = tempFolder('cli-check')
@@ -16,8 +17,7 @@ interface Ended {
   readonly err: string
 }
 
-const built = fileURLToPath(new URL('../../../../holdfast/dist/cli/run-cli.js', import.meta.url))
-const { runCli }: typeof import('../../../../holdfast/src/cli/run-cli.ts') = await import(built)
+const importTools = () => import(fileURLToPath(new URL('../../../dist/cli/index.js', import.meta.url)))
 const home = process.cwd()
 process.chdir(folder.path)
 afterAll(() => process.chdir(home))
@@ -35,7 +35,7 @@ async function check(...args: string[]): Promise<Ended> {
     colour: false,
     env: process.env,
   }
-  const code = await runCli(['check', ...args], io)
+  const code = await runCli(['check', ...args], io, { importTools })
   return { code, out, err }
 }
 
