@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { BadRequestException, Body, Controller, Get, Post } from '@nestjs/common'
-import type { HoldfastOutbox } from 'holdfast/nestjs'
-import type { DataSource } from 'typeorm'
+import { HoldfastOutbox } from 'holdfast/nestjs'
+import { DataSource } from 'typeorm'
 import { Invoice, Order } from './entities'
 import { NewOrder, type topics } from './topics'
 

@@ -1,7 +1,7 @@
 import { Controller, Get, Header } from '@nestjs/common'
-import type { HealthCheckService } from '@nestjs/terminus'
+import { HealthCheckService } from '@nestjs/terminus'
 import { createMetrics, type Metrics } from 'holdfast/metrics'
-import type { HoldfastHealthIndicator, HoldfastStore } from 'holdfast/nestjs'
+import { HoldfastHealthIndicator, HoldfastStore } from 'holdfast/nestjs'
 
 @Controller()
 export class ProbesController {
