@@ -92,7 +92,7 @@ async function measure(open: OpenPipe, batches: number) {
   const sendAndReceive = async (count: number): Promise<void> => {
     for (let i = 0; i < count; i++) await pipe.send(Array.from({ length: BATCH }, item))
     // After a timeout, the missing messages are reported as lost.
-    await until(() => seen.size === sent, { everyMs: 2 }).catch(() => {})
+    await until(() => seen.size === sent, { intervalMs: 2 }).catch(() => {})
   }
   await sendAndReceive(Math.ceil(batches / 5)) // warm-up
   const startMs = performance.now()

@@ -3,9 +3,9 @@ import { jetstream, jetstreamManager } from '@nats-io/jetstream'
 import { connect, headers } from '@nats-io/transport-node'
 import * as driver from '@platformatic/kafka'
 import type { Broker } from 'holdfast/broker'
-import { kafka } from 'holdfast/kafka'
-import { nats } from 'holdfast/nats'
-import { rabbitmq } from 'holdfast/rabbitmq'
+import { kafkaBroker } from 'holdfast/kafka'
+import { natsBroker } from 'holdfast/nats'
+import { rabbitmqBroker } from 'holdfast/rabbitmq'
 import { Connection } from 'rabbitmq-client'
 import { kafkaServer } from '../../test/support/kafka.ts'
 import { natsServer, rabbitmqServer, type Server } from '../../test/support/servers.ts'
@@ -40,7 +40,7 @@ export const SERVER_BROKERS: Record<
 
 async function openKafka(url: string): Promise<System> {
   const options = { clientId: 'bench', bootstrapBrokers: url.slice('kafka://'.length).split(',') }
-  const broker = kafka(driver, options)
+  const broker = kafkaBroker(driver, options)
   return {
     broker,
     async bare(name, receive) {
@@ -68,7 +68,7 @@ async function openRabbitmq(url: string): Promise<System> {
   const connection = new Connection({ url, noDelay: true })
   await connection.onConnect()
   return {
-    broker: rabbitmq(connection),
+    broker: rabbitmqBroker(connection),
     async bare(queue, receive) {
       const channel = await connection.acquire()
       await channel.queueDeclare({ queue, durable: true, arguments: { 'x-queue-type': 'quorum' } })
@@ -94,7 +94,7 @@ async function openNats(url: string): Promise<System> {
   const connection = await connect({ servers: url })
   const client = jetstream(connection)
   return {
-    broker: nats({ jetstream: client, headers }),
+    broker: natsBroker({ jetstream: client, headers }),
     async bare(name, receive) {
       const { streams, consumers } = await jetstreamManager(connection)
       await streams.add({ name, subjects: [name] })

@@ -27,7 +27,7 @@ function ours(system: string, engine: LockEngine, close: () => Promise<void>): I
     system,
     waits: true,
     async hold(name, inside) {
-      const lock = await locks.acquire(name, { ttlMs: TTL_MS, waitMs: WAIT_MS })
+      const lock = await locks.acquire(name, { ttlMs: TTL_MS, waitTimeoutMs: WAIT_MS })
       inside()
       await lock.release()
     },

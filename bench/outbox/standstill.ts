@@ -31,7 +31,7 @@ const SCENARIOS: readonly Scenario[] = [
     name: 'delayedBurst',
     end: 'relay',
     count: 200_000,
-    message: (n) => ({ key: `later${n % 500}`, deliverAfterMs: HOUR_MS }),
+    message: (n) => ({ key: `later${n % 500}`, delayMs: HOUR_MS }),
   },
   { name: 'undisturbed', end: 'consumer', count: 0 },
   { name: 'failingKey', end: 'consumer', count: 20_000, message: () => ({ key: 'bad' }) },

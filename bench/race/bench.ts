@@ -1,4 +1,4 @@
-import { explore, type RaceDefinition, race } from 'holdfast-devtools'
+import { defineRace, explore, type RaceDefinition } from 'holdfast-devtools'
 import type { Bench } from '../lib/bench.ts'
 import { atLeast, atMost, median, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
@@ -33,7 +33,7 @@ export const bench: Bench = {
       )) {
         let [most, slowest] = [0, 0]
         for (let seed = 1; seed <= seeds; seed++) {
-          const { finding, coverage } = await explore(race(name, broken), {
+          const { finding, coverage } = await explore(defineRace(name, broken), {
             seed,
             schedules: 50,
             remedies: false,
@@ -45,9 +45,9 @@ export const bench: Bench = {
         foundAfter = Math.max(foundAfter, most)
         note('runs to find, max', name, 'runs', most)
         note('time to find, max', name, 's', slowest)
-        const clean = await explore(race(name, repaired), { schedules: Math.round(SCHEDULES * scale) })
+        const clean = await explore(defineRace(name, repaired), { schedules: Math.round(SCHEDULES * scale) })
         if (clean.finding !== undefined) misses.push(`${name}, repaired: ${clean.finding.explanation}`)
-        const reduced = await explore(race(name, repaired), {
+        const reduced = await explore(defineRace(name, repaired), {
           schedules: Math.round(SCHEDULES * scale),
           skipEquivalent: true,
         })
@@ -66,7 +66,7 @@ export const bench: Bench = {
       }
       const runs = Math.round(SCHEDULES * scale)
       for (let seed = 1; seed <= runs; seed++) {
-        await explore(race('for update', locked), { seed, schedules: 6, seconds: 20 }).catch(
+        await explore(defineRace('for update', locked), { seed, schedules: 6, seconds: 20 }).catch(
           (error: unknown) => {
             hangs++
             progress(`seed ${seed}: ${String(error)}`)
@@ -102,7 +102,7 @@ async function total(definition: RaceDefinition, schedules: number) {
   const blocked: number[] = []
   const sum = { schedules: 0, seconds: 0 }
   for (let seed = 1; seed <= EXPLORATIONS; seed++) {
-    const { coverage } = await explore(race('speed', definition), { seed, schedules })
+    const { coverage } = await explore(defineRace('speed', definition), { seed, schedules })
     sum.schedules += coverage.schedules
     sum.seconds += coverage.seconds
     if (coverage.blockedP50Ms !== undefined) blocked.push(coverage.blockedP50Ms)

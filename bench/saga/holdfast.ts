@@ -33,7 +33,7 @@ export async function open(job: Job): Promise<SagaSystem> {
       await Promise.all(ids.map((id) => work.get(store, id).result()))
     },
     async stop() {
-      await runner.stop({ drainMs: 1_000 })
+      await runner.stop({ drainTimeoutMs: 1_000 })
       await pool.end()
     },
   }

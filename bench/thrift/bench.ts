@@ -60,7 +60,7 @@ async function measureLocks(store: Store, options: BenchOptions): Promise<Sample
     'in process': async () => (await locks.acquire(name())).release(),
     async thrift() {
       const connection = takeConnection(server)
-      const { success: held } = await connection.call(acquireLock, { name: name(), waitMs: 30_000 })
+      const { success: held } = await connection.call(acquireLock, { name: name(), waitTimeoutMs: 30_000 })
       if (!held || !(await connection.call(releaseLock, { held })).success)
         throw new Error('the lock was not held')
       returnConnection(server, connection)

@@ -23,7 +23,7 @@ const always = (): boolean => true
 const never = (): boolean => false
 const account = sql.ident(TABLE)
 /** These limits are far higher than sixteen clients need, so every transaction eventually succeeds. */
-const RETRY_LIMITS = { retries: 1000, timeoutMs: 60_000 }
+const RETRY_LIMITS = { retry: { maxAttempts: 1000 }, timeoutMs: 60_000 }
 
 /** Yields to the event loop, as a real service would when it checks a limit or calls another service. */
 async function newBalance(balance: number): Promise<number> {
@@ -86,7 +86,7 @@ export const ways: readonly Way[] = [
         TABLE,
         { id: 1 },
         async (row) => ({ balance: await newBalance(row.balance) }),
-        { attemptsMax: 1000 },
+        { retry: { maxAttempts: 1000 } },
       )
     },
   },

@@ -4,11 +4,11 @@
  */
 
 import type { Store } from 'holdfast'
-import { answerPeerRequest, answerRecord, collection, createReplica } from 'holdfast/replica'
+import { createReplica, defineCollection, handlePeerRequest, handleRecordRequest } from 'holdfast/replica'
 import { Hono } from 'hono'
 
 export const COLLECTIONS = {
-  cart: collection<readonly string[]>({ merge: 'multi-value', onStale: 'refuse' }),
+  cart: defineCollection<readonly string[]>({ merge: 'multi-value', onStale: 'refuse' }),
 }
 
 export function cartReplica(store: Store, id: string, members: readonly string[]) {
@@ -20,7 +20,7 @@ export function cartServer(store: Store, replica: ReturnType<typeof cartReplica>
   const app = new Hono()
   app.all('/carts/:key', async ({ req }) => {
     const text = await req.text()
-    const { status, headers, body } = await answerRecord(
+    const { status, headers, body } = await handleRecordRequest(
       { replica, store, collection: 'cart' },
       {
         method: req.method,
@@ -33,7 +33,7 @@ export function cartServer(store: Store, replica: ReturnType<typeof cartReplica>
   })
   app.post('/replica', async ({ req }) => {
     if (req.header('authorization') !== `Bearer ${secret}`) return new Response(null, { status: 401 })
-    const { status, body } = await answerPeerRequest(replica, await req.text())
+    const { status, body } = await handlePeerRequest(replica, await req.text())
     return new Response(body, { status, headers: { 'content-type': 'application/json' } })
   })
   return app

@@ -2,7 +2,7 @@
 import { eq } from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { pgTable, serial, text } from 'drizzle-orm/pg-core'
-import { race } from 'holdfast-devtools'
+import { defineRace } from 'holdfast-devtools'
 import pg from 'pg'
 
 const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL })
@@ -19,7 +19,7 @@ async function signUp(table: typeof member | typeof memberOnce): Promise<void> {
 }
 
 function signUps(name: string, table: typeof member | typeof memberOnce) {
-  return race(name, {
+  return defineRace(name, {
     store: pool,
     setup: (on) =>
       on.query(`create table if not exists member (id serial primary key, email text not null);

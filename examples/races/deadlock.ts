@@ -1,5 +1,5 @@
 /** Deadlock, with Knex: two transfers lock the same two rows in opposite order. */
-import { race } from 'holdfast-devtools'
+import { defineRace } from 'holdfast-devtools'
 import knexOf from 'knex'
 import pg from 'pg'
 
@@ -18,7 +18,7 @@ async function transfer(from: string, to: string, ordered: boolean): Promise<voi
 }
 
 function transfers(name: string, ordered: boolean) {
-  return race(name, {
+  return defineRace(name, {
     store: pool, // must come from the same copy of pg that Knex uses
     setup: (db) =>
       db.query(`create table if not exists account (id text primary key, balance int not null);

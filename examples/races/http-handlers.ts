@@ -3,7 +3,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import express from 'express'
 import fastify from 'fastify'
-import { race } from 'holdfast-devtools'
+import { defineRace } from 'holdfast-devtools'
 import { Hono } from 'hono'
 import pg from 'pg'
 
@@ -41,7 +41,7 @@ const { port } = server.address() as AddressInfo
 
 /** Each task returns its HTTP status, so the report also shows that both withdrawals were accepted. */
 function two(name: string, post: (amount: number) => Promise<number>) {
-  return race(name, {
+  return defineRace(name, {
     store: pool,
     setup: (db) =>
       db.query(`create table if not exists account (id text primary key, balance int not null);

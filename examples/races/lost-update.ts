@@ -1,5 +1,5 @@
 /** Lost update, with pg: two tasks read the same balance, and the second write overwrites the first. */
-import { race } from 'holdfast-devtools'
+import { defineRace } from 'holdfast-devtools'
 import pg from 'pg'
 
 const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL })
@@ -20,7 +20,7 @@ async function withdraw(amount: number, read: string): Promise<void> {
 }
 
 function withdrawals(name: string, read: string) {
-  return race(name, {
+  return defineRace(name, {
     store: pool,
     setup: (db) =>
       db.query(`create table if not exists account (id text primary key, balance int not null);

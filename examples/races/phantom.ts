@@ -1,5 +1,5 @@
 /** Phantom, with TypeORM: two tasks count the bookings of a room with one seat, and both book that seat. */
-import { race } from 'holdfast-devtools'
+import { defineRace } from 'holdfast-devtools'
 import pg from 'pg'
 import { DataSource } from 'typeorm'
 
@@ -15,7 +15,7 @@ async function book(readRoom: string): Promise<void> {
 }
 
 function bookings(name: string, readRoom: string) {
-  return race(name, {
+  return defineRace(name, {
     store: pool, // must come from the same copy of pg that TypeORM uses
     setup: async (db) => {
       // Connect here and not at import time, because the temporary database starts after this file loads.

@@ -1,5 +1,5 @@
 // npx holdfast race withdraw.race.mjs, with DATABASE_URL naming an empty database
-import { race } from 'holdfast-devtools'
+import { defineRace } from 'holdfast-devtools'
 import pg from 'pg'
 
 const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL })
@@ -11,7 +11,7 @@ async function withdraw(account, amount) {
   await pool.query('update account set balance = $1 where id = $2', [left, account])
 }
 
-export default race('two withdrawals', {
+export default defineRace('two withdrawals', {
   store: pool,
   setup: (db) =>
     db.query(`create table if not exists account (id text primary key, balance int not null);

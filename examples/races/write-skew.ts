@@ -2,7 +2,7 @@
  * Write skew, with Kysely: each doctor sees that the other is on call and goes home. They update different
  * rows, so the database does not detect a conflict.
  */
-import { race } from 'holdfast-devtools'
+import { defineRace } from 'holdfast-devtools'
 import { Kysely, PostgresDialect } from 'kysely'
 import pg from 'pg'
 
@@ -27,7 +27,7 @@ async function goHome(id: string, level: Level): Promise<void> {
 }
 
 function shift(name: string, level: Level) {
-  return race(name, {
+  return defineRace(name, {
     store: pool,
     setup: (db) =>
       db.query(`create table if not exists doctor (id text primary key, on_call boolean not null);

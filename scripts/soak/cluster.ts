@@ -20,7 +20,7 @@ import { findBinary } from '../../test/support/servers.ts'
 import { until } from '../../test/support/wait.ts'
 
 const DEBIAN_POSTGRES = '/usr/lib/postgresql'
-const SLOWLY = { everyMs: 500, deadlineMs: 300_000 }
+const SLOWLY = { intervalMs: 500, deadlineMs: 300_000 }
 
 export class Cluster {
   readonly #folder: string

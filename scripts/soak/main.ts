@@ -27,7 +27,7 @@ const ROUNDS_MIN = 2
 const STEADY_MS = 20_000
 /** Each failover must cause the outbox to reuse at least this many sequence numbers. */
 const RECURRING_MIN = 60
-const WAIT = { everyMs: 1_000, deadlineMs: 180_000 }
+const WAIT = { intervalMs: 1_000, deadlineMs: 180_000 }
 
 const minutes = Number(parseArgs({ options: { minutes: { type: 'string', default: '5' } } }).values.minutes)
 assert(minutes > 0, '--minutes must be a positive number')
@@ -119,7 +119,7 @@ async function catchUp(places: Places, deadlineMs: number): Promise<void> {
       const handled = new Set(await readHandled(places, group))
       return sent.every((id) => handled.has(id))
     }
-    await until(hasAll, { everyMs: 2_000, deadlineMs, what: `${group.name} to catch up` })
+    await until(hasAll, { intervalMs: 2_000, deadlineMs, what: `${group.name} to catch up` })
   }
 }
 

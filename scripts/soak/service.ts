@@ -7,7 +7,7 @@ import { connect, headers } from '@nats-io/transport-node'
 import { sql } from 'holdfast'
 import type { Broker, PublishResult } from 'holdfast/broker'
 import { createInbox } from 'holdfast/inbox'
-import { nats } from 'holdfast/nats'
+import { natsBroker } from 'holdfast/nats'
 import { createOutbox } from 'holdfast/outbox'
 import { storeQueue } from 'holdfast/store-queue'
 import { openStoreAt } from '../../test/support/store-at.ts'
@@ -19,8 +19,8 @@ const REFUSED_KEYS = ['key-0', 'key-1']
 const FAILING_KEYS = ['key-1', 'key-2']
 const PAUSE_MAX_MS = 400
 /** Allows so many attempts that no message becomes a dead letter. */
-const RETRY = { baseMs: 200, capMs: 1_000, attemptsMax: 1_000 }
-const POLL = { pollMinMs: 150, pollMaxMs: 500 }
+const RETRY = { initialDelayMs: 200, maxDelayMs: 1_000, maxAttempts: 1_000 }
+const POLL = { minPollIntervalMs: 150, maxPollIntervalMs: 500 }
 /** The lease duration. Leases stay valid during a fast failover, but expire during a slow failover. */
 const TTL_MS = 10_000
 
@@ -82,7 +82,7 @@ async function openBrokers(): Promise<Record<BrokerName, Broker>> {
     maxReconnectAttempts: -1,
     waitOnFirstConnect: true,
   })
-  const overNats = nats({ jetstream: jetstream(connection), headers })
+  const overNats = natsBroker({ jetstream: jetstream(connection), headers })
   return {
     cluster: storeQueue(stores.cluster, POLL),
     file: storeQueue(stores.file, { source: 'cluster', ...POLL }),

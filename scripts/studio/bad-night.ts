@@ -3,7 +3,7 @@ import { migrate, type Store, sql } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
 import { createLocks } from 'holdfast/lock'
 import { createOutbox } from 'holdfast/outbox'
-import { collection, createReplica } from 'holdfast/replica'
+import { createReplica, defineCollection } from 'holdfast/replica'
 import { saga, sagaRunner } from 'holdfast/saga'
 import { allTables } from 'holdfast/tables'
 import { failpoints } from 'holdfast/testing'
@@ -141,8 +141,8 @@ async function leavePayoutInDoubt(shop: Store, bank: Store, atStop: AtStop) {
 /** Creates replication conflicts: two sites change the same records before they are connected. */
 async function createConflicts({ store: berlin, broker }: Shop, paris: Store, atStop: AtStop) {
   const collections = {
-    cart: collection<string[]>({ merge: 'multi-value' }),
-    dish: collection<{ priceCents: number }>({ merge: 'last-writer-wins' }),
+    cart: defineCollection<string[]>({ merge: 'multi-value' }),
+    dish: defineCollection<{ priceCents: number }>({ merge: 'last-writer-wins' }),
   }
   const write = async (store: Store, id: string, item: string, priceCents: number) => {
     const replica = createReplica(store, { id, members: ['berlin', 'paris'], collections })
@@ -165,6 +165,6 @@ async function createConflicts({ store: berlin, broker }: Shop, paris: Store, at
 function untilRows(store: Store, count: number, from: string) {
   return until(async () => (await store.query(`select 1 from ${from}`)).length >= count, {
     what: `${count} rows in ${from}`,
-    everyMs: 100,
+    intervalMs: 100,
   })
 }

@@ -39,7 +39,7 @@ describe.concurrent.each(APPS)('%s', (app) => {
 
   const rows = async (text: string) => (await database.pool.query(text)).rows
   const started = () =>
-    until(async () => (await service.status('/started')) === 200, { everyMs: 100, what: 'the start' })
+    until(async () => (await service.status('/started')) === 200, { intervalMs: 100, what: 'the start' })
 
   async function restart(): Promise<void> {
     service = await startService(app, env)
@@ -54,7 +54,7 @@ describe.concurrent.each(APPS)('%s', (app) => {
 
   async function expectOneInvoicePerOrder(): Promise<void> {
     const open = 'select from orders where not invoiced union all select from holdfast_outbox'
-    await until(async () => (await rows(open)).length === 0, { everyMs: 100, what: 'all invoices' })
+    await until(async () => (await rows(open)).length === 0, { intervalMs: 100, what: 'all invoices' })
     expect(await rows('select order_id as id, amount_cents from invoices order by 1')).toEqual(
       await rows('select id, amount_cents from orders order by 1'),
     )

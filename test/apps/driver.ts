@@ -20,7 +20,10 @@ export async function startService(app: App, env: NodeJS.ProcessEnv) {
       output += text
     })
   const exited = once(child, 'close').then(([code, signal]) => (code ?? signal) as number | string)
-  await until(() => child.exitCode !== null || isListening(port), { everyMs: 50, what: `${app} to listen` })
+  await until(() => child.exitCode !== null || isListening(port), {
+    intervalMs: 50,
+    what: `${app} to listen`,
+  })
   if (child.exitCode !== null) throw new Error(`${app} ended with ${await exited}\n${output}`)
 
   async function request(path: string, init?: RequestInit) {
@@ -79,7 +82,7 @@ export async function closeGate(pool: pg.Pool, name: keyof typeof GATES) {
   return {
     reached: () =>
       until(async () => (await client.query(waiters)).rowCount, {
-        everyMs: 50,
+        intervalMs: 50,
         what: `a ${name} at its gate`,
       }),
     open,

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs'
 import * as openTelemetry from '@opentelemetry/api'
-import { growCounter } from 'holdfast/causality'
+import { gCounter } from 'holdfast/causality'
 import { memoryCounter } from 'holdfast/id'
 import { createLocks } from 'holdfast/lock'
 import { createOutbox } from 'holdfast/outbox'
@@ -12,7 +12,7 @@ import { createParticipant } from 'holdfast/participant'
 import { createReplica } from 'holdfast/replica'
 import { saga } from 'holdfast/saga'
 import { outboxTables } from 'holdfast/tables'
-import { race } from 'holdfast-devtools'
+import { defineRace } from 'holdfast-devtools'
 import { pairOperations } from 'holdfast-devtools/check'
 import { describe, expect, it } from 'vitest'
 import {
@@ -44,7 +44,10 @@ const EVENTS = [
 const VERDICT = { verdict: 'valid', model: 'register', operations: 1, anomalies: [], seconds: 0 }
 const REPORT = { name: 'r', tasks: ['a', 'b'], ok: true }
 const STEP = { number: 1, task: 'a', text: 'select 1', values: [] }
-const RACE = race('r', { store: driver as never, tasks: { a: async () => {}, b: async () => {} } } as never)
+const RACE = defineRace('r', {
+  store: driver as never,
+  tasks: { a: async () => {}, b: async () => {} },
+} as never)
 const CALL = { saga: 's', step: 'a', phase: 'do', epoch: 1n }
 const PARTICIPANT = createParticipant(store)
 const OUTBOX = createOutbox(store)
@@ -93,41 +96,41 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     partitionOfMessage: [must({ id: 'i', key: null }), must(8)],
   },
   'holdfast/causality': {
-    bumpVector: [must(VECTOR), text('a')],
-    compareStamps: [must(STAMP), must(STAMP)],
+    incrementVector: [must(VECTOR), text('a')],
+    compareHlcTimestamps: [must(STAMP), must(STAMP)],
     compareVectors: [must(VECTOR), must(VECTOR)],
     compareVersions: [
       must({ dot: { replica: 'a', count: 1 }, past: VECTOR }),
       must({ dot: { replica: 'a', count: 1 }, past: VECTOR }),
     ],
-    decodeStamp: [must('000000000001-0000-a')],
+    decodeHlcTimestamp: [must('000000000001-0000-a')],
     decodeVector: [must([], 'an array')],
     emptyVector: new Exempt('a Map'),
     dottedVersion: [text('a'), must({ past: VECTOR, known: VECTOR })],
-    encodeStamp: [must(STAMP)],
+    encodeHlcTimestamp: [must(STAMP)],
     encodeVector: [must(VECTOR)],
-    hybridClock: [required({ replica: 'a' })],
+    createHybridClock: [required({ replica: 'a' })],
     includesDot: [must(VECTOR), must({ replica: 'a', count: 1 })],
     lastWriterWins: NOTHING,
     mergeVectors: [must(VECTOR), must(VECTOR)],
     mergeable: [required({ kind: 'mine', empty: 0, merge: Math.max }, 'empty')],
     multiValue: NOTHING,
     nextDot: [must(VECTOR), text('a')],
-    observedRemoveMap: [must(growCounter)],
+    observedRemoveMap: [must(gCounter)],
     observedRemoveSet: NOTHING,
-    sameState: [must(growCounter), must(VECTOR, 'left out'), must(new Map())],
-    'growCounter.merge': [must(VECTOR), must(VECTOR)],
-    'growCounter.compare': [must(VECTOR), must(VECTOR)],
-    'growCounter.encode': [must(VECTOR)],
-    'growCounter.decode': [must([], 'an array')],
-    'growCounter.increment': [must(VECTOR), text('a'), may(1)],
-    'growCounter.total': [must(VECTOR)],
-    'upDownCounter.merge': [must({ ups: VECTOR, downs: VECTOR }), must({ ups: VECTOR, downs: VECTOR })],
-    'upDownCounter.compare': [must({ ups: VECTOR, downs: VECTOR }), must({ ups: VECTOR, downs: VECTOR })],
-    'upDownCounter.encode': [must({ ups: VECTOR, downs: VECTOR })],
-    'upDownCounter.decode': [must({ ups: [], downs: [] })],
-    'upDownCounter.add': [must({ ups: VECTOR, downs: VECTOR }), text('a'), must(1)],
-    'upDownCounter.total': [must({ ups: VECTOR, downs: VECTOR })],
+    sameState: [must(gCounter), must(VECTOR, 'left out'), must(new Map())],
+    'gCounter.merge': [must(VECTOR), must(VECTOR)],
+    'gCounter.compare': [must(VECTOR), must(VECTOR)],
+    'gCounter.encode': [must(VECTOR)],
+    'gCounter.decode': [must([], 'an array')],
+    'gCounter.increment': [must(VECTOR), text('a'), may(1)],
+    'gCounter.total': [must(VECTOR)],
+    'pnCounter.merge': [must({ ups: VECTOR, downs: VECTOR }), must({ ups: VECTOR, downs: VECTOR })],
+    'pnCounter.compare': [must({ ups: VECTOR, downs: VECTOR }), must({ ups: VECTOR, downs: VECTOR })],
+    'pnCounter.encode': [must({ ups: VECTOR, downs: VECTOR })],
+    'pnCounter.decode': [must({ ups: [], downs: [] })],
+    'pnCounter.add': [must({ ups: VECTOR, downs: VECTOR }), text('a'), must(1)],
+    'pnCounter.total': [must({ ups: VECTOR, downs: VECTOR })],
   },
   'holdfast/effects': {
     once: [TX, required({ scope: 's', id: 'i' }), fn],
@@ -179,7 +182,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     bigintsAsText: new Exempt('a replacer, which JSON.stringify calls with any key and value'),
     feistel: [may({ key: 1n })],
     fileCounter: [must('/tmp/ids')],
-    idType: [must('ORD'), options()],
+    defineIdType: [must('ORD'), options()],
     inspectFileCounter: [must('/tmp/no/such/ids')],
     leasedInstance: [STORE, options()],
     memoryCounter: NOTHING,
@@ -260,8 +263,8 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   'holdfast/rabbitmq': { rabbitmq: [must(driver), options()] },
   'holdfast/redis': { redisGuard: [must(driver), options()], redisLocks: [must(driver), options()] },
   'holdfast/replica': {
-    answerPeerRequest: [must(REPLICA), text('{}')],
-    answerRecord: [
+    handlePeerRequest: [must(REPLICA), text('{}')],
+    handleRecordRequest: [
       must({ replica: REPLICA, store, collection: 'notes' }),
       must({ method: 'GET', key: 'k', header: () => undefined }),
     ],
@@ -301,7 +304,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     ],
     diffMigrations: [STORE, must([outboxTables], 'an array')],
     printMigrations: [STORE, must([outboxTables], 'an array')],
-    pruneWitnesses: [STORE, required({ olderThanMs: 1 })],
+    pruneCommitMarkers: [STORE, required({ olderThanMs: 1 })],
   },
   'holdfast/store-queue': { storeQueue: [STORE, options()] },
   'holdfast/studio': { studio: [STORE, required({ authorize: () => false })] },

@@ -5,16 +5,16 @@
 
 import { directBroker } from 'holdfast/broker'
 import {
-  growCounter,
-  hybridClock,
+  createHybridClock,
+  gCounter,
   lastWriterWins,
   multiValue,
   observedRemoveMap,
   observedRemoveSet,
 } from 'holdfast/causality'
 import {
+  defineIdType,
   feistel,
-  idType,
   leasedInstance,
   memoryCounter,
   multiplicative,
@@ -87,7 +87,7 @@ const STATE_ROWS = (state: unknown, more: Readonly<Record<string, Row>>): Subjec
 const VECTOR = new Map([['a', 1]])
 const STAMP = { wallMs: 1, logical: 0, replica: 'a' }
 const REGISTER = multiValue<number>().empty
-const MAP = observedRemoveMap(growCounter).empty
+const MAP = observedRemoveMap(gCounter).empty
 
 const LOCK_ROWS = { isHeld: NOTHING, release: NOTHING }
 const BROKER_ROWS = { publish: BROKER_CALLS, subscribe: BROKER_CALLS, close: NOTHING }
@@ -115,7 +115,7 @@ const SUBJECTS: readonly Subject[] = [
           Object.assign(new Error('c'), {
             code: 'COMMIT_UNKNOWN',
             outcome: 'unknown',
-            details: { witnessed: false },
+            details: { hasCommitMarker: false },
           }),
         ),
       ],
@@ -146,7 +146,7 @@ const SUBJECTS: readonly Subject[] = [
   },
   {
     name: 'mergeable: observed-remove map',
-    open: () => observedRemoveMap(growCounter),
+    open: () => observedRemoveMap(gCounter),
     rows: STATE_ROWS(MAP, {
       update: [must(MAP), must('a'), must('k'), FN],
       remove: [must(MAP), must('a'), must('k')],
@@ -166,7 +166,7 @@ const SUBJECTS: readonly Subject[] = [
   },
   {
     name: 'hybrid clock',
-    open: () => hybridClock({ replica: 'a' }),
+    open: () => createHybridClock({ replica: 'a' }),
     rows: { tick: NOTHING, observe: [must(STAMP)] },
   },
   { name: 'direct broker', open: () => directBroker({ handle: () => {} }), rows: BROKER_ROWS },
@@ -321,7 +321,7 @@ const SUBJECTS: readonly Subject[] = [
   { name: 'leased instance', open: () => leasedInstance(store), rows: { acquire: NOTHING } },
   {
     name: 'id type',
-    open: () => idType('ORD'),
+    open: () => defineIdType('ORD'),
     rows: {
       encode: [must(1n)],
       decode: [must('ORD_00000000001')],

@@ -6,7 +6,7 @@ export interface AdministeredLocks {
   readonly a: Locks
   readonly b: Locks
   readonly lockName: string
-  readonly options: { readonly ttlMs: number; readonly waitMs: number }
+  readonly options: { readonly ttlMs: number; readonly waitTimeoutMs: number }
   /** Resolves when the lock has `count` waiters. */
   waiting(count: number): Promise<void>
   until(what: string, condition: () => Promise<boolean>): Promise<void>
@@ -29,7 +29,7 @@ export function describeLockAdministration({ it, expect }: TestKit, opened: () =
     const tokens = entries.map(({ token }) => token)
     expect(tokens).toEqual([...tokens].sort((x, y) => (x < y ? -1 : 1)))
     for (const { ageMs, leftMs } of entries) {
-      expect(ageMs === null || (ageMs >= 0 && ageMs <= options.waitMs)).toBe(true)
+      expect(ageMs === null || (ageMs >= 0 && ageMs <= options.waitTimeoutMs)).toBe(true)
       expect(leftMs === null || (leftMs > 0 && leftMs <= options.ttlMs)).toBe(true)
     }
     await lock.release()

@@ -58,7 +58,7 @@ export function describeLockContract(
 
     const waiting = (count: number): Promise<void> =>
       until(`${count} waiters`, async () => (await a.show(lockName))?.waiters.length === count)
-    const options = { ttlMs, waitMs: WAIT_MS }
+    const options = { ttlMs, waitTimeoutMs: WAIT_MS }
 
     it('grants an exclusive lock to one holder at a time, with increasing tokens', async () => {
       const first = await a.acquire(lockName, options)
@@ -113,8 +113,8 @@ export function describeLockContract(
 
     it('removes a waiter from the queue when it times out', async () => {
       const lock = await a.acquire(lockName, options)
-      expect(await codeOf(b.acquire(lockName, { ttlMs, waitMs: 60 }))).toBe('LOCK_NOT_ACQUIRED')
-      expect(await codeOf(b.acquire(lockName, { ttlMs, waitMs: 0 }))).toBe('LOCK_NOT_ACQUIRED')
+      expect(await codeOf(b.acquire(lockName, { ttlMs, waitTimeoutMs: 60 }))).toBe('LOCK_NOT_ACQUIRED')
+      expect(await codeOf(b.acquire(lockName, { ttlMs, waitTimeoutMs: 0 }))).toBe('LOCK_NOT_ACQUIRED')
       expect((await a.show(lockName))?.waiters).toEqual([])
       await lock.release()
     })
@@ -186,7 +186,7 @@ export function describeLockContract(
       await Promise.all([turn(a, names), turn(b, [...names].reverse())])
       expect(await codeOf(a.acquire([lockName, lockName], options))).toBe('CONFIG_INVALID')
       const held = await b.acquire(names[2] as string, options)
-      expect(await codeOf(a.acquire(names, { ttlMs, waitMs: 60 }))).toBe('LOCK_NOT_ACQUIRED')
+      expect(await codeOf(a.acquire(names, { ttlMs, waitTimeoutMs: 60 }))).toBe('LOCK_NOT_ACQUIRED')
       const free = await b.tryAcquire(names[0] as string, { ttlMs })
       expect(free).toBeDefined()
       await Promise.all([held.release(), free?.release()])
@@ -255,8 +255,8 @@ export function describeLockContract(
         { ttlMs: 1e15 },
         { ttlMs: Number.POSITIVE_INFINITY },
         { ttlMs: tooShortMs },
-        { waitMs: -1 },
-        { waitMs: 1e15 },
+        { waitTimeoutMs: -1 },
+        { waitTimeoutMs: 1e15 },
         { unknown: 1 },
       ]) {
         expect(await codeOf(a.acquire(lockName, bad as never))).toBe('CONFIG_INVALID')

@@ -53,9 +53,9 @@ it('the grants in rights.md are enough for everything except migrate', async () 
       async (tx) => {
         await tx.execute("insert into mine values ('1')")
         await outbox.publish(tx, { topic: 't', key: 'k', payload: 1 })
-        await outbox.publish(tx, { topic: 't', key: 'k', payload: 2, deliverAfterMs: 1 })
+        await outbox.publish(tx, { topic: 't', key: 'k', payload: 2, delayMs: 1 })
       },
-      { witness: true },
+      { commitMarker: true },
     )
     const got: unknown[] = []
     await using relay = outbox.relay({ broker: queue })
@@ -63,7 +63,7 @@ it('the grants in rights.md are enough for everything except migrate', async () 
       broker: queue,
       topic: 't',
       group: 'g',
-      retry: { attemptsMax: 2, baseMs: 1 },
+      retry: { maxAttempts: 2, initialDelayMs: 1 },
       handler: async (_tx, message) => {
         got.push(message.payload)
         if (message.payload === 2) throw new Error('no')

@@ -75,8 +75,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     const outbox = managedOutbox(store, {})
     const seen: unknown[] = []
     outbox.consumer('kitchen', { topic: 't', handler: async (_tx, { payload }) => void seen.push(payload) })
-    const publish =
-      'publish(db, "t", n, key="😀", id=f"m{n}", outbox="default.local", deliver_after_ms=delay)'
+    const publish = 'publish(db, "t", n, key="😀", id=f"m{n}", outbox="default.local", delay_ms=delay)'
     await outbox.start()
     try {
       await peer.commit('publish(db, "t", "for a broker")')
@@ -227,7 +226,7 @@ it('finds the tables by prefix and schema', async () => {
   await migrate(store, allTables)
   for (const call of [
     'publish(db, "t", 1, tables=Tables(**tables))',
-    'publish(db, "t", 1, deliver_after_ms=1, tables=Tables(**tables))',
+    'publish(db, "t", 1, delay_ms=1, tables=Tables(**tables))',
     'handle(db, Message("m", "t"), str, tables=Tables(**tables))',
     'check_fence(db, "r", 1, "h", tables=Tables(**tables))',
     'Participant(tables=Tables(**tables)).run(db, StepCall("s", "a", "do", 1), str)',
@@ -235,7 +234,7 @@ it('finds the tables by prefix and schema', async () => {
     await expect(peer.commit(call, { tables: {} })).rejects.toMatchObject({ code: 'SCHEMA_REVISION' })
     await peer.commit(call, { tables })
   }
-  expect(await createOutbox(store).figures()).toMatchObject({ backlog: 1, later: 1 })
+  expect(await createOutbox(store).stats()).toMatchObject({ backlog: 1, later: 1 })
   await store.close()
 })
 

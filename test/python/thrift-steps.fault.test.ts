@@ -42,7 +42,7 @@ it('compensates all steps of a saga, including a step that timed out', async () 
   const step = { url: service.url, token, undo: true }
   const order = saga('order', async (s) => {
     await s.thrift('a', { ...step, input: 'ü😀', schema: z.object({ input: z.literal('ü😀') }) })
-    await s.thrift('b', { ...step, input: 'slow', timeoutMs: 700, retry: { attemptsMax: 1 } })
+    await s.thrift('b', { ...step, input: 'slow', timeoutMs: 700, retry: { maxAttempts: 1 } })
   })
   await using _ = sagaRunner(db.store, { sagas: [order] })
   await expect(order.run(db.store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })

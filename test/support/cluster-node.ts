@@ -39,14 +39,14 @@ export function leaderOf<N extends { readonly url: string }>(
       const leading = await Promise.all(nodes.map((node) => leads(kind, node.url)))
       return nodes.find((_, i) => leading[i])
     },
-    { everyMs: 100, what: `${kind} to have a leader` },
+    { intervalMs: 100, what: `${kind} to have a leader` },
   )
 }
 
 export async function untilListening(url: string): Promise<void> {
   const { hostname, port } = addressOf(url)
   await until(() => isListening(port, hostname), {
-    everyMs: 50,
+    intervalMs: 50,
     what: `${url} to listen`,
   })
 }

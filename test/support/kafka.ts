@@ -109,7 +109,7 @@ function nodeIn(folder: string, port: number, jvm: readonly string[]): OwnServer
       ])
       writeFileSync(join(folder, 'group'), String(pid))
       const started = pid
-      await until(() => hasEnded(started) || isListening(port), { everyMs: 100, what: 'Kafka to start' })
+      await until(() => hasEnded(started) || isListening(port), { intervalMs: 100, what: 'Kafka to start' })
       if (hasEnded(started)) throw new Error(readFileSync(join(folder, 'output.log'), 'utf8').slice(-3_000))
     },
     async kill() {

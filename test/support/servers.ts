@@ -251,7 +251,7 @@ async function own(
   let running = launchIt()
   async function start(): Promise<void> {
     writeFileSync(join(folder, 'group'), String(running.pid))
-    await until(running.ready, { everyMs: 50, what: `${name} to start` })
+    await until(running.ready, { intervalMs: 50, what: `${name} to start` })
   }
   const restart = (): Promise<void> => {
     running = launchIt()
@@ -306,7 +306,7 @@ export async function shared(name: string, start: (folder: string) => Promise<St
   try {
     const { url, pid, ready } = await start(folder)
     writeFileSync(join(folder, 'group'), String(pid))
-    await until(ready, { everyMs: 50, what: `${name} to start` })
+    await until(ready, { intervalMs: 50, what: `${name} to start` })
     return answer({ url })
   } catch (error) {
     return answer({ missing: `${name} is installed but did not start: ${String(error)}` })

@@ -7,7 +7,7 @@ export interface UntilOptions {
    */
   readonly deadlineMs?: number
   /** Pause between two evaluations. Default 10. */
-  readonly everyMs?: number
+  readonly intervalMs?: number
   /** Completes the error message "gave up waiting for …". */
   readonly what?: string
 }
@@ -21,7 +21,7 @@ export async function until<T>(
   condition: () => T | Promise<T>,
   options: UntilOptions = {},
 ): Promise<NonNullable<T>> {
-  const { deadlineMs = 120_000, everyMs = 10, what = 'the condition' } = options
+  const { deadlineMs = 120_000, intervalMs = 10, what = 'the condition' } = options
   const endMs = performance.now() + deadlineMs
   let cause: unknown
   for (;;) {
@@ -34,6 +34,6 @@ export async function until<T>(
     }
     if (performance.now() >= endMs)
       throw new Error(`gave up waiting for ${what} after ${deadlineMs} ms`, { cause })
-    await sleep(everyMs)
+    await sleep(intervalMs)
   }
 }

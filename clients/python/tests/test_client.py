@@ -109,15 +109,15 @@ def test_starts_signals_and_reads_a_saga(client):
         client.start_saga("echo", text * 5, id="b")
     with fails("SAGA_NOT_FOUND"):
         client.read_saga("b")
-    assert client.read_saga("a", wait_ms=20).state == "running"
+    assert client.read_saga("a", wait_timeout_ms=20).state == "running"
     assert client.signal_saga("a", "go", [1.5], signal_id="1")
-    assert client.read_saga("a", wait_ms=60_000).output == {"input": text, "signal": [1.5]}
+    assert client.read_saga("a", wait_timeout_ms=60_000).output == {"input": text, "signal": [1.5]}
     assert not client.signal_saga("a", "go")
 
 
 def test_reports_a_failed_saga_without_its_stack(client):
     client.start_saga("broken", id="broken")
-    saga = client.read_saga("broken", wait_ms=60_000)
+    saga = client.read_saga("broken", wait_timeout_ms=60_000)
     assert (saga.state, saga.reason) == ("failed", "Error: sold out")
 
 
@@ -156,9 +156,9 @@ def test_never_passes_a_late_reply_to_the_next_call(server):
         client.acquire("opens the connection")
         with server.paused():
             with fails("SERVER_UNAVAILABLE", "unknown"):
-                client.acquire("late", wait_ms=0)
+                client.acquire("late", wait_timeout_ms=0)
             with fails("SERVER_UNAVAILABLE", "not-applied"):
-                client.acquire("never sent", wait_ms=0)
+                client.acquire("never sent", wait_timeout_ms=0)
         assert client.acquire("next").name == "next"
 
 
@@ -209,7 +209,7 @@ def test_a_block_reports_a_lock_that_was_not_renewed(server, client):
 def test_a_block_releases_after_an_error_and_allows_an_early_release(client):
     with pytest.raises(KeyError), client.lock("block"):
         raise KeyError
-    with client.lock("block", wait_ms=0) as lock:
+    with client.lock("block", wait_timeout_ms=0) as lock:
         assert lock.release()
 
 
@@ -224,7 +224,7 @@ def test_a_block_renews_across_a_crash_of_the_server(file):
                 lock.renew()
             client._connections._port = successor.port
             with fails("LOCK_NOT_ACQUIRED"):
-                client.acquire("restart", wait_ms=int((first_end - time.monotonic()) * 1_000) + 500)
+                client.acquire("restart", wait_timeout_ms=int((first_end - time.monotonic()) * 1_000) + 500)
         assert len({*ids, *client.next_ids(10_000)}) == 20_000
 
 

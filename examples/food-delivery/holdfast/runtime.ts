@@ -86,8 +86,10 @@ export async function startRuntime(options: RuntimeOptions): Promise<Runtime> {
   const outbox = createOutbox(store)
   const inbox = createInbox(store)
   const ttlMs = LEASE_MS[database.kind]
-  const retry = { baseMs: 20, capMs: 500 }
-  const parts: Record<string, Background> = { relay: outbox.relay({ broker, ttlMs, pollMaxMs: 100, retry }) }
+  const retry = { initialDelayMs: 20, maxDelayMs: 500 }
+  const parts: Record<string, Background> = {
+    relay: outbox.relay({ broker, ttlMs, maxPollIntervalMs: 100, retry }),
+  }
   const injectCommitFault = losesCommit === undefined ? () => {} : injectLostCommits(losesCommit)
   const work = async <T>(tx: OwnTransaction, run: (tx: OwnTransaction) => Promise<T>): Promise<T> => {
     const result = await run(around(tx))
@@ -118,12 +120,12 @@ export async function startRuntime(options: RuntimeOptions): Promise<Runtime> {
       })
     },
     async inFlight() {
-      const { backlog, later } = await outbox.figures()
+      const { backlog, later } = await outbox.stats()
       return backlog + later
     },
     async stop() {
       failpoints.reset()
-      await backgroundGroup(parts).stop({ drainMs: 300 })
+      await backgroundGroup(parts).stop({ drainTimeoutMs: 300 })
       await close()
     },
   }

@@ -1,8 +1,8 @@
 /** A site that replicates its records with `holdfast/replica`. */
-import { upDownCounter } from 'holdfast/causality'
+import { pnCounter } from 'holdfast/causality'
 import {
-  collection,
   createReplica,
+  defineCollection,
   type FoundRecord,
   type PeerLink,
   type RecordVersion,
@@ -23,9 +23,9 @@ interface Named {
 }
 
 const COLLECTIONS = {
-  dish: collection<Named>({ merge: 'last-writer-wins' }),
-  cart: collection<Named>({ merge: 'multi-value' }),
-  likes: { merge: upDownCounter },
+  dish: defineCollection<Named>({ merge: 'last-writer-wins' }),
+  cart: defineCollection<Named>({ merge: 'multi-value' }),
+  likes: { merge: pnCounter },
 }
 
 const CONFIRM_MS = 1_500
@@ -42,8 +42,8 @@ export async function startHoldfastSite(
   const running = replica.start({
     broker: brokerWithout(parts.broker, without),
     ...(without === 'pulls' ? {} : { peers }),
-    pullEveryMs: 700,
-    pulseEveryMs: 500,
+    pullIntervalMs: 700,
+    heartbeatIntervalMs: 500,
     ttlMs: 1_500,
   })
 
@@ -72,22 +72,16 @@ export async function startHoldfastSite(
       )
     },
     answer: (question) => replica.answer(question),
-    stop: () => running.stop({ drainMs: 1_000 }),
+    stop: () => running.stop({ drainTimeoutMs: 1_000 }),
   }
 
   async function perform(tx: Parameters<typeof logOperation>[0], operation: Operation) {
     const { id, kind, collection: name, key, confirm } = operation
     if (name === 'likes') {
       await logOperation(tx, operation, { wrote: id, saw: [] })
-      return replica.update(
-        tx,
-        name,
-        key,
-        (state) => upDownCounter.add(state ?? upDownCounter.empty, site, 1),
-        {
-          confirm,
-        },
-      )
+      return replica.update(tx, name, key, (state) => pnCounter.add(state ?? pnCounter.empty, site, 1), {
+        confirm,
+      })
     }
     const saw = (await replica.get(tx, name, key)).versions.map(nameOf)
     const change =
@@ -106,7 +100,7 @@ export async function startHoldfastSite(
         collection: name,
         key,
         versions: [],
-        total: Number(upDownCounter.total(value ?? upDownCounter.empty)),
+        total: Number(pnCounter.total(value ?? pnCounter.empty)),
       }
     }
     const { values }: FoundRecord<Named> = await replica.get(store, name, key)

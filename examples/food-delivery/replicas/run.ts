@@ -200,10 +200,10 @@ class Run {
   /** At fixed intervals, kills a site, disconnects sites or restores the network, as chosen by the seed. */
   async #injectFaults(signal: AbortSignal): Promise<void> {
     const { faults, seed } = this.#options
-    const everyMs = FAULT_EVERY_MS[faults]
-    if (everyMs === 0) return
+    const intervalMs = FAULT_EVERY_MS[faults]
+    if (intervalMs === 0) return
     for (let n = 0; ; n++) {
-      await sleep(everyMs, undefined, { signal })
+      await sleep(intervalMs, undefined, { signal })
       const drawn = chance(seed, 'weather', n)
       const victim = SITES[Math.floor(chance(seed, 'whom', n) * SITES.length)] as SiteName
       if (drawn < 0.3) this.#sites.kill(victim, DOWNTIME_MS)

@@ -53,12 +53,12 @@ runAsChild<SiteConfig, SiteCommand, FromSite>(async (siteConfig, parent) => {
   await migrate(store, allTables)
   await migrate(queue.store, allTables)
   await store.execute(ENTRY_TABLE)
-  const { duplicate, delay, delayMaxMs, reorder } = FAULT_LEVELS[faults]
+  const { duplicate, delay, maxDelayMs, reorder } = FAULT_LEVELS[faults]
   const network = gate(
-    faultyBroker(storeQueue(queue.store, { partitions: 2, pollMaxMs: 30, source: site }), {
+    faultyBroker(storeQueue(queue.store, { partitions: 2, maxPollIntervalMs: 30, source: site }), {
       duplicate,
       delay,
-      delayMaxMs: delayMaxMs * 3,
+      maxDelayMs: maxDelayMs * 3,
       reorder,
       reorderWithin: 'all',
       lose: LOSE[faults],

@@ -5,7 +5,7 @@ import { type DatabaseLocation, openReadOnly, type ReadOnly } from '../audit/rea
  */
 export class FinishedOrders {
   readonly #place: DatabaseLocation
-  readonly #waitMs: number
+  readonly #waitTimeoutMs: number
   #database: ReadOnly | undefined
   readonly #waiting = new Map<string, () => void>()
   readonly #ended = new Set<string>()
@@ -14,9 +14,9 @@ export class FinishedOrders {
   /** The monotonic time at which a poll last found a newly finished order. */
   lastEndMs = performance.now()
 
-  constructor(place: DatabaseLocation, waitMs: number) {
+  constructor(place: DatabaseLocation, waitTimeoutMs: number) {
     this.#place = place
-    this.#waitMs = waitMs
+    this.#waitTimeoutMs = waitTimeoutMs
   }
 
   /** The number of idempotency keys that have a finished order. */
@@ -36,7 +36,7 @@ export class FinishedOrders {
   wait(key: string): Promise<void> {
     if (this.#ended.has(key)) return Promise.resolve()
     return new Promise((resolve) => {
-      const timer = setTimeout(done, this.#waitMs)
+      const timer = setTimeout(done, this.#waitTimeoutMs)
       const waiting = this.#waiting
       waiting.set(key, done)
       function done(): void {

@@ -272,7 +272,7 @@ async function drain(
   { faults, signal }: RunOptions,
 ): Promise<void> {
   const startMs = performance.now()
-  const quietMs = faults.delayMaxMs + 350
+  const quietMs = faults.maxDelayMs + 350
   let quietSinceMs: number | undefined
   const deadlineMs = (): number =>
     Math.min(Math.max(startMs, ends.lastEndMs) + DRAIN_MS, startMs + DRAIN_MAX_MS)

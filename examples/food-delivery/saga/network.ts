@@ -44,7 +44,7 @@ export function faultyFetch(options: NetworkOptions): typeof fetch {
     }
     if (happens('delay', faults.delay)) {
       const { signal } = init ?? {}
-      await sleep(draw('how long') * faults.delayMaxMs, undefined, signal ? { signal } : {})
+      await sleep(draw('how long') * faults.maxDelayMs, undefined, signal ? { signal } : {})
     }
     const key = trackedOrderKey(hostname, pathname)
     if (key !== undefined) {
@@ -62,7 +62,7 @@ export function faultyFetch(options: NetworkOptions): typeof fetch {
           ({ body }) => body?.cancel(),
           () => {},
         )
-      }, draw('how late') * faults.delayMaxMs)
+      }, draw('how late') * faults.maxDelayMs)
     }
     return response
   }

@@ -15,7 +15,7 @@ export const order: SagaService = (context) => {
   const { store, outbox, fetch, without, read, on } = context
   const placeOrder = placeOrderSaga({ store, outbox, fetch, without })
   on('answers', 'order', (tx, message) => deliverReply(tx, message))
-  const runner = sagaRunner(store, { sagas: [placeOrder], ttlMs: LEASE_MS, pollMs: 50 })
+  const runner = sagaRunner(store, { sagas: [placeOrder], ttlMs: LEASE_MS, pollIntervalMs: 50 })
 
   return {
     routes: orderRoutes(context, (tx, placed) => placeOrder.start(tx, placed, { id: placed.orderId })),
@@ -26,7 +26,7 @@ export const order: SagaService = (context) => {
       return Number(row?.waiting)
     },
     stop: async () => {
-      await runner.stop({ drainMs: 500 })
+      await runner.stop({ drainTimeoutMs: 500 })
     },
   }
 }

@@ -16,7 +16,7 @@ export interface PlaceOrderOptions {
 }
 
 /** Enough attempts to outlast repeated kills, so that an outage never cancels an order. */
-const RETRY = { attemptsMax: 500, baseMs: 20, capMs: 400 }
+const RETRY = { maxAttempts: 500, initialDelayMs: 20, maxDelayMs: 400 }
 
 /**
  * Defines the saga of one order. It starts in the transaction that inserts the order, so a crash cannot

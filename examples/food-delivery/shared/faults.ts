@@ -4,7 +4,7 @@ export interface FaultRates {
   readonly killEveryMs: number
   readonly duplicate: number
   readonly delay: number
-  readonly delayMaxMs: number
+  readonly maxDelayMs: number
   readonly reorder: number
   /** The broker stores a message, but its reply is lost. */
   readonly loseBrokerAnswer: number
@@ -21,7 +21,7 @@ export const FAULT_LEVELS = {
     killEveryMs: 0,
     duplicate: 0,
     delay: 0,
-    delayMaxMs: 1,
+    maxDelayMs: 1,
     reorder: 0,
     loseBrokerAnswer: 0,
     loseHttpAnswer: 0,
@@ -32,7 +32,7 @@ export const FAULT_LEVELS = {
     killEveryMs: 1000,
     duplicate: 0.08,
     delay: 0.08,
-    delayMaxMs: 150,
+    maxDelayMs: 150,
     reorder: 0.08,
     loseBrokerAnswer: 0.01,
     loseHttpAnswer: 0.04,
@@ -43,7 +43,7 @@ export const FAULT_LEVELS = {
     killEveryMs: 800,
     duplicate: 0.15,
     delay: 0.12,
-    delayMaxMs: 250,
+    maxDelayMs: 250,
     reorder: 0.12,
     loseBrokerAnswer: 0.03,
     loseHttpAnswer: 0.1,

@@ -44,7 +44,7 @@ export function faultyTransport(
   return faultyBroker(marking, {
     duplicate: rates.duplicate,
     delay: rates.delay,
-    delayMaxMs: rates.delayMaxMs,
+    maxDelayMs: rates.maxDelayMs,
     reorder: rates.reorder,
     loseAnswer: rates.loseBrokerAnswer,
     random: () => chance(seed, subject, draws++),

@@ -1,4 +1,4 @@
-import { kafka } from 'holdfast/kafka'
+import { kafkaBroker } from 'holdfast/kafka'
 import type { Queue } from './queue.ts'
 
 export interface KafkaAddress {
@@ -10,7 +10,7 @@ export interface KafkaAddress {
 const TOPICS = ['orders', 'dispatch', 'answers', 'tickets']
 
 export async function openKafkaQueue(address: KafkaAddress): Promise<Queue & { declare(): Promise<void> }> {
-  const broker = kafka(await import('@platformatic/kafka'), { ...address, partitions: 4 })
+  const broker = kafkaBroker(await import('@platformatic/kafka'), { ...address, partitions: 4 })
   return {
     broker,
     async declare() {

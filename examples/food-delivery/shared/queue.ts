@@ -16,11 +16,11 @@ export interface Queue {
 export async function openQueue(address: DatabaseAddress): Promise<Queue> {
   const { store, close } = await openStore(address)
   await prepareTables(store, [queueTables])
-  const broker = storeQueue(store, { partitions: PARTITIONS, pollMaxMs: 20, ackEveryMs: 20 })
+  const broker = storeQueue(store, { partitions: PARTITIONS, maxPollIntervalMs: 20, ackIntervalMs: 20 })
   return {
     broker,
     async unread(service) {
-      const { groups } = await broker.figures()
+      const { groups } = await broker.stats()
       return groups.filter((g) => g.group === service).reduce((sum, g) => sum + g.backlog, 0)
     },
     async close() {

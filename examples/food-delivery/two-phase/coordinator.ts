@@ -47,7 +47,7 @@ runAsChild<CoordinatorConfig, Order, FromCoordinator>(async (config, parent) => 
   const twoPhase = createTwoPhase(payment, { participants: databases })
   if (config.mode === 'holdfast') await twoPhase.check()
   const recovery =
-    config.mode === 'holdfast' ? twoPhase.recovery({ everyMs: 250, inDoubtMs: 1_000 }) : undefined
+    config.mode === 'holdfast' ? twoPhase.recovery({ intervalMs: 250, inDoubtTimeoutMs: 1_000 }) : undefined
   const guessing =
     config.mode === 'without-decision'
       ? setInterval(() => void recoverWithoutDecision(databases).catch(() => {}), 250)

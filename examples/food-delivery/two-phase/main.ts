@@ -100,23 +100,23 @@ async function run(
     await fill(payment, paymentTables())
     await fill(restaurant, restaurantTables(portionsOf(orders)))
     if (mode === 'holdfast') await migrate(postgres(payment.pool), [twoPhaseTables])
-    const everyMs = KILL_EVERY_MS[faults]
+    const intervalMs = KILL_EVERY_MS[faults]
     const coordinators = new Coordinators(COORDINATORS, planOrders(orders, seed), (index, incarnation) => ({
       mode,
       paymentUrl: payment.url,
       restaurantUrl: restaurant.url,
-      failpoints: everyMs === undefined ? '' : chooseFailpoint({ mode, orders, seed, index, incarnation }),
+      failpoints: intervalMs === undefined ? '' : chooseFailpoint({ mode, orders, seed, index, incarnation }),
     }))
     const startMs = performance.now()
     let kills = 0
     const killer =
-      everyMs === undefined
+      intervalMs === undefined
         ? undefined
         : setInterval(() => {
             kills += 1
             if (chance(seed, 'kill', kills) < 0.6)
               coordinators.kill(Math.floor(chance(seed, 'whom', kills) * COORDINATORS), hasForcedCrash)
-          }, everyMs)
+          }, intervalMs)
     const interrupted = new Promise<never>((_, reject) => {
       signal.addEventListener('abort', () => reject(signal.reason), { once: true })
     })

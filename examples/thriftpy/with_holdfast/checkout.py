@@ -11,7 +11,7 @@ def place(order):
     try:
         with Client("127.0.0.1", port_of("orders")) as holdfast:
             holdfast.start_saga("place-order", order, id=order["id"])
-            return holdfast.read_saga(order["id"], wait_ms=60_000).state
+            return holdfast.read_saga(order["id"], wait_timeout_ms=60_000).state
     except HoldfastError as error:
         if error.code == "SERVER_UNAVAILABLE":
             raise ConnectionError(error.message) from error

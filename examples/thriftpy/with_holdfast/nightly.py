@@ -24,7 +24,7 @@ def refill(pool, lock):
 if __name__ == "__main__":
     with open_pool("stock") as pool, Client("127.0.0.1", port_of("orders")) as holdfast:
         try:
-            with holdfast.lock("refill", ttl_ms=3_000, wait_ms=3_600_000) as lock:
+            with holdfast.lock("refill", ttl_ms=3_000, wait_timeout_ms=3_600_000) as lock:
                 refill(pool, lock)
         except HoldfastError as error:
             if error.code not in ("STALE_FENCE", "LOCK_LOST"):

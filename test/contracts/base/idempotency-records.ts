@@ -83,7 +83,9 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
       for (let round = 1; round <= 20; round++) {
         const ids = Array.from({ length: 8 }, (_, i) => `${round}-${i}`)
         const run = (at: Store, list: string[]) =>
-          at.transaction((tx) => recordEffects(tx, { scope: 'batch', ids: list }), { retries: 0 })
+          at.transaction((tx) => recordEffects(tx, { scope: 'batch', ids: list }), {
+            retry: { maxAttempts: 1 },
+          })
         const [one, two] = await Promise.all([
           run(fixture.store, ids),
           run(fixture.other, [...ids].reverse()),
@@ -205,8 +207,8 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
       )
       await record(fixture.store, { ...key, id: 'young' })
       await record(fixture.store, { scope: 'else', id: 'old' })
-      const prune = (batchesMax: number) =>
-        pruneEffects(fixture.other, { scope: key.scope, olderThanMs: 4_000, limit: 10, batchesMax })
+      const prune = (maxBatches: number) =>
+        pruneEffects(fixture.other, { scope: key.scope, olderThanMs: 4_000, limit: 10, maxBatches })
       expect(await prune(1)).toBe(10)
       expect(await prune(10)).toBe(15)
       expect(await stored()).toEqual(['old', 'young'])

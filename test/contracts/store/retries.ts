@@ -31,7 +31,7 @@ export function describeRetries({ describe, it, expect }: TestKit, fixture: Stor
           runs++
           throw new HoldfastError('DEADLOCK', undefined, {})
         },
-        { retries: 2 },
+        { retry: { maxAttempts: 3 } },
       )
       expect(await codeOf(failed)).toBe('DEADLOCK')
       expect(runs).toBe(3)
@@ -63,7 +63,7 @@ export function describeRetries({ describe, it, expect }: TestKit, fixture: Stor
             const [row] = await tx.query<{ amount: unknown }>(sql`select amount from item where id = ${'a'}`)
             await tx.execute(sql`update item set amount = ${Number(row?.amount) + 1} where id = ${'a'}`)
           },
-          { isolation: 'serializable', retries: 100 },
+          { isolation: 'serializable', retry: { maxAttempts: 101 } },
         )
       await Promise.all(Array.from({ length: 12 }, (_, i) => add(i % 2 ? fixture.store : fixture.other)))
       const [row] = await fixture.store.query<{ amount: unknown }>('select amount from item')

@@ -58,13 +58,17 @@ export function describeRowLocks({ describe, it, expect }: TestKit, fixture: Sto
       expect(error).toMatchObject({ code: 'ROW_LOCKED', outcome: 'not-applied' })
     })
 
-    it('times out after waitMs', async () => {
+    it('times out after waitTimeoutMs', async () => {
       const error = await whileHeld(() =>
         fixture.store
-          .transaction((tx) => tx.lockRows('item', { id: 'a' }, { wait: { waitMs: 80 } }))
+          .transaction((tx) => tx.lockRows('item', { id: 'a' }, { wait: { waitTimeoutMs: 80 } }))
           .catch((e) => e),
       )
-      expect(error).toMatchObject({ code: 'LOCK_TIMEOUT', outcome: 'not-applied', details: { waitMs: 80 } })
+      expect(error).toMatchObject({
+        code: 'LOCK_TIMEOUT',
+        outcome: 'not-applied',
+        details: { waitTimeoutMs: 80 },
+      })
     })
 
     it('waits for the holder by default, and returns the updated row', async () => {
@@ -111,7 +115,7 @@ export function describeRowLocks({ describe, it, expect }: TestKit, fixture: Sto
         ['', { id: 1 }],
         ['item', {}],
         ['item', { id: 'a' }, { limit: 0 }],
-        ['item', { id: 'a' }, { wait: { waitMs: -1 } }],
+        ['item', { id: 'a' }, { wait: { waitTimeoutMs: -1 } }],
         ['item', { id: 'a' }, { wait: { ms: 1 } }],
         ['item', { id: 'a' }, { wait: 'skip' }],
         ['item', { id: 'a' }, { strength: 'update; drop table item' }],

@@ -65,7 +65,7 @@ export function describeTimeoutsAndAborts({ describe, it, expect }: TestKit, fix
           if (++runs === 2) queueMicrotask(() => abort.abort(reason))
           throw new HoldfastError('DEADLOCK', undefined, {})
         },
-        { signal: abort.signal, retries: 1000 },
+        { signal: abort.signal, retry: { maxAttempts: 1000 } },
       )
       expect([reason, 'DEADLOCK']).toContain(await codeOf(failed))
       expect(runs).toBeLessThan(4)
@@ -85,11 +85,16 @@ export function describeTimeoutsAndAborts({ describe, it, expect }: TestKit, fix
     })
 
     it('reports all invalid options in one error', async () => {
-      const options = { timeoutMs: -1, retries: 1.5, isolation: 'chaos' as Isolation, timeout: 5 }
+      const options = {
+        timeoutMs: -1,
+        retry: { maxAttempts: 1.5 },
+        isolation: 'chaos' as Isolation,
+        timeout: 5,
+      }
       const error = await fixture.store.transaction(async () => {}, options).catch((e) => e)
       expect(error).toMatchObject({ code: 'CONFIG_INVALID', outcome: 'not-applied' })
       expect(error.details.problems).toHaveLength(4)
-      const both = fixture.store.transaction(async () => {}, { readOnly: true, witness: true })
+      const both = fixture.store.transaction(async () => {}, { readOnly: true, commitMarker: true })
       expect(await codeOf(both)).toBe('CONFIG_INVALID')
     })
   })

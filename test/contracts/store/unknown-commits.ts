@@ -1,6 +1,6 @@
 import { setFailpointHook } from '../../../packages/holdfast/src/core/diagnostics/failpoint.ts'
 import type { HoldfastError } from '../../../packages/holdfast/src/core/errors/errors.ts'
-import { pruneWitnesses, sql } from '../../../packages/holdfast/src/store/index.ts'
+import { pruneCommitMarkers, sql } from '../../../packages/holdfast/src/store/index.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'
@@ -17,13 +17,13 @@ export function describeUnknownCommits({ describe, it, expect }: TestKit, fixtur
     it('resolves to applied if the failure came after COMMIT', async () => {
       failAt('store.commit.after')
       const error = await fixture.store
-        .transaction((tx) => put(tx, 'a'), { witness: true })
+        .transaction((tx) => put(tx, 'a'), { commitMarker: true })
         .catch((e) => e as HoldfastError<'COMMIT_UNKNOWN'>)
       setFailpointHook(undefined)
       expect(error).toMatchObject({
         code: 'COMMIT_UNKNOWN',
         outcome: 'unknown',
-        details: { witnessed: true },
+        details: { hasCommitMarker: true },
       })
       expect(await fixture.store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('applied')
       expect(await fixture.other.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('applied')
@@ -33,7 +33,7 @@ export function describeUnknownCommits({ describe, it, expect }: TestKit, fixtur
     it('resolves to not-applied if the failure came before COMMIT', async () => {
       failAt('store.commit.before')
       const error = await fixture.store
-        .transaction((tx) => put(tx, 'a'), { witness: true })
+        .transaction((tx) => put(tx, 'a'), { commitMarker: true })
         .catch((e) => e as HoldfastError<'COMMIT_UNKNOWN'>)
       setFailpointHook(undefined)
       expect(error).toMatchObject({ code: 'COMMIT_UNKNOWN' })
@@ -56,15 +56,15 @@ export function describeUnknownCommits({ describe, it, expect }: TestKit, fixtur
     })
 
     it('prunes only commit markers that are older than olderThanMs', async () => {
-      await fixture.store.transaction((tx) => put(tx, 'a'), { witness: true })
+      await fixture.store.transaction((tx) => put(tx, 'a'), { commitMarker: true })
       const month = 30 * 86_400_000
-      expect(await pruneWitnesses(fixture.store, { olderThanMs: month + 0.5 })).toBe(0)
+      expect(await pruneCommitMarkers(fixture.store, { olderThanMs: month + 0.5 })).toBe(0)
       await fixture.store.execute(
         sql`update ${fixture.store.table('commit_marker')} set decided_at_ms = ${Date.now() - 2 * month}`,
       )
-      expect(await pruneWitnesses(fixture.store, { olderThanMs: month })).toBe(1)
+      expect(await pruneCommitMarkers(fixture.store, { olderThanMs: month })).toBe(1)
       for (const olderThanMs of [-1, Number.NaN, Number.POSITIVE_INFINITY]) {
-        expect(await codeOf(pruneWitnesses(fixture.store, { olderThanMs }))).toBe('CONFIG_INVALID')
+        expect(await codeOf(pruneCommitMarkers(fixture.store, { olderThanMs }))).toBe('CONFIG_INVALID')
       }
     })
 

@@ -43,7 +43,7 @@ class Saga:
 class Client:
     """Connects at the first call, and again when needed. Safe to share between threads and across a fork.
 
-    Each call makes one attempt, limited by `timeout_ms` plus its `wait_ms`. Without a reply it raises
+    Each call makes one attempt, limited by `timeout_ms` plus its `wait_timeout_ms`. Without a reply it raises
     SERVER_UNAVAILABLE, with the outcome `unknown` if the request was sent, and closes that connection.
     """
 
@@ -82,14 +82,14 @@ class Client:
         check("start_saga", is_name("name", name, 150), is_name("id", id, 380))
         self._call("startSaga", name=name, id=id, inputJson=encode_json("input", input, _VALUE_LIMIT_BYTES))
 
-    def read_saga(self, id: str, *, wait_ms: int = 0) -> Saga:
+    def read_saga(self, id: str, *, wait_timeout_ms: int = 0) -> Saga:
         """Returns the state of a saga.
 
-        First waits up to `wait_ms` for the saga to end or become stuck. Raises SAGA_NOT_FOUND if the saga
+        First waits up to `wait_timeout_ms` for the saga to end or become stuck. Raises SAGA_NOT_FOUND if the saga
         does not exist.
         """
-        check("read_saga", is_name("id", id, 500), is_count("wait_ms", wait_ms, 0, _DURATION_MAX_MS))
-        saga = self._call("readSaga", id=id, waitMs=wait_ms)
+        check("read_saga", is_name("id", id, 500), is_count("wait_timeout_ms", wait_timeout_ms, 0, _DURATION_MAX_MS))
+        saga = self._call("readSaga", id=id, waitTimeoutMs=wait_timeout_ms)
         return Saga(saga.id, saga.name, saga.state, json.loads(saga.outputJson or "null"), saga.reason)
 
     def signal_saga(
@@ -109,29 +109,29 @@ class Client:
         text = encode_json("payload", payload, _VALUE_LIMIT_BYTES)
         return bool(self._call("signalSaga", id=id, name=name, signalId=signal_id, payloadJson=text))
 
-    def acquire(self, name: str, *, ttl_ms: int = 10_000, wait_ms: int = 30_000) -> Lock:
+    def acquire(self, name: str, *, ttl_ms: int = 10_000, wait_timeout_ms: int = 30_000) -> Lock:
         """Acquires an exclusive lock that you renew and release yourself. Raises LOCK_NOT_ACQUIRED."""
         check(
             "acquire",
             is_name("name", name),
             is_count("ttl_ms", ttl_ms, 1, _DURATION_MAX_MS),
-            is_count("wait_ms", wait_ms, 0, _DURATION_MAX_MS),
+            is_count("wait_timeout_ms", wait_timeout_ms, 0, _DURATION_MAX_MS),
         )
         host = re.sub(r"[^A-Za-z0-9.-]", "_", socket.gethostname())[:80]
         sent_at = time.monotonic()
         held = self._call(
-            "acquireLock", name=name, ttlMs=ttl_ms, waitMs=wait_ms, owner=f"{host}:{os.getpid()}"
+            "acquireLock", name=name, ttlMs=ttl_ms, waitTimeoutMs=wait_timeout_ms, owner=f"{host}:{os.getpid()}"
         )
         return Lock(self._connections, held, sent_at, self._timeout_ms)
 
     @contextmanager
-    def lock(self, name: str, *, ttl_ms: int = 10_000, wait_ms: int = 30_000) -> Iterator[Lock]:
+    def lock(self, name: str, *, ttl_ms: int = 10_000, wait_timeout_ms: int = 30_000) -> Iterator[Lock]:
         """Holds the lock during the block. A thread renews it, also across a restart of the server.
 
         Nothing interrupts the block if the lock is lost, so guard writes with `check_fence`. Leaving the
         block then raises LOCK_LOST with the outcome `unknown`, unless the block raised an error itself.
         """
-        lock = self.acquire(name, ttl_ms=ttl_ms, wait_ms=wait_ms)
+        lock = self.acquire(name, ttl_ms=ttl_ms, wait_timeout_ms=wait_timeout_ms)
         try:
             if not lock.is_held():
                 raise lock._lost()
@@ -158,7 +158,7 @@ class Client:
         self.close()
 
     def _call(self, method: str, **arguments: Any) -> Any:
-        return self._connections.call(method, self._timeout_ms + arguments.get("waitMs", 0), **arguments)
+        return self._connections.call(method, self._timeout_ms + arguments.get("waitTimeoutMs", 0), **arguments)
 
 
 class Lock:

@@ -82,15 +82,15 @@ service Holdfast {
   /** Starts a saga. Repeating the call with the same `id` does not start a second saga. */
   void startSaga(1: string name, 2: string id, 3: string inputJson) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict)
-  /** Returns the state of a saga. First waits up to `waitMs` for the saga to end or become stuck. */
-  Saga readSaga(1: string id, 2: i32 waitMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+  /** Returns the state of a saga. First waits up to `waitTimeoutMs` for the saga to end or become stuck. */
+  Saga readSaga(1: string id, 2: i32 waitTimeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)
   /** Sends a signal to a saga, at most once per `signalId`. Returns false if the saga has ended. */
   bool signalSaga(1: string id, 2: string name, 3: string signalId, 4: string payloadJson) throws (1: Unauthorized unauthorized,
     2: Invalid invalid, 3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)
 
   /** Acquires an exclusive lock, which expires after `ttlMs` unless you renew it. `owner` is a label for operators. */
-  Lock acquireLock(1: string name, 2: i32 ttlMs, 3: i32 waitMs, 4: string owner) throws (1: Unauthorized unauthorized,
+  Lock acquireLock(1: string name, 2: i32 ttlMs, 3: i32 waitTimeoutMs, 4: string owner) throws (1: Unauthorized unauthorized,
     2: Invalid invalid, 3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict)
   /** Returns the new `validMs`. */
   i32 renewLock(1: Lock held) throws (1: Unauthorized unauthorized, 2: Invalid invalid,

@@ -28,7 +28,7 @@ def publish(
     key: str | None = None,
     id: str | None = None,
     headers: Mapping[str, str] | None = None,
-    deliver_after_ms: int = 0,
+    delay_ms: int = 0,
     order: Literal["publish", "commit"] = "publish",
     outbox: str = "default",
     payload_limit_bytes: int = 1_048_576,
@@ -47,7 +47,7 @@ def publish(
         is_name("topic", topic),
         key is None or is_name("key", key),
         is_name("id", message_id),
-        is_count("deliver_after_ms", deliver_after_ms, 0, TEN_YEARS_MS),
+        is_count("delay_ms", delay_ms, 0, TEN_YEARS_MS),
         is_one_of("order", order, ("publish", "commit")),
         is_name("outbox", outbox, 100),
         is_count("payload_limit_bytes", payload_limit_bytes, 1, 268_435_456),
@@ -55,9 +55,9 @@ def publish(
     text = encode_json(f'payload of "{topic}"', payload, payload_limit_bytes)
     row = (outbox, _partition_of(key or message_id), message_id, topic, key, text, _headers(topic, headers))
     db = layer_of(cursor, tables).join("publish")
-    if deliver_after_ms > 0:
+    if delay_ms > 0:
         into = f"{db.table('outbox_later')} ({_COLUMNS}, due_at_ms)"
-        db.run(f"insert into {into} values ({_MARKS}, {db.now_ms} + ?)", *row, deliver_after_ms)
+        db.run(f"insert into {into} values ({_MARKS}, {db.now_ms} + ?)", *row, delay_ms)
         return message_id
     if order == "commit" and key is not None and isinstance(db, Postgres):
         # Lock before the insert, so that the key's next message gets its sequence number after this COMMIT.

@@ -13,5 +13,5 @@ const signal = await new Promise((resolve) => process.once('SIGTERM', resolve).o
 console.log(`stopping after ${signal}`)
 // Close idle keep-alive connections. Otherwise they would delay the shutdown of the server.
 setInterval(() => server.closeIdleConnections(), 100).unref()
-await Promise.all([once(server.close(), 'close'), outbox.stop({ drainMs: 5_000 })])
+await Promise.all([once(server.close(), 'close'), outbox.stop({ drainTimeoutMs: 5_000 })])
 await disconnect()

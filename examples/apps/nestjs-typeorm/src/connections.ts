@@ -1,6 +1,6 @@
 import { Logger } from '@nestjs/common'
 import { postgres } from 'holdfast/postgres'
-import { rabbitmq } from 'holdfast/rabbitmq'
+import { rabbitmqBroker } from 'holdfast/rabbitmq'
 import { Connection } from 'rabbitmq-client'
 import type { DataSource, DataSourceOptions } from 'typeorm'
 import type { PostgresDriver } from 'typeorm/driver/postgres/PostgresDriver.js'
@@ -22,7 +22,7 @@ export function connect(dataSource: DataSource) {
   const store = postgres((dataSource.driver as PostgresDriver).master, { log })
   const connection = config.AMQP_URL ? new Connection({ url: config.AMQP_URL, heartbeat: 10 }) : undefined
   connection?.on('error', (error) => log.warn(`RabbitMQ: ${error.message}`))
-  const broker = connection && rabbitmq(connection, { log })
+  const broker = connection && rabbitmqBroker(connection, { log })
 
   async function close() {
     await broker?.close()

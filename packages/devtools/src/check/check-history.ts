@@ -54,7 +54,7 @@ export interface CheckHistoryOptions {
   /** For `delivery`: allows a message to be delivered more than once. */
   readonly allowDuplicates?: boolean
   readonly expired?: () => boolean
-  readonly configurationsMax?: number
+  readonly maxConfigurations?: number
 }
 
 /** The input of a check: the content of a file, or events in memory. */
@@ -90,7 +90,7 @@ const Options = v.object({
   negativeBalances: v.optional(flag),
   allowDuplicates: v.optional(flag),
   expired: expiredOption,
-  configurationsMax: configurationsMaxOption,
+  maxConfigurations: configurationsMaxOption,
 } satisfies EntriesOf<CheckHistoryOptions>)
 
 function isSource(source: HistorySource): Check {
@@ -147,7 +147,7 @@ function checkSource(
     initial: options.initial === undefined ? initial : options.initial,
     unit,
     ...(expired === undefined ? {} : { expired }),
-    ...(options.configurationsMax === undefined ? {} : { configurationsMax: options.configurationsMax }),
+    ...(options.maxConfigurations === undefined ? {} : { maxConfigurations: options.maxConfigurations }),
   })
   return withCaveats(verdict, events)
 }

@@ -46,8 +46,8 @@ export async function assertSerializable(race: Race, options: RaceOptions = {}):
 }
 
 /**
- * Matchers for `expect.extend` in Vitest and Jest: `await expect(race(…)).toBeSerializable({ seed })`. Use
- * `.not` to assert that a deliberately broken example still has a race.
+ * Matchers for `expect.extend` in Vitest and Jest: `await expect(defineRace(…)).toBeSerializable({ seed })`.
+ * Use `.not` to assert that a deliberately broken example still has a race.
  */
 export const raceMatchers = {
   async toBeSerializable(received: unknown, options: RaceOptions = {}) {

@@ -1,7 +1,7 @@
 export { assertSerializable, raceMatchers } from './assert-serializable.ts'
 export { explore } from './explore.ts'
 export type { Difference, OutcomeChange } from './oracle/difference.ts'
-export { type Race, type RaceDatabase, type RaceDefinition, type RaceOptions, race } from './race.ts'
+export { defineRace, type Race, type RaceDatabase, type RaceDefinition, type RaceOptions } from './race.ts'
 export { accessOf, type Diagnosis, diagnose, type RaceAnomaly } from './report/anomaly.ts'
 export type { RemedyName, RemedyResult } from './report/remedy-result.ts'
 export type { PriorityBound, RaceFinding, RaceReport } from './report/report.ts'

@@ -73,12 +73,12 @@ export interface RaceOptions {
    * The search fails if a task or statement makes no progress for this long. Waiting for another task's lock
    * does not count. Default 5,000.
    */
-  readonly stallMs?: number
+  readonly stallTimeoutMs?: number
   /**
    * How long a task may block the event loop. After that, `holdfast race` exits with
    * RACE_SPINNING. Other processes only print a warning to standard error. Default 30,000.
    */
-  readonly spinMs?: number
+  readonly spinTimeoutMs?: number
   /** Aborts the search. It then rejects with the signal's reason. */
   readonly signal?: AbortSignal
 }
@@ -96,8 +96,8 @@ const RaceOptionsSchema = v.object({
     60,
   ),
   replay: v.optional(text),
-  stallMs: v.optional(durationMs(), RACE_STALL_MS),
-  spinMs: v.optional(durationMs(), SPIN_MS),
+  stallTimeoutMs: v.optional(durationMs(), RACE_STALL_MS),
+  spinTimeoutMs: v.optional(durationMs(), SPIN_MS),
   remedies: v.optional(flag, true),
   skipEquivalent: v.optional(flag, false),
   signal: v.optional(abortSignal),
@@ -161,7 +161,7 @@ export interface Race {
  *
  * @throws CONFIG_INVALID if the definition is invalid
  */
-export function race(name: string, definition: RaceDefinition): Race {
+export function defineRace(name: string, definition: RaceDefinition): Race {
   checkArguments(
     'race',
     isName('name', name),
@@ -180,7 +180,7 @@ export function checkRace(subject: string, race: Race, options: RaceOptions): vo
   checkArguments(
     subject,
     (typeof race?.name === 'string' && isObject('', race.definition?.tasks) === true) ||
-      `the first argument must be the result of race(…), got ${show(race)}`,
+      `the first argument must be the result of defineRace(…), got ${show(race)}`,
     isObject('options', options),
   )
 }

@@ -2,7 +2,7 @@
 import LibSql from 'libsql'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
-import { decodeSchedule, explore, race, raceHtml, renderReport } from '../../src/race/index.ts'
+import { decodeSchedule, defineRace, explore, raceHtml, renderReport } from '../../src/race/index.ts'
 
 let db: FreshPool
 beforeAll(async () => {
@@ -29,7 +29,7 @@ it('reports a task that throws a value that cannot be inspected', async () => {
     throw hostile()
   }
   const report = await explore(
-    race('throws', { store: db.pool, setup, tasks: { alice: thrower, bob: thrower } }),
+    defineRace('throws', { store: db.pool, setup, tasks: { alice: thrower, bob: thrower } }),
   )
   expect(report).toMatchObject({
     ok: false,
@@ -55,16 +55,20 @@ it('shows unreadable rejections and return values as [unreadable]', async () => 
       return { hostile: hostile(), seen: true }
     },
   }
-  const { finding } = await explore(race('let go', { store: db.pool, setup, tasks }), { remedies: false })
+  const { finding } = await explore(defineRace('let go', { store: db.pool, setup, tasks }), {
+    remedies: false,
+  })
   expect(finding?.outcome.errors[0]).toBe('"[unreadable]"')
   expect(finding?.outcome.values[1]).toBe('{"hostile":"[unreadable]","seen":true}')
 })
 
 it('rejects a SQLite database', async () => {
   const tasks = { a: () => {}, b: () => {} }
-  expect(() => race('path', { store: 'sqlite:x.db' as never, tasks })).toThrow('the search needs PostgreSQL')
+  expect(() => defineRace('path', { store: 'sqlite:x.db' as never, tasks })).toThrow(
+    'the search needs PostgreSQL',
+  )
   const handle = new LibSql(':memory:')
-  await expect(explore(race('handle', { store: handle, tasks }))).rejects.toMatchObject({
+  await expect(explore(defineRace('handle', { store: handle, tasks }))).rejects.toMatchObject({
     code: 'CONFIG_INVALID',
     message: expect.stringContaining('does not support SQLite'),
   })
@@ -76,7 +80,7 @@ it('escapes control characters and HTML in names, statements and values', async 
   const circular: { toPostgres(): string; self?: unknown } = { toPostgres: () => '\u009b31m<b>' }
   circular.self = circular
   const report = await explore(
-    race('na\r\nme \u001b]0;x\u0007<script>', {
+    defineRace('na\r\nme \u001b]0;x\u0007<script>', {
       store: db.pool,
       setup,
       tasks: { [alice]: () => withdraw(1, circular), [bob]: () => withdraw(2, '\u009b31m<b>') },
@@ -102,7 +106,7 @@ it('escapes control characters and HTML in names, statements and values', async 
 
   expect(JSON.parse(JSON.stringify(report)).tasks).toEqual([alice, bob])
   const replayed = await explore(
-    race('again', {
+    defineRace('again', {
       store: db.pool,
       setup,
       tasks: { [alice]: () => withdraw(1, circular), [bob]: () => withdraw(2) },

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { linkPackages, root } from '../../../../test/support/checkout.ts'
 import { tempFolder } from '../../../../test/support/files.ts'
 import { type FreshPool, freshPool, inTransaction } from '../../../../test/support/postgres.ts'
-import { explore, type RaceOptions, race, raceMatchers, yieldPoint } from '../../src/race/index.ts'
+import { defineRace, explore, type RaceOptions, raceMatchers, yieldPoint } from '../../src/race/index.ts'
 
 declare module 'vitest' {
   interface Matchers<T> {
@@ -31,7 +31,7 @@ function withdrawals(select: string) {
       const { rows } = await client.query(select)
       await client.query('update wallet set balance = $1', [rows[0].balance - amount])
     })
-  return race('two withdrawals', {
+  return defineRace('two withdrawals', {
     store: db.pool,
     setup: (on) => on.query('delete from wallet; insert into wallet values (100)'),
     tasks: { alice: withdraw(30), bob: withdraw(50) },
@@ -62,11 +62,11 @@ it('assertSerializable fails under node:test with the report, and passes after t
   writeFileSync(
     folder.file('race.test.mjs'),
     `import { after, test } from 'node:test'
-     import { assertSerializable, race } from 'holdfast-devtools'
+     import { assertSerializable, defineRace } from 'holdfast-devtools'
      import pg from 'pg'
      const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL })
      after(() => pool.end())
-     const two = (update) => race('two withdrawals', {
+     const two = (update) => defineRace('two withdrawals', {
        store: pool,
        setup: (db) => db.query('delete from wallet; insert into wallet values (100)'),
        tasks: { alice: () => update(30), bob: () => update(50) },
@@ -102,7 +102,7 @@ describe('yieldPoint', () => {
   }
   const look = (between: () => unknown) =>
     explore(
-      race('visits', {
+      defineRace('visits', {
         store: db.pool,
         setup: () => {
           visits = 0

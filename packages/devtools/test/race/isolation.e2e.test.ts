@@ -2,7 +2,7 @@
 import type pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool, inTransaction } from '../../../../test/support/postgres.ts'
-import { explore, type RaceDefinition, race, renderReport } from '../../src/race/index.ts'
+import { defineRace, explore, type RaceDefinition, renderReport } from '../../src/race/index.ts'
 
 let db: FreshPool
 beforeAll(async () => {
@@ -136,7 +136,10 @@ describe.each(Object.entries(anomalies))('%s', (name, { until, tasks }) => {
       setup: (on: { query(text: string): unknown }) => on.query(SETUP),
       tasks: inLevel,
     }
-    const report = await explore(race(`${name}, ${level}`, definition), { schedules: 80, remedies: false })
+    const report = await explore(defineRace(`${name}, ${level}`, definition), {
+      schedules: 80,
+      remedies: false,
+    })
     const isPermitted = LEVELS.indexOf(level) <= limit
     expect(report.finding !== undefined, renderReport(report)).toBe(isPermitted)
     expect(report.ok).toBe(!isPermitted)

@@ -6,7 +6,7 @@ import { Kysely, sql as kyselySql, PostgresDialect } from 'kysely'
 import { DataSource } from 'typeorm'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
-import { explore, race } from '../../src/race/index.ts'
+import { defineRace, explore } from '../../src/race/index.ts'
 
 type Withdraw = (amount: number, lock: boolean) => Promise<unknown>
 const READ = `select balance from account where id = 'a'`
@@ -64,7 +64,7 @@ describe.each(Object.keys(libraries))('%s', (name) => {
   const runSearch = (lock: boolean) => {
     const withdraw = (libraries[name] as () => Withdraw)()
     return explore(
-      race(name, {
+      defineRace(name, {
         store: db.pool,
         setup: (on) => on.query(`delete from account; insert into account values ('a', 100)`),
         tasks: {

@@ -20,7 +20,13 @@ import { park, storeRetry } from '../../../holdfast/src/messaging/outbox/relay/p
 import type { ReadyRow } from '../../../holdfast/src/messaging/outbox/relay/relay-statements.ts'
 import { acquireAll } from '../../../holdfast/src/primitives/lease/acquire.ts'
 import { AHEAD } from '../../../holdfast/test/concurrency/lock/stored-lock.ts'
-import { explore, type RaceAnomaly, type RaceDefinition, race, renderReport } from '../../src/race/index.ts'
+import {
+  defineRace,
+  explore,
+  type RaceAnomaly,
+  type RaceDefinition,
+  renderReport,
+} from '../../src/race/index.ts'
 
 let db: FreshPool
 let altered: AlteredPool
@@ -243,7 +249,7 @@ const guarantees: Record<string, Guarantee> = {
 describe.each(Object.entries(guarantees))('%s', (name, { tasks, invariant, without, breaks, stopsClock }) => {
   const runSearch = (pool: FreshPool['pool']) =>
     explore(
-      race(name, {
+      defineRace(name, {
         store: db.pool,
         setup: (on) => on.query(SETUP),
         tasks: tasks(postgres(stopsClock ? withStoppedClock(pool) : pool)),
@@ -272,7 +278,7 @@ it('treats a failed statement with a pipelined BEGIN as refused, not as blocked'
   const open = () =>
     store.transaction(async (tx) => void (await tx.execute(sql`insert into account values (${'b'}, 0, 1)`)))
   const report = await explore(
-    race('open', { store, setup: (on) => on.query(SETUP), tasks: { ann: open, ben: open } }),
+    defineRace('open', { store, setup: (on) => on.query(SETUP), tasks: { ann: open, ben: open } }),
   )
   expect(report.finding?.explanation).toBeUndefined()
   expect(report.coverage.exhaustive).toBe(true)
@@ -289,7 +295,7 @@ it('does not time out a COMMIT that waits for an unawaited publish', async () =>
   const invariant = hasOneRow("select from holdfast_outbox where topic = 't' having count(*) = 2")
   const tasks = { ann: publish, ben: publish }
   const report = await explore(
-    race('publish', { store: db.pool, setup: (on) => on.query(SETUP), tasks, invariant }),
+    defineRace('publish', { store: db.pool, setup: (on) => on.query(SETUP), tasks, invariant }),
     { remedies: false },
   )
   expect(report.finding && renderReport(report)).toBeUndefined()
@@ -304,7 +310,7 @@ it.each([1, 2])('explores urgent statements while transactions fill a pool of %i
   const urgently = (statement: Sql) => store.autocommit<{ n: number }>(statement, { urgent: true })
   function runSearch(add: () => Promise<unknown>) {
     const task = () => store.transaction(async () => void (await add()))
-    const definition = race('urgent', {
+    const definition = defineRace('urgent', {
       store: small.pool,
       setup: (on) => on.query('delete from counter; insert into counter values (1, 0)'),
       tasks: { ann: task, ben: task },

@@ -3,7 +3,13 @@ import { randomBytes, randomUUID } from 'node:crypto'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool, inTransaction } from '../../../../test/support/postgres.ts'
-import { explore, type RaceDefinition, type RaceOptions, race, renderReport } from '../../src/race/index.ts'
+import {
+  defineRace,
+  explore,
+  type RaceDefinition,
+  type RaceOptions,
+  renderReport,
+} from '../../src/race/index.ts'
 
 let db: FreshPool
 const query = (text: string, values?: unknown[]) => db.pool.query(text, values)
@@ -29,7 +35,7 @@ afterAll(() => db.drop())
 
 type Tasks = RaceDefinition['tasks']
 const runSearch = (tasks: Tasks, options: RaceOptions = {}) =>
-  explore(race('verdict', { store: db.pool, tasks }), { schedules: 60, remedies: false, ...options })
+  explore(defineRace('verdict', { store: db.pool, tasks }), { schedules: 60, remedies: false, ...options })
 const two = (task: (who: string) => Promise<unknown>) => ({ ann: () => task('ann'), ben: () => task('ben') })
 const read = async (table = 'counter') => (await query(`select n from ${table}`)).rows[0].n
 const add = () => run('update counter set n = n + 1')

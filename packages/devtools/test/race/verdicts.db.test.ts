@@ -4,7 +4,13 @@ import { setTimeout as delay } from 'node:timers/promises'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
-import { explore, type RaceDatabase, type RaceDefinition, race, renderReport } from '../../src/race/index.ts'
+import {
+  defineRace,
+  explore,
+  type RaceDatabase,
+  type RaceDefinition,
+  renderReport,
+} from '../../src/race/index.ts'
 
 let db: FreshPool
 const query = (text: string, values?: unknown[]) => db.pool.query(text, values)
@@ -32,7 +38,7 @@ const SETUP = `delete from job; delete from session; delete from event; delete f
 
 const runSearch = (tasks: RaceDefinition['tasks']) => {
   const setup = (on: RaceDatabase) => on.query(SETUP)
-  return explore(race('verdict', { store: db.pool, setup, tasks }), { schedules: 60, remedies: false })
+  return explore(defineRace('verdict', { store: db.pool, setup, tasks }), { schedules: 60, remedies: false })
 }
 const two = (task: (who: string) => Promise<unknown>) => ({ ann: () => task('ann'), ben: () => task('ben') })
 
@@ -102,7 +108,7 @@ describe('tasks see a job as due when the setup scheduled it for now,', () => {
       if (Date.now() < dueMs) early += 1
       for (let step = 0; step < 3; step += 1) await query('select 1')
     })
-    await explore(race('due', { store: db.pool, setup, tasks }))
+    await explore(defineRace('due', { store: db.pool, setup, tasks }))
     expect(early).toBe(0)
   })
 })
@@ -237,7 +243,7 @@ describe('reports', () => {
     const invariant = async (on: RaceDatabase) =>
       (await on.query('select from session where owner is null')).rows.length > 0
     const setup = (on: RaceDatabase) => on.query(SETUP)
-    const { finding } = await explore(race('invariant', { store: db.pool, setup, tasks, invariant }), {
+    const { finding } = await explore(defineRace('invariant', { store: db.pool, setup, tasks, invariant }), {
       remedies: false,
     })
     expect(finding).toMatchObject({

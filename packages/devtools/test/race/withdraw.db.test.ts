@@ -12,10 +12,10 @@ import { sql } from '../../../holdfast/src/index.ts'
 import { postgres } from '../../../holdfast/src/store/postgres/index.ts'
 import {
   assertSerializable,
+  defineRace,
   explore,
   type RaceOptions,
   type RaceReport,
-  race,
   raceHtml,
   renderReport,
 } from '../../src/race/index.ts'
@@ -49,7 +49,7 @@ const inTransaction = <T>(work: (client: pg.PoolClient) => Promise<T>, begin?: s
   inTransactionOn(pool, work, begin)
 
 function runSearch(tasks: Record<string, () => unknown>, options: RaceOptions = {}) {
-  return explore(race('test', { store: pool, setup, tasks, options: { remedies: false, ...options } }))
+  return explore(defineRace('test', { store: pool, setup, tasks, options: { remedies: false, ...options } }))
 }
 
 describe('withdraw', () => {
@@ -65,7 +65,7 @@ describe('withdraw', () => {
   })
 
   it('makes assertSerializable throw with the report', async () => {
-    const two = race('two withdrawals', { store: pool, setup, tasks, options: { remedies: false } })
+    const two = defineRace('two withdrawals', { store: pool, setup, tasks, options: { remedies: false } })
     const failed = (await assertSerializable(two).catch((error: unknown) => error)) as {
       details: { report: RaceReport }
     }
@@ -89,7 +89,7 @@ describe('withdraw', () => {
         await tx.execute(sql`update account set balance = ${left} where id = ${'a'}`)
       })
     const report = await explore(
-      race('locked', { store, setup, tasks: { alice: locked(80), bob: locked(50) } }),
+      defineRace('locked', { store, setup, tasks: { alice: locked(80), bob: locked(50) } }),
     )
     expect(report.finding).toBeUndefined()
     expect(report.coverage.exhaustive).toBe(true)
@@ -194,7 +194,12 @@ describe('timers, pools and other waits', () => {
         }
       }
       const { finding } = await explore(
-        race('pool', { store: small, setup, tasks: { a: nested, b: nested }, options: { remedies: false } }),
+        defineRace('pool', {
+          store: small,
+          setup,
+          tasks: { a: nested, b: nested },
+          options: { remedies: false },
+        }),
       )
       expect(finding?.anomaly).toBe('deadlock')
     } finally {
@@ -220,7 +225,7 @@ describe('timers, pools and other waits', () => {
     const blocked = async () => void (await pool.query('select pg_advisory_lock(42)'))
     await outside.query('select pg_advisory_lock(42)')
     try {
-      const search = runSearch({ blocked, other: () => withdraw('a', 1) }, { stallMs: 300 })
+      const search = runSearch({ blocked, other: () => withdraw('a', 1) }, { stallTimeoutMs: 300 })
       await expect(search).rejects.toMatchObject({
         code: 'RACE_UNCONTROLLED_AWAIT',
         message: expect.stringContaining('pg_advisory_lock'),
@@ -245,7 +250,7 @@ describe('timers, pools and other waits', () => {
         client.release()
       }
     }
-    const options = { stallMs: 3_000, schedules: 40, remedies: false }
+    const options = { stallTimeoutMs: 3_000, schedules: 40, remedies: false }
     const ordered = await runSearch({ one: both(1, 2), two: both(1, 2) }, options)
     expect(ordered.finding).toBeUndefined()
     const crossed = await runSearch({ one: both(1, 2), two: both(2, 1) }, options)

@@ -55,14 +55,14 @@ export async function withStore<T>(
   {
     create = false,
     anyRevision = false,
-    poolMax = POOL_MAX,
-  }: { create?: boolean; anyRevision?: boolean; poolMax?: number } = {},
+    maxPool = POOL_MAX,
+  }: { create?: boolean; anyRevision?: boolean; maxPool?: number } = {},
 ): Promise<T> {
   const address = storeAddress(invocation)
   const opened =
     address.kind === 'sqlite'
       ? await openSqlite(address, invocation, create)
-      : await openPostgres(address, invocation, poolMax)
+      : await openPostgres(address, invocation, maxPool)
   try {
     if (!anyRevision) await checkInstalledRevisions(opened.store, allTables)
     return await use(opened)

@@ -34,19 +34,19 @@ export interface IdType<Prefix extends string> extends StandardSchemaV1<unknown,
 }
 
 /**
- * Creates an id type. For example, `idType('ORD')` encodes and decodes ids of the form `ORD_…`.
+ * Creates an id type. For example, `defineIdType('ORD')` encodes and decodes ids of the form `ORD_…`.
  * @throws CONFIG_INVALID unless the prefix is a letter and up to 15 letters or digits
  */
-export function idType<const Prefix extends string>(
+export function defineIdType<const Prefix extends string>(
   prefix: Prefix,
   options: IdTypeOptions = {},
 ): IdType<Prefix> {
   checkArguments(
-    'idType',
+    'defineIdType',
     (typeof prefix === 'string' && /^[A-Za-z][A-Za-z0-9]{0,15}$/.test(prefix)) ||
       'prefix must be a letter and at most 15 more letters or digits',
   )
-  const { text, checkDigit } = resolveOptions('idType', IdTypeOptions, options)
+  const { text, checkDigit } = resolveOptions('defineIdType', IdTypeOptions, options)
   const codec = text === 'base62' ? base62 : crockford32
   const encode = (id: bigint): TypedId<Prefix> =>
     `${prefix}_${checkDigit ? codec.encodeChecked(id) : codec.encode(id)}` as TypedId<Prefix>

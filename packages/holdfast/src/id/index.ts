@@ -1,6 +1,6 @@
 export { type FeistelKeys, feistel } from './feistel.ts'
 export { type FileCounterState, fileCounter, inspectFileCounter } from './file-counter.ts'
-export { type IdType, type IdTypeOptions, idType, type TypedId } from './id-type.ts'
+export { defineIdType, type IdType, type IdTypeOptions, type TypedId } from './id-type.ts'
 export { bigintsAsText } from './json.ts'
 export type { IdParts } from './layout.ts'
 export {

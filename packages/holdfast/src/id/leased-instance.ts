@@ -89,11 +89,11 @@ async function hold(
       fields: { scope, instance },
       clock: store.clock,
       log,
-      drainMs: 0,
+      drainTimeoutMs: 0,
     },
     (life) => {
       const names = [String(instance)]
-      const options = { scope, owner, names, share: false, ttlMs, drainMs: 0, onGained: gained }
+      const options = { scope, owner, names, share: false, ttlMs, drainTimeoutMs: 0, onGained: gained }
       return new KeptLeases(life, store, options).run()
     },
   )

@@ -26,7 +26,7 @@ import { fenceTables } from '../primitives/fence/tables.ts'
 import { effectTables } from '../primitives/idempotency/tables.ts'
 import { leaseTables } from '../primitives/lease/tables.ts'
 import { type Background, background } from '../primitives/worker/background.ts'
-import { resolveDrainMs } from '../primitives/worker/drain.ts'
+import { resolveDrainTimeoutMs } from '../primitives/worker/drain.ts'
 import { type BackgroundGroup, backgroundGroup } from '../primitives/worker/group.ts'
 import { isStore } from '../store/arguments.ts'
 import { migrate, type OwnTransaction, type Store, type TableSet } from '../store/index.ts'
@@ -52,7 +52,7 @@ type RelayTuning = Omit<RelayOptions, (typeof SET_FOR_RELAY)[number]>
 
 export interface ManagedOutboxOptions<T extends Topics = Topics>
   extends Omit<OutboxOptions<T>, 'otherTopics'>,
-    Pick<InboxOptions<T>, 'windowMs'> {
+    Pick<InboxOptions<T>, 'retentionMs'> {
   /**
    * If true, `start` creates the missing tables that this outbox uses. Intended for development and tests.
    * Default false.
@@ -100,7 +100,7 @@ const { otherTopics: _, ...sharedEntries } = outboxEntries
 export const managedEntries = {
   ...sharedEntries,
   name: v.optional(storedName(100 - LOCAL.length), 'default'),
-  windowMs: inboxEntries.windowMs,
+  retentionMs: inboxEntries.retentionMs,
   createTables: v.optional(flag, false),
   broker: v.optional(objectWith<Broker>('a broker', 'publish', 'subscribe')),
   relay: v.optional(
@@ -121,7 +121,7 @@ export function managedOutbox<const T extends Topics = Topics>(
   options: ManagedOutboxOptions<T> = {},
 ): ManagedOutbox<T> {
   checkArguments('managedOutbox', isStore(store), isObject('options', options))
-  const { name, notify, payloadLimitBytes, windowMs, createTables, relay, log } = resolveOptions(
+  const { name, notify, maxPayloadBytes, retentionMs, createTables, relay, log } = resolveOptions(
     'managedOutbox',
     Options,
     options,
@@ -131,8 +131,8 @@ export function managedOutbox<const T extends Topics = Topics>(
   const isLocal = options.broker === undefined
   const suffix = isLocal ? LOCAL : ''
   const broker = options.broker ?? storeQueue(store, { log })
-  const outbox = createOutbox(store, { name: name + suffix, topics, notify, payloadLimitBytes, log })
-  const inbox = createInbox(store, { topics, windowMs, payloadLimitBytes })
+  const outbox = createOutbox(store, { name: name + suffix, topics, notify, maxPayloadBytes, log })
+  const inbox = createInbox(store, { topics, retentionMs, maxPayloadBytes })
 
   const used = new Set([
     leaseTables,
@@ -197,7 +197,7 @@ export function managedOutbox<const T extends Topics = Topics>(
     },
 
     async stop(given = {}) {
-      resolveDrainMs('outbox.stop', given, 0)
+      resolveDrainTimeoutMs('outbox.stop', given, 0)
       seal()
       try {
         await group.stop(given)
@@ -221,7 +221,13 @@ export function managedOutbox<const T extends Topics = Topics>(
 /** Creates the tables in the background. If the database is unavailable, logs the error and retries. */
 function tableCreation(store: Store, used: ReadonlySet<TableSet>, log: Log): Background {
   return background(
-    { name: 'table creation', clock: store.clock, log: withInfoAsDebug(log), drainMs: 0, autostart: false },
+    {
+      name: 'table creation',
+      clock: store.clock,
+      log: withInfoAsDebug(log),
+      drainTimeoutMs: 0,
+      autostart: false,
+    },
     async (life) => {
       await migrate(store, [...used], { signal: life.stopping })
       life.started()

@@ -24,10 +24,10 @@ export interface TopicOptions {
    */
   readonly order?: 'publish' | 'commit'
   /**
-   * The number of failed attempts after which a message becomes a dead letter. Overrides `retry.attemptsMax`
+   * The number of failed attempts after which a message becomes a dead letter. Overrides `retry.maxAttempts`
    * of the relay and of each consumer.
    */
-  readonly attemptsMax?: number
+  readonly maxAttempts?: number
 }
 
 export type Topics = Readonly<Record<string, TopicOptions>>
@@ -53,7 +53,7 @@ const topicEntries = {
   ),
   onFailure: v.optional(oneOf('block', 'skip')),
   order: v.optional(oneOf('publish', 'commit')),
-  attemptsMax: v.optional(count(1, 1_000_000)),
+  maxAttempts: v.optional(count(1, 1_000_000)),
 } satisfies EntriesOf<TopicOptions>
 
 const Topic = v.strictObject(topicEntries, ({ expected }) =>

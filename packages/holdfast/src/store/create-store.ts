@@ -28,10 +28,11 @@ export interface StoreOptions {
   readonly schema?: string | undefined
   readonly clock?: Clock | undefined
   /**
-   * How long the outcome of a transaction with `witness: true` is stored. Call `store.resolve` within half of
-   * this time. Older outcomes are deleted as more such transactions commit. Default 604,800,000 (7 days).
+   * How long the outcome of a transaction with `commitMarker: true` is stored. Call `store.resolve` within
+   * half of this time. Older outcomes are deleted as more such transactions commit. Default 604,800,000 (7
+   * days).
    */
-  readonly witnessWindowMs?: number | undefined
+  readonly commitMarkerRetentionMs?: number | undefined
   /** Receives a warning if old rows cannot be deleted from the commit marker table. Default: the console. */
   readonly log?: Logger | undefined
 }
@@ -53,7 +54,7 @@ export const storeEntries = {
   ),
   schema: v.optional(storedName(63)),
   clock: v.optional(clock, systemClock),
-  witnessWindowMs: v.optional(
+  commitMarkerRetentionMs: v.optional(
     valueThat<number>(
       'at least 1000 milliseconds',
       (value) => Number.isFinite(value) && (value as number) >= 1_000,
@@ -74,7 +75,7 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
     prefix = 'holdfast_',
     schema,
     clock = systemClock,
-    witnessWindowMs = COMMIT_MARKER_WINDOW_MS,
+    commitMarkerRetentionMs = COMMIT_MARKER_WINDOW_MS,
   } = options
 
   const context: StoreContext = {
@@ -151,12 +152,12 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
       }
     },
 
-    resolve: (error) => resolveCommitMarker(store, error, witnessWindowMs),
+    resolve: (error) => resolveCommitMarker(store, error, commitMarkerRetentionMs),
     prepared: engine.prepared && preparedTransactions(context, engine.prepared),
     close,
     [Symbol.asyncDispose]: close,
   }
-  const pruneOldCommitMarkers = commitMarkerPruner(store, witnessWindowMs, toLog(options.log))
+  const pruneOldCommitMarkers = commitMarkerPruner(store, commitMarkerRetentionMs, toLog(options.log))
   const removeStore = addOpenStore(store)
   return store
 

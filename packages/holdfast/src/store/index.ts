@@ -42,5 +42,5 @@ export type {
   TransactionOptions,
   Where,
 } from './store.ts'
-export { type PruneWitnessesOptions, pruneWitnesses } from './transaction/commit-marker.ts'
+export { type PruneWitnessesOptions, pruneCommitMarkers } from './transaction/commit-marker.ts'
 export { storeTables } from './transaction/commit-marker-tables.ts'

@@ -30,7 +30,7 @@ interface ListenerOptions {
   readonly onBroken?: (error: unknown, waitMs: number) => void
 }
 
-const REOPEN_BACKOFF = { baseMs: 50, capMs: 5_000 }
+const REOPEN_BACKOFF = { initialDelayMs: 50, maxDelayMs: 5_000 }
 
 /** The interval between health checks. An idle connection does not notice that its server is gone. */
 const CHECK_EVERY_MS = 15_000

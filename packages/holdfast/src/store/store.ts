@@ -6,6 +6,7 @@
 
 import type { HoldfastError } from '../core/errors/errors.ts'
 import type { Clock } from '../core/time/clock.ts'
+import type { RetryOptions } from '../core/validation/retry-option.ts'
 import type { Dialect, Isolation, LockStrength, LockWait } from './sql/dialect.ts'
 import type { Sql, SqlValue } from './sql/sql.ts'
 
@@ -18,14 +19,17 @@ export interface TransactionOptions {
    * server does not respond, the rollback can add up to two seconds.
    */
   readonly timeoutMs?: number | undefined
-  /** The maximum number of retries after a serialization failure, a deadlock or a busy file. Default 10. */
-  readonly retries?: number | undefined
+  /**
+   * Retries after a serialization failure, a deadlock or a busy file. Default: 11 attempts, with random
+   * delays that grow from about 4 ms to 250 ms.
+   */
+  readonly retry?: Partial<RetryOptions> | undefined
   readonly signal?: AbortSignal | undefined
   /**
    * If true, the transaction also inserts a row, called a commit marker. After COMMIT_UNKNOWN,
    * `store.resolve` uses that row to find out whether the transaction committed.
    */
-  readonly witness?: boolean | undefined
+  readonly commitMarker?: boolean | undefined
   /**
    * Prioritizes the transaction. Use it for short work such as releasing a lock or renewing a lease. If
    * the PostgreSQL pool is full, urgent transactions share one extra connection. On SQLite, they run before
@@ -49,8 +53,8 @@ export interface Store extends AsyncDisposable {
    * Guarantee: if this resolves, the transaction is durable. If it rejects, `error.outcome` reports whether
    * the transaction was applied. An error that `work` throws is rethrown unchanged after the rollback.
    *
-   * `work` runs up to `1 + retries` times within `timeoutMs`, with a random delay between attempts. It must
-   * therefore have no side effects outside the transaction.
+   * `work` runs up to `retry.maxAttempts` times within `timeoutMs`, with a random delay between attempts. It
+   * must therefore have no side effects outside the transaction.
    * @throws COMMIT_UNKNOWN (outcome `unknown`) if the reply to COMMIT is lost; see `resolve`
    * @throws AFTER_COMMIT_FAILED (outcome `applied`) if an `afterCommit` hook fails
    */
@@ -105,7 +109,7 @@ export interface Store extends AsyncDisposable {
   /**
    * Returns the outcome of a transaction that threw COMMIT_UNKNOWN. The result is final: if it is
    * `not-applied`, the transaction cannot commit later.
-   * @throws CONFIG_INVALID if the transaction did not use `witness: true`
+   * @throws CONFIG_INVALID if the transaction did not use `commitMarker: true`
    */
   resolve(error: HoldfastError<'COMMIT_UNKNOWN'>): Promise<'applied' | 'not-applied'>
 
@@ -153,8 +157,9 @@ export interface TransactionBase {
   /**
    * Locks the matching rows of `table` until the transaction ends, and returns their current values.
    *
-   * `waitMs` limits the total wait, not the wait for each row.
-   * @throws ROW_LOCKED with `nowait`; LOCK_TIMEOUT with `waitMs`; UNSUPPORTED if the database lacks an option
+   * `waitTimeoutMs` limits the total wait, not the wait for each row.
+   * @throws ROW_LOCKED with `nowait`; LOCK_TIMEOUT with `waitTimeoutMs`; UNSUPPORTED if the database lacks an
+   * option
    */
   lockRows<R extends object = Row>(table: string, where: Where, options?: LockRowsOptions): Promise<R[]>
 

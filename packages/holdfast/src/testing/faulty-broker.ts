@@ -28,7 +28,7 @@ export interface FaultyBrokerOptions {
   /** The probability that a delivery is delayed. Later messages with the same key wait for it. */
   readonly delay?: number
   /** The upper limit of each random delay. Default 50. */
-  readonly delayMaxMs?: number
+  readonly maxDelayMs?: number
   /** The probability that a delivery is delayed so that other messages overtake it. */
   readonly reorder?: number
   /**
@@ -72,7 +72,7 @@ const Options = v.object({
   reorder: probability,
   loseAnswer: probability,
   lose: probability,
-  delayMaxMs: v.optional(durationMs({ min: 0 }), 50),
+  maxDelayMs: v.optional(durationMs({ min: 0 }), 50),
   reorderWithin: v.optional(oneOf('keys', 'all'), 'keys'),
   seed: seedOption,
   random: v.optional(functionOf<() => number>()),
@@ -93,7 +93,7 @@ export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Brok
     hasMethods('broker', broker, 'a broker', 'publish', 'subscribe', 'close'),
     isObject('options', options),
   )
-  const { delayMaxMs, reorderWithin, seed, clock, onFault } = resolveOptions('faultyBroker', Options, options)
+  const { maxDelayMs, reorderWithin, seed, clock, onFault } = resolveOptions('faultyBroker', Options, options)
   const random = options.random ?? seededRandom(seed)
 
   /** Decides whether to inject a fault. Returns the fault's delay, or undefined for no fault. */
@@ -103,7 +103,7 @@ export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Brok
     message: Message,
   ): number | undefined => {
     if (chance === undefined || chance === 0 || random() >= chance) return undefined
-    const byMs = kind === 'lose' || kind === 'lose-answer' ? 0 : random() * delayMaxMs
+    const byMs = kind === 'lose' || kind === 'lose-answer' ? 0 : random() * maxDelayMs
     onFault?.({ kind, message, byMs })
     return byMs
   }

@@ -1,4 +1,4 @@
-import { collection, createReplica } from 'holdfast/replica'
+import { createReplica, defineCollection } from 'holdfast/replica'
 import { describe, expect, it } from 'vitest'
 import { stores } from '../messaging/inbox/stores.ts'
 import { holdfast } from './run.ts'
@@ -13,14 +13,14 @@ describe.each(stores)('replicas on $name', ({ name, open }) => {
     expect([none.code, none.err]).toEqual([1, expect.stringContaining('not a replica yet')])
     expect((await run('conflicts', 'list')).out).toBe('no conflicts\n')
 
-    const collections = { dish: collection<{ price: number }>({ merge: 'last-writer-wins' }) }
+    const collections = { dish: defineCollection<{ price: number }>({ merge: 'last-writer-wins' }) }
     const members = ['berlin', 'paris']
     const berlin = createReplica(opened.store, { id: 'berlin', members, collections })
     const paris = createReplica(other.store, { id: 'paris', members, collections })
     await opened.store.transaction((tx) => berlin.put(tx, 'dish', 'soup', { price: 5 }))
     await other.store.transaction((tx) => paris.put(tx, 'dish', 'soup', { price: 6 }))
     const link = { ask: (question: object) => paris.answer(JSON.parse(JSON.stringify(question))) }
-    await using running = berlin.start({ peers: { paris: link as never }, pullEveryMs: 2_000_000 })
+    await using running = berlin.start({ peers: { paris: link as never }, pullIntervalMs: 2_000_000 })
     await running.pull('paris')
     await running.stop() // also waits for the automatic first pull, which would update the timestamps
 

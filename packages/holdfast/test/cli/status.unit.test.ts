@@ -20,7 +20,7 @@ const quiet: Status = {
 const busy: Status = {
   outboxes: [{ name: 'default', backlog: 12, oldestAgeMs: 61_000, failing: 1, later: 2 }],
   queueGroups: [{ topic: 'order.placed', group: 'kitchen', backlog: 3, oldestAgeMs: 5_000 }],
-  retried: [{ scope: 'inbox/kitchen', messages: 1, attemptsMax: 4 }],
+  retried: [{ scope: 'inbox/kitchen', messages: 1, maxAttempts: 4 }],
   parked: [],
   leases: [1n, 2n, 3n, 4n].map((epoch) => ({
     scope: 'outbox/default',
@@ -113,13 +113,13 @@ WARNING: sagas that are due but not running: 1; check that a runner knows these 
   it.each([
     [
       busy,
-      { lagMaxMs: 60_000, deadMax: undefined, stuckMax: 4 },
+      { maxLagMs: 60_000, maxDead: undefined, maxStuck: 4 },
       ['outbox "default" lags by 61 s', 'topic "x" lags by 70 s', 'the oldest due saga lags by 65 s'],
     ],
-    [busy, { lagMaxMs: 70_000, deadMax: 2, stuckMax: undefined }, []],
-    [busy, { lagMaxMs: undefined, deadMax: 1, stuckMax: undefined }, ['there are 2 dead letters']],
-    [busy, { lagMaxMs: undefined, deadMax: undefined, stuckMax: 3 }, ['sagas: 1 stuck, 3 without a runner']],
-    [quiet, { lagMaxMs: 0, deadMax: 0, stuckMax: 0 }, []],
+    [busy, { maxLagMs: 70_000, maxDead: 2, maxStuck: undefined }, []],
+    [busy, { maxLagMs: undefined, maxDead: 1, maxStuck: undefined }, ['there are 2 dead letters']],
+    [busy, { maxLagMs: undefined, maxDead: undefined, maxStuck: 3 }, ['sagas: 1 stuck, 3 without a runner']],
+    [quiet, { maxLagMs: 0, maxDead: 0, maxStuck: 0 }, []],
   ])('reports a bound only if it is exceeded', (status, bounds, problems) => {
     expect(exceededLimits(status, bounds)).toEqual(problems)
   })

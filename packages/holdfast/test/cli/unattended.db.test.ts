@@ -34,8 +34,8 @@ describe.each(storeKinds)('unattended work on %s', (kind: StoreKind) => {
           broker,
           topic: 'orders.placed',
           group: 'billing',
-          retry: { attemptsMax: 1 },
-          deadLetterPollMs: 100,
+          retry: { maxAttempts: 1 },
+          deadLetterPollIntervalMs: 100,
           handler,
         })
       try {
@@ -52,7 +52,7 @@ describe.each(storeKinds)('unattended work on %s', (kind: StoreKind) => {
 
         const failing = consume(() => Promise.reject(new Error('no')))
         await using _relay = outbox.relay({ broker })
-        await until(async () => (await outbox.figures()).backlog === 0, { deadlineMs: TIMEOUT_MS })
+        await until(async () => (await outbox.stats()).backlog === 0, { deadlineMs: TIMEOUT_MS })
         await until(async () => (await warnings()).length === 2, { deadlineMs: TIMEOUT_MS })
         expect(await warnings()).toEqual([
           expect.stringMatching(/in the topic "order.placed", and no consumer group reads it/),

@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import { base62, bigintsAsText, crockford32, decimal, idType, readId } from 'holdfast/id'
+import { base62, bigintsAsText, crockford32, decimal, defineIdType, readId } from 'holdfast/id'
 import { describe, expect, expectTypeOf, it } from 'vitest'
 
 const uint64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n })
@@ -109,9 +109,9 @@ describe('readId', () => {
   })
 })
 
-describe('idType', () => {
-  const OrderId = idType('ORD', { checkDigit: true })
-  const CustomerId = idType('CUS')
+describe('defineIdType', () => {
+  const OrderId = defineIdType('ORD', { checkDigit: true })
+  const CustomerId = defineIdType('CUS')
   it('encodes branded text and refuses ids of other types', () => {
     const order = OrderId.encode(42n)
     expect(order).toMatch(/^ORD_0000000000g.$/)
@@ -132,7 +132,7 @@ describe('idType', () => {
   })
   it('refuses prefixes that could not be read back', () => {
     for (const prefix of ['', 'O_D', '1A', 'Ä', 'A'.repeat(17)])
-      expect(() => idType(prefix)).toThrow(/prefix/)
+      expect(() => defineIdType(prefix)).toThrow(/prefix/)
   })
 })
 

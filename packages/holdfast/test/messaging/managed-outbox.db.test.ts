@@ -9,7 +9,7 @@ import { freshStore, storeKinds } from '../../../../test/support/stores.ts'
 import { until } from '../../../../test/support/wait.ts'
 
 const topics = defineTopics({
-  placed: { schema: z.object({ id: z.string(), count: z.number().default(1) }), attemptsMax: 2 },
+  placed: { schema: z.object({ id: z.string(), count: z.number().default(1) }), maxAttempts: 2 },
 })
 const placed = (id: string) => ({ topic: 'placed', key: id, payload: { id } }) as const
 const handler = async () => {}
@@ -86,17 +86,17 @@ describe.each(storeKinds)('on %s', (kind) => {
     await first?.drainUntilIdle()
     expect(seen).toEqual(['local near'])
     await remote.start()
-    await until(() => seen.length === 2 && second?.figures().partitions === broker.partitions)
+    await until(() => seen.length === 2 && second?.stats().partitions === broker.partitions)
     expect(seen).toEqual(['local near', 'remote far'])
   })
 
-  it("applies the topic's attemptsMax to consumers", async () => {
+  it("applies the topic's maxAttempts to consumers", async () => {
     await using opened = await freshStore(kind)
     const { store } = opened
     await using outbox = managedOutbox(store, { topics, log: silentLog })
     outbox.consumer('a', {
       topic: 'placed',
-      retry: { baseMs: 1, capMs: 1 },
+      retry: { initialDelayMs: 1, maxDelayMs: 1 },
       handler: () => Promise.reject(new Error('no')),
     })
     await outbox.start()

@@ -17,7 +17,7 @@ async function deliver(options: FaultyBrokerOptions, count: number) {
   await using inner = memoryBroker({ partitions: 1 })
   const faults: Fault[] = []
   const broker: Broker = faultyBroker(inner, {
-    delayMaxMs: 5,
+    maxDelayMs: 5,
     onFault: (fault) => faults.push(fault),
     ...options,
   })
@@ -102,7 +102,7 @@ describe('faultyBroker', () => {
   it.each([
     [{ duplicate: 2 }, 'duplicate'],
     [{ lose: -0.1 }, 'lose'],
-    [{ delayMaxMs: -1 }, 'delayMaxMs'],
+    [{ maxDelayMs: -1 }, 'maxDelayMs'],
     [{ reorderWithin: 'topics' }, 'reorderWithin'],
     [{ drop: 1 }, 'drop'],
   ])('refuses the options %j', (options, text) => {

@@ -31,7 +31,7 @@ export interface CheckLinearizableOptions {
   /** Returns true when time is up. The verdict is then `unknown`, unless an anomaly was already found. */
   readonly expired?: () => boolean
   /** The maximum number of search states (configurations) in memory. Default 4 million, about 100 MB. */
-  readonly configurationsMax?: number
+  readonly maxConfigurations?: number
   /** The word before a position in messages, as in `line 12` or `operation 12`. Default `line`. */
   readonly unit?: string
   /** Set to false to use the general search even if a faster algorithm applies. Default true. */
@@ -47,7 +47,7 @@ const Options = v.object({
   model: modelOption(LINEARIZABLE_MODELS),
   initial: v.optional(v.unknown()),
   expired: expiredOption,
-  configurationsMax: configurationsMaxOption,
+  maxConfigurations: configurationsMaxOption,
   unit: v.optional(text),
   fast: v.optional(flag),
 } satisfies EntriesOf<CheckLinearizableOptions>)
@@ -226,7 +226,7 @@ function checkPart(
       : model
   const result = searchLinearization(steps, observed, {
     expired: options.expired,
-    configurationsMax: options.configurationsMax,
+    maxConfigurations: options.maxConfigurations,
   })
   if (result.kind === 'linearizable') return null
   if (result.kind === 'gave-up') return result.reason
@@ -234,7 +234,7 @@ function checkPart(
   const end = findPrefixEnd(operations, stuck, (prefix) =>
     searchLinearization(model.steps?.(prefix, unit) ?? prefix, observed, {
       expired: options.expired,
-      configurationsMax: PREFIX_CONFIGURATIONS_MAX,
+      maxConfigurations: PREFIX_CONFIGURATIONS_MAX,
     }),
   )
   return explainStuck(operations, end ?? stuck, {

@@ -39,7 +39,7 @@ interface SearchLimits {
   /** Returns true when time is up. */
   readonly expired?: (() => boolean) | undefined
   /** The maximum number of search states (configurations) in memory. Default 4 million. */
-  readonly configurationsMax?: number | undefined
+  readonly maxConfigurations?: number | undefined
 }
 
 const STATES_SHOWN_MAX = 16
@@ -76,7 +76,7 @@ class LinearizationSearch {
   readonly #readOnly: Uint8Array
   readonly #previousStep: Int32Array | undefined
   readonly #limits: SearchLimits
-  readonly #configurationsMax: number
+  readonly #maxConfigurations: number
 
   /** The running operations, ordered by completion time. Excludes operations without a response. */
   readonly #inFlight: number[] = []
@@ -105,7 +105,7 @@ class LinearizationSearch {
     this.#optionalOf = optionalOf
     this.#uses = uses
     this.#limits = limits
-    this.#configurationsMax = limits.configurationsMax ?? 4_000_000
+    this.#maxConfigurations = limits.maxConfigurations ?? 4_000_000
     this.#available = new Uint32Array(optionalClasses.length)
     this.#tried = new Int32Array(classOf.length + 1)
     const words = Math.ceil(Math.max(1, timeline.slots) / 32)
@@ -179,8 +179,8 @@ class LinearizationSearch {
       if (current.data[at + STATE]! < 0 || (current.data[at + word]! & bit) !== 0) continue
       this.#expand(at)
       if (++this.#work % 1024 === 0 && this.#limits.expired?.() === true) return 'time is up'
-      if (current.length > this.#configurationsMax) {
-        return `there are more than ${this.#configurationsMax} ways to order the operations in flight`
+      if (current.length > this.#maxConfigurations) {
+        return `there are more than ${this.#maxConfigurations} ways to order the operations in flight`
       }
     }
     next.clear()

@@ -29,7 +29,7 @@ export interface Alternatives {
   /** Returns true when time is up. */
   expired(): boolean
   /** The result is `unknown` after this many conflicts. Default: no limit. */
-  readonly conflictsMax?: number
+  readonly maxConflicts?: number
 }
 
 type Choice =
@@ -58,7 +58,7 @@ export function chooseAcyclic(problem: Alternatives): Choice {
         const latest = [...lastConflictOf].sort((a, b) => b[1] - a[1])
         return { kind: 'impossible', pairs: latest.map(([v]) => v), conflicts }
       }
-      if (conflicts === problem.conflictsMax)
+      if (conflicts === problem.maxConflicts)
         return { kind: 'unknown', reason: `more than ${conflicts} conflicts` }
       // After backtracking, a cycle may consist only of edges from earlier decisions. Go back to the latest
       // of those decisions before analyzing the conflict.

@@ -34,7 +34,7 @@ export function decideByRealTime(
   const limitReached = (): boolean => ++expiryChecks > EXPIRY_CHECKS_MAX || expired?.() === true
   for (const { operations, keys } of objects) {
     if (keys.length > KEYS_MAX) return undecided
-    const limits = { expired: limitReached, configurationsMax: CONFIGURATIONS_MAX }
+    const limits = { expired: limitReached, maxConfigurations: CONFIGURATIONS_MAX }
     const found = searchLinearization(operations, multiKeyModel(h, keys), limits)
     if (found.kind === 'gave-up') return undecided
     if (found.kind === 'linearizable') continue

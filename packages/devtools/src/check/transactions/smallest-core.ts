@@ -22,7 +22,7 @@ export function smallestCore(
   const impossible = (pairs: readonly number[]): boolean => {
     if (pairs.length === 0 || searches <= 0 || problem.expired()) return false
     searches -= 1
-    return chooseAcyclic({ ...restrictTo(problem, pairs), conflictsMax: CONFLICTS_MAX }).kind === 'impossible'
+    return chooseAcyclic({ ...restrictTo(problem, pairs), maxConflicts: CONFLICTS_MAX }).kind === 'impossible'
   }
   let core = unsolvablePrefix(candidates, impossible)
   if (core === undefined) return undefined

@@ -4,7 +4,7 @@ import type { CheckHistoryOptions, ModelName, Verdict } from '../../check/index.
 export const STANDARD_INPUT = '-'
 
 /** The input of the child process. It must be serializable as JSON. */
-export interface CheckJob extends Omit<CheckHistoryOptions, 'model' | 'expired' | 'configurationsMax'> {
+export interface CheckJob extends Omit<CheckHistoryOptions, 'model' | 'expired' | 'maxConfigurations'> {
   /** The history to check: a file, or `-` for standard input. */
   readonly path: string
   readonly model: ModelName

@@ -139,7 +139,7 @@ export class Searcher {
       const limits = {
         schedules: 1_000_000,
         seconds: coverage.seconds + (endMs - realNow()) / 1_000,
-        stallMs: STALL_MS,
+        stallTimeoutMs: STALL_MS,
       }
       const tried = await tryRemedies(
         race,
@@ -162,7 +162,7 @@ export class Searcher {
     if (typeof needed !== 'number') return needed
     const options = resolveRaceOptions({
       schedules: needed,
-      stallMs: STALL_MS,
+      stallTimeoutMs: STALL_MS,
       ...search.options,
       seconds: Math.max(1, (endMs - realNow()) / 1_000),
     })
@@ -267,7 +267,7 @@ async function rehearse(
   { scenario, expected = [] }: Search,
   twice: boolean,
 ): Promise<number | Declined> {
-  const options = resolveRaceOptions({ stallMs: STALL_MS })
+  const options = resolveRaceOptions({ stallTimeoutMs: STALL_MS })
   const names = Object.keys(race.definition.tasks)
   const stepsOf = (run: Run, task: number): Step[] => run.steps.filter((step) => step.task === names[task])
   const deviation = (run: Run, task: 0 | 1): string | undefined =>

@@ -24,7 +24,7 @@ import { transactionStatus } from './transaction-status.ts'
 
 interface PgLockWaitOptions {
   readonly control: RawClient
-  readonly stallMs: number
+  readonly stallTimeoutMs: number
   /** How long it took to detect each lock wait. */
   readonly blockedAfterMs: number[]
   /** Decides when to check for a lock wait. All schedules of one search share this object. */
@@ -61,7 +61,7 @@ export class PgLockWaitDetector implements LockWaitDetector {
   async failed({ client }: Op): Promise<void> {
     const began = realNow()
     while (client?.readyForQuery === false && client._ended !== true && client._ending !== true) {
-      if (realNow() - began > this.#parts.stallMs) return
+      if (realNow() - began > this.#parts.stallTimeoutMs) return
       await eventLoopTurn()
     }
   }
@@ -71,16 +71,16 @@ export class PgLockWaitDetector implements LockWaitDetector {
   }
 
   async untilAnsweredOrBlocked(op: Op, sentAt: number): Promise<readonly string[] | undefined> {
-    const { stallMs, timing } = this.#parts
+    const { stallTimeoutMs, timing } = this.#parts
     const { processID } = op.client ?? {}
     const again = sentAt === 0
     if (again && op.answer === undefined && this.#locks.stillWaits(op)) return op.step?.waitedFor ?? []
     const began = realNow()
     const hidden = processID == null || !this.#expectsWait(op, again)
     if (hidden) {
-      if (await settledWithin(op, processID == null ? stallMs : Math.min(HIDDEN_MS, stallMs)))
+      if (await settledWithin(op, processID == null ? stallTimeoutMs : Math.min(HIDDEN_MS, stallTimeoutMs)))
         return undefined
-      if (processID == null) throw noReplyError(op, stallMs)
+      if (processID == null) throw noReplyError(op, stallTimeoutMs)
     }
     const checkAfterMs = hidden || again ? 0 : timing.checkAfterMs(op.text)
     for (;;) {
@@ -88,7 +88,7 @@ export class PgLockWaitDetector implements LockWaitDetector {
         this.#recordAnswered(op, sentAt)
         return undefined
       }
-      if (realNow() - began > stallMs) throw noReplyError(op, stallMs)
+      if (realNow() - began > stallTimeoutMs) throw noReplyError(op, stallTimeoutMs)
       // A lock check costs server time, so first wait briefly for the reply.
       if (realNow() - began < checkAfterMs) {
         await eventLoopTurn()
@@ -119,7 +119,8 @@ export class PgLockWaitDetector implements LockWaitDetector {
 
   async breakDeadlock(op: Op): Promise<void> {
     await this.cancel([op])
-    if (!(await settledWithin(op, this.#parts.stallMs))) throw noReplyError(op, this.#parts.stallMs)
+    if (!(await settledWithin(op, this.#parts.stallTimeoutMs)))
+      throw noReplyError(op, this.#parts.stallTimeoutMs)
     if (op.answer !== undefined && 'error' in op.answer) {
       op.answer = { error: deadlockError('deadlock detected', op.answer.error) }
     }
@@ -263,6 +264,6 @@ function settledWithin(op: Op, ms: number): Promise<boolean> {
 /** Returns the error for a statement that timed out although no task was blocking it. */
 function noReplyError(op: Op, ms: number): HoldfastError<'RACE_UNCONTROLLED_AWAIT'> {
   return new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
-    reason: `"${op.text}" got no answer within ${ms} ms, and no task blocks it: either it is slow (increase stallMs), or it waits for a session that is not one of the tasks`,
+    reason: `"${op.text}" got no answer within ${ms} ms, and no task blocks it: either it is slow (increase stallTimeoutMs), or it waits for a session that is not one of the tasks`,
   })
 }

@@ -56,11 +56,11 @@ export interface PgBackend {
 /** Opens the backend for PostgreSQL. The tasks run in this thread and use the patched `pg` driver. */
 export async function openPgBackend(
   race: Race,
-  { stallMs, seconds }: Pick<ResolvedOptions, 'stallMs' | 'seconds'>,
+  { stallTimeoutMs, seconds }: Pick<ResolvedOptions, 'stallTimeoutMs' | 'seconds'>,
   rewriter?: StatementRewriter,
 ): Promise<PgBackend> {
   const pool = poolOf(race)
-  const control = await openControl(pool, { stallMs })
+  const control = await openControl(pool, { stallTimeoutMs })
   try {
     await claimDatabase(race.name, control, seconds * 1_000)
   } catch (error) {
@@ -131,7 +131,7 @@ export async function openPgBackend(
       }
     },
     waits(blockedAfterMs) {
-      waits = new PgLockWaitDetector({ control, stallMs, blockedAfterMs, timing })
+      waits = new PgLockWaitDetector({ control, stallTimeoutMs, blockedAfterMs, timing })
       return waits
     },
     settle: async () => waits?.rollBackOpenTransactions(),

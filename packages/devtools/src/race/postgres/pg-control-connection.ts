@@ -25,7 +25,7 @@ export function poolOf({ name, definition: { store } }: Race): PoolLike & { read
  */
 export async function openControl(
   pool: PoolLike & { readonly options: object },
-  { stallMs = RACE_STALL_MS }: { readonly stallMs?: number } = {},
+  { stallTimeoutMs = RACE_STALL_MS }: { readonly stallTimeoutMs?: number } = {},
 ): Promise<RawClient> {
   // The pool makes `password` non-enumerable, so spreading the options does not copy it.
   const { password } = pool.options as { password?: unknown }
@@ -39,6 +39,6 @@ export async function openControl(
       { outcome: 'not-applied', cause },
     )
   }
-  await client.query(`set synchronous_commit = off; set lock_timeout = ${Math.ceil(stallMs)}`)
+  await client.query(`set synchronous_commit = off; set lock_timeout = ${Math.ceil(stallTimeoutMs)}`)
   return client
 }

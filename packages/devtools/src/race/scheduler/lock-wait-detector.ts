@@ -11,7 +11,7 @@ export interface LockWaitDetector {
   /**
    * Waits until the statement has a reply or is blocked. Returns the blocking tasks, or undefined if
    * `op.answer` is set. Pass 0 as `sentAt` to recheck a blocked statement.
-   * @throws RACE_UNCONTROLLED_AWAIT if neither happens within `stallMs`
+   * @throws RACE_UNCONTROLLED_AWAIT if neither happens within `stallTimeoutMs`
    */
   untilAnsweredOrBlocked(op: Op, sentAt: number): Promise<readonly string[] | undefined>
   /** Fails a blocked statement with the database's deadlock error. Resolves once `op.answer` is set. */

@@ -105,7 +105,7 @@ interface SchedulePlan {
   readonly nowMs: () => number
   readonly waits: LockWaitDetector
   /** How long to wait, in real time, for a task's next step before the run fails. */
-  readonly stallMs: number
+  readonly stallTimeoutMs: number
   /** How far each statement advances its task's `performance.now()`. Default 1. */
   readonly statementMs?: number
 }
@@ -382,7 +382,7 @@ export class RaceScheduler {
       if (!busy && (task.ended !== undefined || hasAsked)) return
       if (busy) turns = 0
       if (turns > IDLE_TURNS) return
-      if (realNow() - began > this.#plan.stallMs) {
+      if (realNow() - began > this.#plan.stallTimeoutMs) {
         const work = task.workInFlight()?.began ?? moving?.began
         throw uncontrolled(task, work ?? new Error('the driver did not answer'))
       }
@@ -406,8 +406,8 @@ export class RaceScheduler {
   }
 
   /**
-   * Waits up to `stallMs` for an idle task to continue, and returns true if one does. The task may hold a
-   * lock while it awaits something that we cannot observe, such as a message from a thread.
+   * Waits up to `stallTimeoutMs` for an idle task to continue, and returns true if one does. The task may
+   * hold a lock while it awaits something that we cannot observe, such as a message from a thread.
    *
    * @throws RACE_UNCONTROLLED_AWAIT if an idle task uses a real timer, which a schedule cannot control
    */
@@ -416,7 +416,7 @@ export class RaceScheduler {
     for (const task of idle) if (task.realTimer !== undefined) throw uncontrolled(task, task.realTimer)
     const began = realNow()
     while (idle.every((task) => this.#isIdle(task))) {
-      if (idle.length === 0 || realNow() - began > this.#plan.stallMs) return false
+      if (idle.length === 0 || realNow() - began > this.#plan.stallTimeoutMs) return false
       await eventLoopTurn()
     }
     for (const task of idle) if (!this.#isIdle(task)) await this.#runUntilWaiting(task)

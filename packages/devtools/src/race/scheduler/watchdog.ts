@@ -8,7 +8,7 @@ import { Worker } from 'node:worker_threads'
 import { HoldfastError } from 'holdfast/internal'
 import { BEATS, LIMIT_MS, TASK, type WatchdogTexts, type WatchedRaces } from './watchdog-protocol.ts'
 
-/** The default for `spinMs`: long enough for real computations and short enough for a CI job. */
+/** The default for `spinTimeoutMs`: long enough for real computations and short enough for a CI job. */
 export const SPIN_MS = 30_000
 
 interface WatchdogTarget {

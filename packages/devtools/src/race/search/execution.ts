@@ -19,7 +19,7 @@ export interface ExecutedSchedule {
   readonly violated: string | undefined
 }
 
-export type ExecutionOptions = Pick<ResolvedOptions, 'seed' | 'stallMs' | 'spinMs'>
+export type ExecutionOptions = Pick<ResolvedOptions, 'seed' | 'stallTimeoutMs' | 'spinTimeoutMs'>
 
 interface ScheduleRunOptions {
   /** The indexes of the tasks to run. The other tasks return immediately. */
@@ -66,7 +66,7 @@ export class Execution {
     const unwatch = watchSpinning({
       race: this.#race.name,
       names: this.#names,
-      limitMs: this.#options.spinMs,
+      limitMs: this.#options.spinTimeoutMs,
     })
     try {
       return await this.#run(choose, options)
@@ -78,7 +78,7 @@ export class Execution {
 
   async #run(choose: Choose, { only, draw = 0, pauseMs = 0 }: ScheduleRunOptions): Promise<ExecutedSchedule> {
     const { tasks, invariant } = this.#race.definition
-    const { stallMs } = this.#options
+    const { stallTimeoutMs } = this.#options
     const seed = this.#options.seed + draw * SEED_STEP_PER_DRAW
     const backend = this.#backend
     this.aheadMs = this.#race.aheadMs?.() ?? this.aheadMs + this.stepMs
@@ -100,7 +100,7 @@ export class Execution {
       nowMs: () => backend.nowMs() + this.aheadMs,
       statementMs: 1 + Math.ceil(pauseMs),
       waits: backend.waits(this.blockedAfterMs),
-      stallMs,
+      stallTimeoutMs,
     })
     const run = await scheduler.run(slowly(choose, pauseMs))
     this.#tasksReadDate ||= run.hasReadDate

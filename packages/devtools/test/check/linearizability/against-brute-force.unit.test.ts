@@ -178,7 +178,7 @@ describe('the checker agrees with trying every order', () => {
           }
           // Even if the search reaches its limit immediately, the verdict must not be wrong.
           expect([expected, 'unknown']).toContain(
-            checkLinearizable(paired, { model, configurationsMax: 1 }).verdict,
+            checkLinearizable(paired, { model, maxConfigurations: 1 }).verdict,
           )
         }),
         { seed: SEED, numRuns: runs },

@@ -10,7 +10,7 @@ import { mutate, objects, simulate } from './simulated.ts'
 
 const runs = casesOf(30)
 /** Limits the search, because concurrent queue operations have too many possible orderings to try. */
-const BOUNDS = { configurationsMax: 3_000 }
+const BOUNDS = { maxConfigurations: 3_000 }
 
 function drawn(model: string, seed: number): { events: HistoryEvent[]; changes: number } {
   const random = seeded(seed)

@@ -194,7 +194,7 @@ it('returns unknown with a reason when time is up', () => {
 
 it('returns unknown with a reason if there are too many configurations', () => {
   const operations = pairOperations(history(`${twenty} ${answered} ${popped}`))
-  const verdict = checkLinearizable(operations, { model: 'stack', configurationsMax: 10_000 })
+  const verdict = checkLinearizable(operations, { model: 'stack', maxConfigurations: 10_000 })
   expect(verdict).toMatchObject({ verdict: 'unknown', reason: expect.stringMatching(/more than 10000 ways/) })
 })
 

@@ -43,7 +43,7 @@ function file(name: string, select: string): string {
          await client.query('commit')
        } finally { client.release() }
      }
-     export default race('two withdrawals', {
+     export default defineRace('two withdrawals', {
        store: pool,
        setup: (db) => db.query('create table if not exists account (balance int); delete from account; insert into account values (100)'),
        tasks: { alice: () => withdraw(30), bob: () => withdraw(50) },
@@ -147,9 +147,9 @@ function runInProject({
   )
   writeFileSync(
     join(user, 'withdraw.race.ts'),
-    `import { race } from 'holdfast-devtools'
+    `import { defineRace } from 'holdfast-devtools'
      import { pool, withdraw } from './withdraw.ts'
-     export default race('two withdrawals', {
+     export default defineRace('two withdrawals', {
        store: pool,
        setup: (db) => db.query("create table if not exists wallet (id text, balance int); delete from wallet; insert into wallet values ('a', 100)"),
        tasks: { alice: () => withdraw('a', 80), bob: () => withdraw('a', 50) },

@@ -33,7 +33,7 @@ const MEMBER = `
 
 const RACE = `
   import 'reflect-metadata'
-  import { race } from 'holdfast-devtools'
+  import { defineRace } from 'holdfast-devtools'
   import pg from 'pg'
   import { DataSource } from 'typeorm'
   import { Member } from './member'
@@ -44,7 +44,7 @@ const RACE = `
     member.points += points
     await source.getRepository(Member).save(member)
   }
-  export default race('points', {
+  export default defineRace('points', {
     store: new pg.Pool(),
     setup: async (db) => {
       if (!source.isInitialized) await source.initialize()

@@ -21,7 +21,7 @@ afterAll(() => folder.remove())
 
 /** Returns a race file whose tasks read and write one row. Alice runs `between` after her read. */
 const withdraw = (between: string, rest = '') => `
-  import { race } from 'holdfast-devtools'
+  import { defineRace } from 'holdfast-devtools'
   import pg from 'pg'
   const pool = new pg.Pool()
   const setup = (on) => on.query('create table if not exists account (balance int); delete from account; insert into account values (100)')
@@ -30,7 +30,7 @@ const withdraw = (between: string, rest = '') => `
     if (name === 'alice') { ${between} }
     await pool.query('update account set balance = $1', [rows[0].balance - amount])
   }
-  export default race('withdraw', { store: pool, setup, tasks: { alice: () => take('alice', 1), bob: () => take('bob', 2) }, ${rest} })`
+  export default defineRace('withdraw', { store: pool, setup, tasks: { alice: () => take('alice', 1), bob: () => take('bob', 2) }, ${rest} })`
 
 interface Ending {
   /** The content of the race file, or undefined if the file should not exist. */
@@ -68,7 +68,7 @@ const endings: Record<string, Ending> = {
   },
   'a module that throws undefined': { file: 'throw undefined', code: 2, error: 'MODULE_UNREADABLE' },
   'a race of one task': {
-    file: "import { race } from 'holdfast-devtools'\nexport default race('one', { store: {}, tasks: { a() {} } })",
+    file: "import { race } from 'holdfast-devtools'\nexport default defineRace('one', { store: {}, tasks: { a() {} } })",
     code: 2,
     error: 'MODULE_UNREADABLE',
     says: /tasks must be two to five functions, got 1\n {4}at file:.*\.mjs:2/,

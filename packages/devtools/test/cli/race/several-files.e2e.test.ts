@@ -39,9 +39,9 @@ const TWO = `
   }
   const visit = () => pool.query('insert into visit default values').then(() => {})
   export default [
-    race("Ann's deposits", { store: pool, setup, tasks: { a: add(1), b: add(2) } }),
-    race('large deposits', { store: pool, setup, tasks: { a: add(1000), b: add(2000) } }),
-    race('visits that nothing undoes', { store: pool, setup: () => {}, tasks: { a: visit, b: visit } }),
+    defineRace("Ann's deposits", { store: pool, setup, tasks: { a: add(1), b: add(2) } }),
+    defineRace('large deposits', { store: pool, setup, tasks: { a: add(1000), b: add(2000) } }),
+    defineRace('visits that nothing undoes', { store: pool, setup: () => {}, tasks: { a: visit, b: visit } }),
   ]`
 
 interface Data {

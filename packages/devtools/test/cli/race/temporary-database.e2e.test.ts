@@ -65,7 +65,7 @@ async function withdraw(amount) {
   await pool.query('update wallet set balance = $1', [rows[0].balance - amount])
 }
 const forever = () => new Promise((resolve) => { let n = 0; const again = () => pool.query('select 1').then(again); again() })
-const theRace = race('two withdrawals', {
+const theRace = defineRace('two withdrawals', {
   store: pool,
   setup: (db) => db.query('create table if not exists wallet (balance int); delete from wallet; insert into wallet values (100)'),
   tasks: { alice: () => ${task}(80), bob: () => withdraw(50) },

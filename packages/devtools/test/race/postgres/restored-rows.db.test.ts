@@ -1,7 +1,7 @@
 /** If a race has no `setup`, the search restores the original rows. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
-import { explore, race } from '../../../src/race/index.ts'
+import { defineRace, explore } from '../../../src/race/index.ts'
 import { openControl } from '../../../src/race/postgres/pg-control-connection.ts'
 import { PgRowRestorer } from '../../../src/race/postgres/pg-restore-rows.ts'
 
@@ -55,7 +55,9 @@ describe('on PostgreSQL', () => {
       const { rows } = await db.pool.query('select points from member where id = 1')
       await db.pool.query('update member set points = $1 where id = 1', [rows[0].points + n])
     }
-    const { finding } = await explore(race('points', { store: db.pool, tasks: { a: add(1), b: add(2) } }))
+    const { finding } = await explore(
+      defineRace('points', { store: db.pool, tasks: { a: add(1), b: add(2) } }),
+    )
     expect(finding?.difference?.changes).toMatchObject([
       { table: 'member', row: '1', columns: [{ column: 'points', is: 1, instead: 3 }] },
     ])
@@ -75,7 +77,7 @@ describe('on PostgreSQL', () => {
       await db.pool.query('delete from country where id = $1', [rows[0].id])
     }
     const runSearch = async (tasks: Record<string, () => unknown>) =>
-      (await explore(race('large', { store: db.pool, tasks }), { remedies: false })).finding?.anomaly
+      (await explore(defineRace('large', { store: db.pool, tasks }), { remedies: false })).finding?.anomaly
     expect(await runSearch({ a: rename('a'), b: rename('b') })).toBe('lost update')
     expect(await runSearch({ a: remove, b: remove })).toBeDefined()
     const add = () => db.pool.query(`update country set name = name || 'x' where id = 7`).then(() => {})

@@ -6,12 +6,12 @@ import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
 import {
+  defineRace,
   explore,
   type RaceDefinition,
   type RaceOptions,
   type RemedyName,
   type RemedyResult,
-  race,
   raceHtml,
   renderReport,
 } from '../../../src/race/index.ts'
@@ -34,7 +34,7 @@ const SETUP = `delete from account; delete from doctor; delete from member; dele
 
 async function runSearch(tasks: RaceDefinition['tasks'], options: RaceOptions = {}) {
   const definition: RaceDefinition = { store: db.pool, setup: (on) => on.query(SETUP), tasks }
-  const report = await explore(race('test', definition), options)
+  const report = await explore(defineRace('test', definition), options)
   const remedies = new Map(report.finding?.remedies.map((tried) => [tried.remedy, tried]))
   return { report, of: (name: RemedyName) => remedies.get(name) as RemedyResult }
 }

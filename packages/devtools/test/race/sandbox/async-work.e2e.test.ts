@@ -26,11 +26,11 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
 import { deferred } from '../../../../holdfast/src/core/time/deferred.ts'
 import {
+  defineRace,
   explore,
   type RaceDatabase,
   type RaceDefinition,
   type RaceOptions,
-  race,
 } from '../../../src/race/index.ts'
 
 let db: FreshPool
@@ -43,7 +43,7 @@ afterAll(() => db.drop())
 const setup = (on: RaceDatabase) => on.query('delete from account; insert into account values (100)')
 
 function runSearch(tasks: RaceDefinition['tasks'], schedules = 25, options: RaceOptions = {}) {
-  return explore(race('governed', { store: db.pool, setup, tasks }), {
+  return explore(defineRace('governed', { store: db.pool, setup, tasks }), {
     schedules,
     remedies: false,
     ...options,
@@ -157,7 +157,7 @@ it('reports a deadlock between a row lock and an in-memory mutex, with both wait
     alice: () => take(1, () => alone(async () => {})),
     bob: () => alone(() => take(2)),
   }
-  const { finding } = await runSearch(tasks, 25, { stallMs: 200 })
+  const { finding } = await runSearch(tasks, 25, { stallTimeoutMs: 200 })
   expect(finding?.deadlock).toEqual([
     { task: 'bob', waitsFor: ['alice'], statement: 'select balance from account for update' },
     { task: 'alice', waitsFor: ['bob'], statement: expect.stringMatching(/^no statement: .* in memory/) },
@@ -177,7 +177,7 @@ it.each<[string, () => unknown]>([
     },
     bob: () => take(2),
   }
-  await expect(runSearch(tasks, 25, { stallMs: 200 })).rejects.toThrow(
+  await expect(runSearch(tasks, 25, { stallTimeoutMs: 200 })).rejects.toThrow(
     new RegExp(`${what} started by task alice, at .*async-work\\.e2e\\.test\\.ts:\\d+`),
   )
 })
@@ -200,9 +200,9 @@ it('rejects a task that waits for another task, because it cannot run serially',
       bob: () => careless(2).then(() => sent.resolve()),
     },
   }
-  await expect(explore(race('governed', definition), { schedules: 25, stallMs: 200 })).rejects.toThrow(
-    'task alice awaits a promise that no task or statement will resolve',
-  )
+  await expect(
+    explore(defineRace('governed', definition), { schedules: 25, stallTimeoutMs: 200 }),
+  ).rejects.toThrow('task alice awaits a promise that no task or statement will resolve')
 })
 
 it('compares returned values that JSON cannot represent', async () => {
@@ -279,9 +279,9 @@ it('without a setup, the rows are restored before each schedule and at the end',
   const read = async () => (await db.pool.query('select * from account')).rows
   const before = await read()
   const tasks = { alice: () => take(1), bob: () => take(2) }
-  expect((await explore(race('no setup', { store: db.pool, tasks }))).ok).toBe(true)
+  expect((await explore(defineRace('no setup', { store: db.pool, tasks }))).ok).toBe(true)
   expect(await read()).toEqual(before)
-  const useless = race('useless setup', { store: db.pool, tasks, setup: () => {} })
+  const useless = defineRace('useless setup', { store: db.pool, tasks, setup: () => {} })
   await expect(explore(useless)).rejects.toThrow(
     /account\.balance is 97, then 94, then 91\. .*setup does not undo/,
   )
@@ -289,14 +289,14 @@ it('without a setup, the rows are restored before each schedule and at the end',
 
 it('reports a failed setup and an unreachable database with their own error codes', async () => {
   const tasks = { alice: () => take(1), bob: () => take(2) }
-  const broken = race('broken', { store: db.pool, setup: (on) => on.query('selekt 1'), tasks })
+  const broken = defineRace('broken', { store: db.pool, setup: (on) => on.query('selekt 1'), tasks })
   await expect(explore(broken)).rejects.toMatchObject({
     code: 'RACE_SETUP_FAILED',
     message: 'setup of race "broken" failed: syntax error at or near "selekt"',
   })
-  const away = race('away', { store: new pg.Pool({ host: '127.0.0.1', port: 1 }), setup, tasks })
+  const away = defineRace('away', { store: new pg.Pool({ host: '127.0.0.1', port: 1 }), setup, tasks })
   await expect(explore(away)).rejects.toMatchObject({ code: 'STORE_UNAVAILABLE' })
-  expect(() => race('no setup', { store: db.pool, setup: 'delete' as never, tasks })).toThrow(
+  expect(() => defineRace('no setup', { store: db.pool, setup: 'delete' as never, tasks })).toThrow(
     'setup must be a function',
   )
 })

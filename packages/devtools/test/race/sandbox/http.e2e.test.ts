@@ -10,7 +10,7 @@ import { Hono } from 'hono'
 import type pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
-import { explore, race } from '../../../src/race/index.ts'
+import { defineRace, explore } from '../../../src/race/index.ts'
 
 let db: FreshPool
 let pool: pg.Pool
@@ -140,7 +140,7 @@ describe.each(Object.entries(apps))('%s', (name, open) => {
   const runSearch = async (lock: boolean) => {
     const post = await open(lock)
     return explore(
-      race(name, {
+      defineRace(name, {
         store: pool,
         setup: (on) => on.query(`delete from account; insert into account values ('a', 100)`),
         tasks: { alice: () => post(30), bob: () => post(50) },
@@ -190,7 +190,7 @@ describe('special cases of HTTP handlers', () => {
       if (!response.ok) throw new Error(await response.text())
     }
     const { finding } = await explore(
-      race('moves', {
+      defineRace('moves', {
         store: pool,
         setup,
         tasks: { ab: call('ab'), ba: call('ba') },
@@ -214,7 +214,7 @@ describe('special cases of HTTP handlers', () => {
       tasks: { alice: () => twice(10), bob: async () => void (await post(1)) },
     }
     const options = { schedules: 25, remedies: false }
-    const report = await explore(race('several', { ...definition, options }))
+    const report = await explore(defineRace('several', { ...definition, options }))
     expect(report.finding?.explanation).toBeUndefined()
   })
 
@@ -229,7 +229,7 @@ describe('special cases of HTTP handlers', () => {
       }),
     )
     const search = explore(
-      race('charge', { store: pool, setup, tasks: { one: () => fetch(url), two: () => {} } }),
+      defineRace('charge', { store: pool, setup, tasks: { one: () => fetch(url), two: () => {} } }),
     )
     await expect(search).rejects.toMatchObject({
       code: 'RACE_UNCONTROLLED_AWAIT',
@@ -241,7 +241,7 @@ describe('special cases of HTTP handlers', () => {
   it('fails instead of hanging if a handler never responds', async () => {
     const url = await listen(createServer(() => {}))
     const search = explore(
-      race('silent', { store: pool, setup, tasks: { one: () => fetch(url), two: () => {} } }),
+      defineRace('silent', { store: pool, setup, tasks: { one: () => fetch(url), two: () => {} } }),
     )
     await expect(search).rejects.toMatchObject({ code: 'RACE_UNCONTROLLED_AWAIT' })
   })

@@ -1,7 +1,7 @@
 /** If a search finds several differences, it reports the most serious first and fits on one screen. */
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
-import { explore, race, renderReport } from '../../../src/race/index.ts'
+import { defineRace, explore, renderReport } from '../../../src/race/index.ts'
 
 let db: FreshPool
 beforeAll(async () => {
@@ -26,7 +26,7 @@ it('continues past a difference in returned values and finds the lost update', a
     await db.pool.query('update account set balance = $1 where id = 1', [accounts[0].balance - 10])
     return rows[0].n
   }
-  const report = await explore(race('pay', { store: db.pool, setup, tasks: { a: pay, b: pay } }), {
+  const report = await explore(defineRace('pay', { store: db.pool, setup, tasks: { a: pay, b: pay } }), {
     remedies: false,
   })
   expect(renderReport(report)).toMatch(/^pay: account 1: balance is 90 instead of 80/)
@@ -42,7 +42,7 @@ it('identifies the stale read among many statements, in a report of at most 40 l
       await client.query('update account set balance = $1 where id = $2', [rows[0].balance + by, 2])
     })
   const tasks = { ten: change(10), twenty: change(20) }
-  const report = await explore(race('wide', { store: db.pool, setup, tasks }), { remedies: false })
+  const report = await explore(defineRace('wide', { store: db.pool, setup, tasks }), { remedies: false })
   const text = renderReport(report)
   expect(text).toMatch(
     /^wide: account 2: balance is 110 instead of 130\n {2}LOST UPDATE: ten acts on the data it read at step 8/,

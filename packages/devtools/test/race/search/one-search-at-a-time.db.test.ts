@@ -1,7 +1,7 @@
 /** Tests concurrent searches, in one process and in several processes. */
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
-import { assertSerializable, explore, race } from '../../../src/race/index.ts'
+import { assertSerializable, defineRace, explore } from '../../../src/race/index.ts'
 import { claimDatabase } from '../../../src/race/postgres/claim-database.ts'
 import { openControl } from '../../../src/race/postgres/pg-control-connection.ts'
 
@@ -18,7 +18,7 @@ const additions = (name: string, statement: string) => {
     await db.pool.query(statement, [n])
     await db.pool.query(statement, [n])
   }
-  return race(name, {
+  return defineRace(name, {
     store: db.pool,
     setup: (on) => on.query('delete from shared; insert into shared values (0)'),
     tasks: { a: add(1), b: add(2) },
@@ -48,7 +48,7 @@ it('waits while another process searches the database, and throws RACE_BUSY afte
 
 it('refuses a search within a task', async () => {
   const inner = additions('inner', 'update shared set n = n + $1')
-  const outer = race('outer', { store: db.pool, tasks: { a: () => explore(inner), b: () => 1 } })
+  const outer = defineRace('outer', { store: db.pool, tasks: { a: () => explore(inner), b: () => 1 } })
   expect((await explore(outer)).failing).toMatchObject([
     { task: 'a', error: expect.stringContaining('a search cannot be started from inside a task') },
   ])
@@ -66,7 +66,7 @@ it('reports a race within the time limit of the test, although remedies would ta
       on.query('delete from shared; insert into shared values (0); select pg_sleep(0.05)'),
     tasks: { a: add(1), b: add(2) },
   }
-  await expect(assertSerializable(race('slow', definition))).rejects.toMatchObject({
+  await expect(assertSerializable(defineRace('slow', definition))).rejects.toMatchObject({
     code: 'RACE_FOUND',
     message: expect.stringContaining('shared: n is 1 instead of 3'),
   })

@@ -3,7 +3,7 @@
  */
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
-import { explore, type RaceDefinition, type RaceOptions, race } from '../../../src/race/index.ts'
+import { defineRace, explore, type RaceDefinition, type RaceOptions } from '../../../src/race/index.ts'
 
 let db: FreshPool
 beforeAll(async () => {
@@ -18,7 +18,7 @@ function runSearch(tasks: RaceDefinition['tasks'], options: RaceOptions, invaria
     return on.query(`delete from account; insert into account values ('a', 100), ('b', 100)`)
   }
   const definition = { store: db.pool, setup, tasks, ...(invariant === undefined ? {} : { invariant }) }
-  return explore(race('replay', definition), options)
+  return explore(defineRace('replay', definition), options)
 }
 
 const withdraw = (amount: number, lock: string) => () =>

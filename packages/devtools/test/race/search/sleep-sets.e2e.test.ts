@@ -2,7 +2,7 @@
 import type pg from 'pg'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
-import { explore, type RaceDatabase, type RaceDefinition, race } from '../../../src/race/index.ts'
+import { defineRace, explore, type RaceDatabase, type RaceDefinition } from '../../../src/race/index.ts'
 import { Noise, outcomeOf } from '../../../src/race/oracle/noise.ts'
 import { openPgBackend } from '../../../src/race/postgres/pg-backend.ts'
 import { readRelations } from '../../../src/race/postgres/pg-catalog.ts'
@@ -94,10 +94,14 @@ interface Found {
 
 /** Runs every schedule of the systematic search. */
 async function search(tasks: RaceDefinition['tasks'], skipEquivalent: boolean): Promise<Found> {
-  const definition = race('generated', { store: db.pool, setup, tasks })
-  const ground = await openPgBackend(definition, { stallMs: 5_000, seconds: 60 })
+  const definition = defineRace('generated', { store: db.pool, setup, tasks })
+  const ground = await openPgBackend(definition, { stallTimeoutMs: 5_000, seconds: 60 })
   try {
-    const execution = new Execution(definition, { seed: 1, stallMs: 5_000, spinMs: 30_000 }, ground)
+    const execution = new Execution(
+      definition,
+      { seed: 1, stallTimeoutMs: 5_000, spinTimeoutMs: 30_000 },
+      ground,
+    )
     const systematic = new PreemptionSearch({ skipEquivalent })
     const outcomes = new Set<string>()
     let schedules = 0
@@ -147,7 +151,7 @@ it('reports whether the search was exhaustive or skipped equivalent schedules', 
     b: () => inTransaction(db.pool, (client) => client.query('update thing set n = 1 where id = 1')),
   }
   const look = (skipEquivalent: boolean) =>
-    explore(race('apart', { store: db.pool, setup, tasks }), { skipEquivalent })
+    explore(defineRace('apart', { store: db.pool, setup, tasks }), { skipEquivalent })
   const [{ coverage: whole }, { coverage: reduced }] = [await look(false), await look(true)]
   expect(whole).toMatchObject({ exhaustive: true, upToEquivalence: true })
   expect(reduced).toMatchObject({ exhaustive: false, upToEquivalence: true })

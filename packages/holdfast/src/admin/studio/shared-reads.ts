@@ -6,9 +6,9 @@ import { HttpRefusal, type StudioReply } from './reply.ts'
 export const READ_LIMITS = {
   freshMs: 2_000,
   concurrency: 2,
-  waitingMax: 50,
-  entriesMax: 200,
-  sizeMax: 8_000_000,
+  maxWaiting: 50,
+  maxEntries: 200,
+  maxSize: 8_000_000,
 }
 
 /** Reduces the load on a slow database: if a query takes 2 seconds, its result is cached for 20 seconds. */
@@ -56,7 +56,7 @@ export class SharedReads {
 
   /** Runs `read` when the concurrency limit allows it. Throws synchronously if too many reads are waiting. */
   inTurn<T>(read: () => Promise<T>): Promise<T> {
-    if (this.#turnstile.waiting >= READ_LIMITS.waitingMax)
+    if (this.#turnstile.waiting >= READ_LIMITS.maxWaiting)
       throw new HttpRefusal(503, 'too many reads are waiting for the database')
     return this.#turnstile.enter().then((leave) => read().finally(leave))
   }
@@ -70,7 +70,7 @@ export class SharedReads {
     const nowMs = this.#clock.monotonic()
     let size = [...this.#entries.values()].reduce((sum, entry) => sum + entry.size, 0)
     for (const [key, entry] of this.#entries) {
-      const isFull = size > READ_LIMITS.sizeMax || this.#entries.size > READ_LIMITS.entriesMax
+      const isFull = size > READ_LIMITS.maxSize || this.#entries.size > READ_LIMITS.maxEntries
       if (!isFull && entry.expiresAtMs > nowMs) continue
       this.#entries.delete(key)
       size -= entry.size

@@ -8,7 +8,6 @@ import { actorOf } from '../actor.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
-import { printFigures } from '../sagas/figures.ts'
 import {
   BULK,
   changeSagas,
@@ -19,6 +18,7 @@ import {
 } from '../sagas/filters.ts'
 import { printSagaList } from '../sagas/list.ts'
 import { loadSagas } from '../sagas/load-module.ts'
+import { printStats } from '../sagas/stats.ts'
 import { printSagaTimeline } from '../sagas/timeline.ts'
 import { indentStoredText, splitLines } from '../terminal-text.ts'
 import { readLimit } from '../whole-number.ts'
@@ -44,12 +44,12 @@ const listCommand: Command = {
     return withStore(invocation, async ({ store }) => {
       const reader = await exactReader(store)
       const sagas = await listWholeSagas(reader, filter, limit)
-      const figures = await sagaOperations(store).figures()
-      const head = printFigures(figures)
+      const stats = await sagaOperations(store).stats()
+      const head = printStats(stats)
       return {
         exitCode: EXIT.ok,
         text: sagas.length === 0 ? [head] : [head, '', ...splitLines(printSagaList(sagas, reader.nowMs))],
-        data: { sagas, figures },
+        data: { sagas, stats },
       }
     })
   },

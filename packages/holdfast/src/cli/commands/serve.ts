@@ -72,7 +72,7 @@ export const serveCommand: Command = {
     if (store === undefined)
       return withStore(invocation, (opened) => runUntilSignal(invocation, opened.store, options), {
         anyRevision: true,
-        poolMax: 10,
+        maxPool: 10,
       })
     if (Object.keys(STORE_OPTIONS).some((name) => textValue(invocation, name) !== undefined))
       throw usageError('the module exports a store, so --store, --prefix and --schema cannot be used')
@@ -85,7 +85,7 @@ async function runUntilSignal(
   store: Store,
   options: ThriftServerOptions,
 ): Promise<Report> {
-  const { sagas = [], drainMs = 10_000 } = options
+  const { sagas = [], drainTimeoutMs = 10_000 } = options
   const server = await serveThrift(store, options)
   const runners = sagas.length === 0 || hasFlag(invocation, 'no-runner') ? [] : [sagaRunner(store, { sagas })]
   const parts = [server, ...runners]
@@ -98,7 +98,7 @@ async function runUntilSignal(
   } finally {
     // A second signal ends the process immediately.
     for (const name of SIGNALS) process.off(name, signalled.resolve)
-    await Promise.all(parts.map((part) => part.stop({ drainMs })))
+    await Promise.all(parts.map((part) => part.stop({ drainTimeoutMs })))
   }
   return { exitCode: EXIT.ok, text: ['stopped'], data: { host, port } }
 }
@@ -122,9 +122,9 @@ function readOptions(invocation: Invocation): ThriftServerOptions {
     tls: cert === undefined || key === undefined ? undefined : { cert, key },
     allowPlaintext: hasFlag(invocation, 'allow-plaintext'),
     limitBytes: wholeNumber(invocation, 'limit-bytes', { min: 4_096, max: 100_000_000 }),
-    connectionsMax: wholeNumber(invocation, 'connections-max', { min: 1, max: 100_000 }),
+    maxConnections: wholeNumber(invocation, 'connections-max', { min: 1, max: 100_000 }),
     idleMs: age('idle'),
-    drainMs: age('drain'),
+    drainTimeoutMs: age('drain'),
   }
 }
 

@@ -79,9 +79,9 @@ export const statusCommand: Command = {
 }
 
 interface Bounds {
-  readonly lagMaxMs: number | undefined
-  readonly deadMax: number | undefined
-  readonly stuckMax: number | undefined
+  readonly maxLagMs: number | undefined
+  readonly maxDead: number | undefined
+  readonly maxStuck: number | undefined
 }
 
 const COUNT = { min: 0, max: Number.MAX_SAFE_INTEGER }
@@ -89,14 +89,14 @@ const COUNT = { min: 0, max: Number.MAX_SAFE_INTEGER }
 function readBounds(invocation: Invocation): Bounds {
   const lag = textValue(invocation, 'max-lag')
   return {
-    lagMaxMs: lag === undefined ? undefined : parseAge('max-lag', lag),
-    deadMax: wholeNumber(invocation, 'max-dead', COUNT),
-    stuckMax: wholeNumber(invocation, 'max-stuck', COUNT),
+    maxLagMs: lag === undefined ? undefined : parseAge('max-lag', lag),
+    maxDead: wholeNumber(invocation, 'max-dead', COUNT),
+    maxStuck: wholeNumber(invocation, 'max-stuck', COUNT),
   }
 }
 
 /** Returns one message for each `--max-*` limit that is exceeded. */
-export function exceededLimits(found: Status, { lagMaxMs, deadMax, stuckMax }: Bounds): string[] {
+export function exceededLimits(found: Status, { maxLagMs, maxDead, maxStuck }: Bounds): string[] {
   const lags = new Map<string, number>()
   for (const [subject, ageMs] of [
     ...found.outboxes.map((o) => [`outbox "${o.name}"`, o.oldestAgeMs] as const),
@@ -110,10 +110,10 @@ export function exceededLimits(found: Status, { lagMaxMs, deadMax, stuckMax }: B
   const dead = found.deadLetters.reduce((sum, d) => sum + d.count, 0)
   return [
     ...[...lags]
-      .filter(([, ageMs]) => lagMaxMs !== undefined && ageMs > lagMaxMs)
+      .filter(([, ageMs]) => maxLagMs !== undefined && ageMs > maxLagMs)
       .map(([subject, ageMs]) => `${subject} lags by ${printAge(ageMs)}`),
-    ...(deadMax !== undefined && dead > deadMax ? [`there are ${dead} dead letters`] : []),
-    ...(stuckMax !== undefined && stuck + unheld + overdue > stuckMax
+    ...(maxDead !== undefined && dead > maxDead ? [`there are ${dead} dead letters`] : []),
+    ...(maxStuck !== undefined && stuck + unheld + overdue > maxStuck
       ? [`sagas: ${stuck} stuck, ${unheld + overdue} without a runner`]
       : []),
   ]

@@ -58,7 +58,7 @@ export const studioCommand: Command = {
           invocation,
           ({ store }) => serveUntilSignal(invocation, store, port, { locks, participants }),
           {
-            poolMax: 5,
+            maxPool: 5,
           },
         ),
       )

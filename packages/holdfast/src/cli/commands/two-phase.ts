@@ -145,17 +145,22 @@ const recoverCommand: Command = {
   ],
   run(invocation) {
     const age = textValue(invocation, 'in-doubt')
-    const inDoubtMs = age === undefined ? IN_DOUBT_MS : parseAge('in-doubt', age)
+    const inDoubtTimeoutMs = age === undefined ? IN_DOUBT_MS : parseAge('in-doubt', age)
     return withLog(
       invocation,
       invocation.positionals,
       async ({ store, participants = {}, name: log, id }) => {
         const twoPhase = createTwoPhase(store, { participants, name: log, owner: 'holdfast two-phase' })
-        if (hasFlag(invocation, 'dry-run')) return reportDryRun(twoPhase, id, inDoubtMs)
+        if (hasFlag(invocation, 'dry-run')) return reportDryRun(twoPhase, id, inDoubtTimeoutMs)
         const report = await audited(
           store,
-          { actor: actorOf(invocation), action: 'two-phase.recover', item: log, filter: { log, inDoubtMs } },
-          () => twoPhase.recover({ inDoubtMs }),
+          {
+            actor: actorOf(invocation),
+            action: 'two-phase.recover',
+            item: log,
+            filter: { log, inDoubtTimeoutMs },
+          },
+          () => twoPhase.recover({ inDoubtTimeoutMs }),
           ({ pending, unreachable }) => (pending.length + unreachable.length === 0 ? 'done' : 'unknown'),
         )
         const isUnfinished = report.pending.some((p) => !report.unreachable.includes(p.participant))
@@ -183,8 +188,8 @@ const recoverCommand: Command = {
 
 export const twoPhaseCommands: readonly Command[] = [listCommand, showCommand, recoverCommand]
 
-async function reportDryRun(twoPhase: TwoPhase, logId: string | undefined, inDoubtMs: number) {
-  const { would, unreachable } = await previewRecovery(twoPhase, logId, inDoubtMs)
+async function reportDryRun(twoPhase: TwoPhase, logId: string | undefined, inDoubtTimeoutMs: number) {
+  const { would, unreachable } = await previewRecovery(twoPhase, logId, inDoubtTimeoutMs)
   const rows = would.map((w) => [w.id, w.participant, `would ${w.action}`, printAge(w.ageMs)])
   const table =
     rows.length === 0

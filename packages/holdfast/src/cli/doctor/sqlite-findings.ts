@@ -106,7 +106,7 @@ function fileSystem(facts: SqliteFacts): DoctorFinding {
 
 async function canWrite(store: Store): Promise<boolean> {
   try {
-    await store.transaction((tx) => tx.query('select 1'), { retries: 0 })
+    await store.transaction((tx) => tx.query('select 1'), { retry: { maxAttempts: 1 } })
     return true
   } catch (error) {
     if ((error as { code?: string }).code === 'STORE_BUSY') return false

@@ -1,8 +1,8 @@
 import type { Status } from '../../admin/api/queries/status.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import type { LeaseInfo } from '../../primitives/lease/list.ts'
-import { printStepMs } from '../sagas/figures.ts'
 import { truncateToLine } from '../sagas/one-line.ts'
+import { printStepMs } from '../sagas/stats.ts'
 import { alignColumns } from '../text-table.ts'
 import type { Rates } from './measure-rates.ts'
 
@@ -27,7 +27,7 @@ export function printStatus(status: Status, rates: Rates | undefined): string[] 
     section(
       '',
       ['retried by', 'messages', 'attempts at most'],
-      retried.map((r) => [r.scope, `${r.messages}`, `${r.attemptsMax}`]),
+      retried.map((r) => [r.scope, `${r.messages}`, `${r.maxAttempts}`]),
     ),
     section(
       '',

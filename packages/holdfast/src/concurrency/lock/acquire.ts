@@ -11,17 +11,18 @@ import type { LockObserver } from './observer.ts'
 import { KeptLock, type LockKeeper } from './renewal.ts'
 import { LOCK_REPLY_TIMEOUT_MS, withdraw } from './withdraw.ts'
 
-/** The minimum time to wait for a reply, even if `waitMs` ends sooner. */
+/** The minimum time to wait for a reply, even if `waitTimeoutMs` ends sooner. */
 const REPLY_TIMEOUT_MIN_MS = 1_000
 
 export interface LockWaitOptions {
-  readonly waitMs: number
+  readonly waitTimeoutMs: number
   readonly signal: AbortSignal | undefined
   readonly observer?: LockObserver | undefined
 }
 
 /**
- * Requests the lock until it is granted or `waitMs` has passed. With `waitMs` 0, sends only one request.
+ * Requests the lock until it is granted or `waitTimeoutMs` has passed. With `waitTimeoutMs` 0, sends only one
+ * request.
  *
  * The first request joins the queue. It is repeated after a wake-up, after an error, and when an earlier
  * entry may have expired. Repeating is safe, because the engine recognizes the holder and keeps its position.
@@ -33,13 +34,13 @@ export interface LockWaitOptions {
 export async function requestLock(
   keeper: LockKeeper,
   request: LockRequest,
-  { waitMs, signal, observer }: LockWaitOptions,
+  { waitTimeoutMs, signal, observer }: LockWaitOptions,
 ): Promise<HeldLock | undefined> {
   throwIfAborted(signal)
   const { engine, log, leaseDeadlines } = keeper
   const { clock } = engine
-  const queueing = { wait: waitMs > 0 }
-  const endMs = clock.monotonic() + waitMs
+  const queueing = { wait: waitTimeoutMs > 0 }
+  const endMs = clock.monotonic() + waitTimeoutMs
   const wakeup = new Wakeup()
   let pushedGrant: Grant | undefined
   let unwatch: (() => void) | undefined
@@ -92,7 +93,7 @@ export async function requestLock(
           pauseMs = 0 // The grant arrived after its deadline.
         } else if (reply.kind === 'refused') return undefined
         else if (reply.kind === 'full')
-          throw new HoldfastError('LOCK_QUEUE_FULL', { name: request.name, entriesMax: reply.entriesMax })
+          throw new HoldfastError('LOCK_QUEUE_FULL', { name: request.name, maxEntries: reply.maxEntries })
         // Poll at least three times per `ttlMs`, so that the queue entry does not expire.
         else pauseMs = Math.max(1, Math.min(reply.pollInMs, request.ttlMs / 3))
       } catch (error) {
@@ -101,7 +102,7 @@ export async function requestLock(
         failure = error
         if (nonRetryableError(engine, error) !== undefined) break
         failures += 1
-        pauseMs = backoffMs(failures, { baseMs: 20, capMs: request.ttlMs / 4 }, clock)
+        pauseMs = backoffMs(failures, { initialDelayMs: 20, maxDelayMs: request.ttlMs / 4 }, clock)
         reportFailure(error)
       }
       const leftMs = endMs - clock.monotonic()

@@ -6,10 +6,10 @@
  * - Following: it waits in the lock's queue until the lock is granted.
  * - Leading: the work runs until it ends, the leader resigns or stops, or the lock is lost.
  * - Draining: `term.signal` has fired. The candidate waits for the work, and then releases the lock.
- * - Pausing: it waits for `pauseMs`, and then joins the queue again.
+ * - Pausing: it waits for `campaignDelayMs`, and then joins the queue again.
  *
- * Invariant: the lock is released only after the work has ended or `drainMs` has passed. If `resign` released
- * it immediately, the next leader would start while the old work still runs.
+ * Invariant: the lock is released only after the work has ended or `drainTimeoutMs` has passed. If `resign`
+ * released it immediately, the next leader would start while the old work still runs.
  */
 import * as v from 'valibot'
 import { asApplicationWork, asOwnWork } from '../../core/diagnostics/channels.ts'
@@ -36,7 +36,7 @@ export interface ElectionOptions {
   /** If the leader's process is killed, its leadership expires after this time. Default 10,000. */
   readonly ttlMs?: number | undefined
   /** How often `observe` polls. Default 1,000. */
-  readonly lookEveryMs?: number | undefined
+  readonly pollIntervalMs?: number | undefined
   readonly log?: Logger | undefined
 }
 
@@ -59,9 +59,9 @@ export interface CampaignOptions {
   /** Aborting this signal calls `stop()`. */
   readonly signal?: AbortSignal | undefined
   /** How long `stop` and `resign` wait for the work before they release the leadership. Default 5,000. */
-  readonly drainMs?: number | undefined
+  readonly drainTimeoutMs?: number | undefined
   /** The pause after a term before this candidate campaigns again. Default 1,000. */
-  readonly pauseMs?: number | undefined
+  readonly campaignDelayMs?: number | undefined
 }
 
 /** A participant in an election. `ready` resolves when it has become the leader or a follower. */
@@ -74,7 +74,7 @@ export interface Election {
   /**
    * Campaigns until `stop` is called, and runs `work` each time this candidate becomes the leader. The
    * leadership is released when `work` ends. If `work` throws, the error is logged, and this candidate
-   * campaigns again after `pauseMs`.
+   * campaigns again after `campaignDelayMs`.
    *
    * The order of leaders is not guaranteed, because a follower rejoins the queue at the end every 10 minutes.
    */
@@ -91,15 +91,15 @@ export interface Election {
 
 const Options = v.object({
   ttlMs: v.optional(durationMs(), 10_000),
-  lookEveryMs: v.optional(durationMs(), 1_000),
+  pollIntervalMs: v.optional(durationMs(), 1_000),
   log,
 } satisfies EntriesOf<ElectionOptions>)
 
 const CampaignSchema = v.object({
   autostart: v.optional(flag, true),
   signal: v.optional(abortSignal),
-  drainMs: v.optional(durationMs({ min: 0 }), 5_000),
-  pauseMs: v.optional(durationMs({ min: 0 }), 1_000),
+  drainTimeoutMs: v.optional(durationMs({ min: 0 }), 5_000),
+  campaignDelayMs: v.optional(durationMs({ min: 0 }), 1_000),
 } satisfies EntriesOf<CampaignOptions>)
 
 const ObserveOptions = v.object({ signal: v.optional(abortSignal) })
@@ -117,7 +117,7 @@ export function election(locks: Locks, name: string, options: ElectionOptions = 
     hasMethods('locks', locks, 'a return value of createLocks', 'acquire', 'show'),
     v.is(storedName(190), name) || 'name must be a string of 1 to 190 characters',
   )
-  const { ttlMs, lookEveryMs, log } = resolveOptions('election', Options, options)
+  const { ttlMs, pollIntervalMs, log } = resolveOptions('election', Options, options)
   const lockName = `election/${name}`
   const { clock } = locks.engine
 
@@ -142,7 +142,7 @@ export function election(locks: Locks, name: string, options: ElectionOptions = 
       while (clock.monotonic() < endMs) {
         const now = await asOwnWork(leader)
         if (now !== undefined && now.holder !== term?.holder) return now
-        await clock.sleep(Math.min(lookEveryMs, 50))
+        await clock.sleep(Math.min(pollIntervalMs, 50))
       }
       return undefined
     },
@@ -154,7 +154,7 @@ export function election(locks: Locks, name: string, options: ElectionOptions = 
       const now = await asOwnWork(leader)
       if (first || now?.token !== seen?.token || now?.holder !== seen?.holder) yield now
       seen = now
-      await clock.sleep(lookEveryMs, signal).catch(() => {})
+      await clock.sleep(pollIntervalMs, signal).catch(() => {})
     }
   }
 }
@@ -172,23 +172,28 @@ class Campaign extends BackgroundPart implements Candidate {
   readonly #locks: Locks
   readonly #lockName: string
   readonly #parts: CampaignParts
-  readonly #drainMs: number
-  readonly #pauseMs: number
+  readonly #drainTimeoutMs: number
+  readonly #campaignDelayMs: number
   #term: Term | undefined
 
   constructor(locks: Locks, lockName: string, parts: CampaignParts, given: CampaignOptions) {
     checkArguments('election.run', isFunction('work', parts.work))
-    const { drainMs, pauseMs, autostart, ...start } = resolveOptions('election.run', CampaignSchema, given)
+    const { drainTimeoutMs, campaignDelayMs, autostart, ...start } = resolveOptions(
+      'election.run',
+      CampaignSchema,
+      given,
+    )
     const { clock } = locks.engine
     const fields = { election: lockName }
-    super({ ...start, name: 'candidate', fields, clock, log: parts.log, drainMs, autostart: false }, (life) =>
-      this.#run(life),
+    super(
+      { ...start, name: 'candidate', fields, clock, log: parts.log, drainTimeoutMs, autostart: false },
+      (life) => this.#run(life),
     )
     this.#locks = locks
     this.#lockName = lockName
     this.#parts = parts
-    this.#drainMs = drainMs
-    this.#pauseMs = pauseMs
+    this.#drainTimeoutMs = drainTimeoutMs
+    this.#campaignDelayMs = campaignDelayMs
     if (autostart !== false) this.start()
   }
 
@@ -206,22 +211,29 @@ class Campaign extends BackgroundPart implements Candidate {
       },
       failed: (error) => void campaign.failed(error),
     }
-    const options = { ttlMs: this.#parts.ttlMs, waitMs: WAIT_MS, signal: stopping, [LOCK_OBSERVER]: observer }
+    const options = {
+      ttlMs: this.#parts.ttlMs,
+      waitTimeoutMs: WAIT_MS,
+      signal: stopping,
+      [LOCK_OBSERVER]: observer,
+    }
     while (!stopping.aborted) {
-      let pauseMs = this.#pauseMs
+      let campaignDelayMs = this.#campaignDelayMs
       try {
         await this.#lead(await this.#locks.acquire(this.#lockName, options), life)
       } catch (error) {
         if (stopping.aborted) return
         if (isPermanent(error)) throw error
         if (isHoldfastError(error, 'LOCK_NOT_ACQUIRED')) continue
-        pauseMs = campaign.failed(error)
+        campaignDelayMs = campaign.failed(error)
       }
-      await clock.sleep(pauseMs, stopping).catch(() => {})
+      await clock.sleep(campaignDelayMs, stopping).catch(() => {})
     }
   }
 
-  /** Runs one term. Releases the lock when the work has ended, or `drainMs` after `term.signal` fired. */
+  /**
+   * Runs one term. Releases the lock when the work has ended, or `drainTimeoutMs` after `term.signal` fired.
+   */
   async #lead(lock: ExclusiveLock, life: Life): Promise<void> {
     const resigned = new AbortController()
     const signal = AbortSignal.any([lock.signal, resigned.signal, life.stopping])
@@ -242,7 +254,7 @@ class Campaign extends BackgroundPart implements Candidate {
         aborted(life.aborting, ended.signal),
         life.stopping.aborted
           ? aborted(ended.signal)
-          : life.clock.sleep(this.#drainMs, ended.signal).catch(() => {}),
+          : life.clock.sleep(this.#drainTimeoutMs, ended.signal).catch(() => {}),
       ]),
     )
     try {

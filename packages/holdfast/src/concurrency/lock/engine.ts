@@ -30,7 +30,7 @@ export type LockReply =
   /** The lock is not free. The request was not queued, because `wait` was false. */
   | { readonly kind: 'refused' }
   /** The lock is not free, and its queue is full. */
-  | { readonly kind: 'full'; readonly entriesMax: number }
+  | { readonly kind: 'full'; readonly maxEntries: number }
 
 export interface LockEntryInfo {
   readonly holder: string

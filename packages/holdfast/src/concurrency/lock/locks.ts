@@ -53,7 +53,7 @@ export interface TryAcquireOptions {
 
 export interface AcquireLockOptions extends TryAcquireOptions {
   /** How long to wait for the lock. Waiting callers get it in the order of their arrival. Default 30,000. */
-  readonly waitMs?: number
+  readonly waitTimeoutMs?: number
 }
 
 export interface SemaphoreOptions extends AcquireLockOptions {
@@ -87,7 +87,7 @@ export interface Locks extends AsyncDisposable {
   acquirePermit(name: string, options: SemaphoreOptions): Promise<SemaphorePermit>
   tryAcquirePermit(
     name: string,
-    options: Omit<SemaphoreOptions, 'waitMs'>,
+    options: Omit<SemaphoreOptions, 'waitTimeoutMs'>,
   ): Promise<SemaphorePermit | undefined>
   /**
    * Returns up to `limit` (default 1,000) held locks of all processes, sorted by name. Like `show` and
@@ -113,7 +113,7 @@ const TryOptions = v.object({
 } satisfies EntriesOf<TryAcquireOptions>)
 const WaitOptions = v.object({
   ...TryOptions.entries,
-  waitMs: v.optional(durationMs({ min: 0 }), 30_000),
+  waitTimeoutMs: v.optional(durationMs({ min: 0 }), 30_000),
 } satisfies EntriesOf<AcquireLockOptions>)
 const TryPermitOptions = v.object({ ...TryOptions.entries, permits: count(1, 1_000) })
 const PermitOptions = v.object({
@@ -188,7 +188,7 @@ class EngineLocks implements Locks {
 
   async tryAcquirePermit(
     name: string,
-    given: Omit<SemaphoreOptions, 'waitMs'>,
+    given: Omit<SemaphoreOptions, 'waitTimeoutMs'>,
   ): Promise<SemaphorePermit | undefined> {
     const options = resolveOptions('locks.tryAcquirePermit', TryPermitOptions, given)
     return this.#try(name, { mode: 'semaphore', limit: options.permits }, options)
@@ -242,13 +242,13 @@ class EngineLocks implements Locks {
       ...Array.from(names, (name) => isName('each name', name)), // `map` would skip holes.
       new Set(names).size === names.length || 'names must not contain duplicates',
     )
-    const endMs = clock.monotonic() + options.waitMs
+    const endMs = clock.monotonic() + options.waitTimeoutMs
     const locks: ExclusiveLock[] = []
     try {
       // All callers acquire in the same order, so that they cannot deadlock.
       for (const name of [...names].sort()) {
-        const waitMs = Math.max(0, Math.ceil(endMs - clock.monotonic()))
-        locks.push(await this.#acquire(name, EXCLUSIVE, { ...options, waitMs }))
+        const waitTimeoutMs = Math.max(0, Math.ceil(endMs - clock.monotonic()))
+        locks.push(await this.#acquire(name, EXCLUSIVE, { ...options, waitTimeoutMs }))
       }
     } catch (error) {
       await Promise.all(locks.map((lock) => lock[Symbol.asyncDispose]()))
@@ -260,21 +260,21 @@ class EngineLocks implements Locks {
   async #acquire<L extends HeldLock>(
     name: string,
     kind: Kind,
-    { ttlMs, waitMs, signal }: Waiting,
+    { ttlMs, waitTimeoutMs, signal }: Waiting,
     observer?: LockObserver,
   ): Promise<L> {
     const lock = await this.#requestLock(this.#request('locks.acquire', name, kind, ttlMs), {
-      waitMs,
+      waitTimeoutMs,
       signal,
       observer,
     })
-    if (lock === undefined) throw new HoldfastError('LOCK_NOT_ACQUIRED', { name, waitMs })
+    if (lock === undefined) throw new HoldfastError('LOCK_NOT_ACQUIRED', { name, waitTimeoutMs })
     return lock as L
   }
 
-  #try<L extends HeldLock>(name: string, kind: Kind, { ttlMs, signal }: Omit<Waiting, 'waitMs'>) {
+  #try<L extends HeldLock>(name: string, kind: Kind, { ttlMs, signal }: Omit<Waiting, 'waitTimeoutMs'>) {
     return this.#requestLock(this.#request('locks.tryAcquire', name, kind, ttlMs), {
-      waitMs: 0,
+      waitTimeoutMs: 0,
       signal,
     }) as Promise<L | undefined>
   }

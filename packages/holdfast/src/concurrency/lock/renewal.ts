@@ -108,7 +108,8 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
       this.renewalFailed(error)
       this.#failures += 1
       this.#renewAtMs =
-        clock.monotonic() + backoffMs(this.#failures, { baseMs: 25, capMs: this.ttlMs / 6 }, clock)
+        clock.monotonic() +
+        backoffMs(this.#failures, { initialDelayMs: 25, maxDelayMs: this.ttlMs / 6 }, clock)
       if (this.#observer !== undefined) this.#observer.failed(error)
       else if (this.#failures === 1) log.warn('could not renew a lock; retrying', { lock: this.name, error })
     }

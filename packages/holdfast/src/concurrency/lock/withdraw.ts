@@ -65,7 +65,7 @@ async function remove(
       open = undefined
     } catch (error) {
       if (clock.monotonic() >= endMs || nonRetryableError(engine, error) !== undefined) throw error
-      await clock.sleep(backoffMs(failures, { baseMs: 20, capMs: 1_000 }, clock))
+      await clock.sleep(backoffMs(failures, { initialDelayMs: 20, maxDelayMs: 1_000 }, clock))
     }
   }
 }

@@ -1,15 +1,15 @@
 import { isDeepStrictEqual } from 'node:util'
 import * as v from 'valibot'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import { type Backoff, backoffMs } from '../../core/time/backoff.ts'
+import { backoffMs } from '../../core/time/backoff.ts'
 import { checkArguments, isFunction, isObject } from '../../core/validation/arguments.ts'
 import {
   abortSignal,
-  count,
   type EntriesOf,
   functionOf,
   resolveOptions,
 } from '../../core/validation/option-schemas.ts'
+import { type RetryOptions, retryOption } from '../../core/validation/retry-option.ts'
 import { isStore } from '../../store/arguments.ts'
 import { callIn } from '../../store/orm/call-in.ts'
 import type { SqlValue } from '../../store/sql/sql.ts'
@@ -81,18 +81,19 @@ function fieldOf(row: object, column: string): unknown {
 }
 
 export interface MergeOptions extends VersionOptions {
-  /** The maximum number of attempts. Default 10. */
-  readonly attemptsMax?: number
+  /** Default: 10 attempts, with random delays that grow from about 2 ms to 100 ms. */
+  readonly retry?: Partial<RetryOptions>
   readonly signal?: AbortSignal
 }
 
 const Options = v.object({
   ...versionEntries,
-  attemptsMax: v.optional(count(1, 1000), 10),
+  retry: retryOption({
+    defaults: { maxAttempts: 10, initialDelayMs: 2, maxDelayMs: 100 },
+    attemptsLimit: 1_000,
+  }),
   signal: v.optional(abortSignal),
 } satisfies EntriesOf<MergeOptions>)
-
-const BACKOFF: Backoff = { baseMs: 2, capMs: 100 }
 
 /**
  * Reads the row, calls `merge` for the changes, and updates the row if its version is unchanged. Retries
@@ -101,7 +102,7 @@ const BACKOFF: Backoff = { baseMs: 2, capMs: 100 }
  * If `on` is a store, each attempt has its own transaction. If it is a transaction, all attempts run in it.
  * `merge` may run several times, so it must have no side effects. It can return `{}` or undefined to skip the
  * update.
- * @throws VERSION_CONFLICT after `attemptsMax` attempts; ROW_NOT_FOUND; errors of `merge`
+ * @throws VERSION_CONFLICT after `retry.maxAttempts` attempts; ROW_NOT_FOUND; errors of `merge`
  */
 export function mergeVersioned<R extends object = Row>(
   on: Store | AnyTransaction,
@@ -127,7 +128,7 @@ async function mergeIn<R extends object = Row>(
 ): Promise<Versioned<R>> {
   checkArguments('mergeVersioned', isFunction('merge', merge))
   checkRow('mergeVersioned', table, key)
-  const { attemptsMax, signal, ...versionOptions } = resolveOptions('mergeVersioned', Options, options)
+  const { retry, signal, ...versionOptions } = resolveOptions('mergeVersioned', Options, options)
   const { clock } = 'store' in on ? on.store : on
   const stop = signal ?? ('signal' in on ? on.signal : undefined)
   for (let attempt = 1; ; attempt++) {
@@ -137,8 +138,8 @@ async function mergeIn<R extends object = Row>(
         : await on.transaction((tx) => mergeOnce(tx, attempt), { ...(signal && { signal }) })
     } catch (error) {
       if (!isHoldfastError(error, 'VERSION_CONFLICT') || error.details.actual === undefined) throw error
-      if (attempt >= attemptsMax) throw error
-      await clock.sleep(backoffMs(attempt, BACKOFF, clock), stop)
+      if (attempt >= retry.maxAttempts) throw error
+      await clock.sleep(backoffMs(attempt, retry, clock), stop)
     }
   }
 

@@ -77,9 +77,12 @@ const storeErrors = {
   },
   STORE_BUSY: {
     outcome: 'not-applied',
-    message: (d: { readonly heldBy: 'another process' | 'another transaction'; readonly waitMs?: number }) =>
-      `${d.heldBy} has locked the SQLite file${d.waitMs === undefined ? '' : ` and did not release the lock within ${d.waitMs} ms`}`,
-    cause: 'Another writer kept the SQLite file locked for longer than `busyWaitMs`.',
+    message: (d: {
+      readonly heldBy: 'another process' | 'another transaction'
+      readonly waitTimeoutMs?: number
+    }) =>
+      `${d.heldBy} has locked the SQLite file${d.waitTimeoutMs === undefined ? '' : ` and did not release the lock within ${d.waitTimeoutMs} ms`}`,
+    cause: 'Another writer kept the SQLite file locked for longer than `busyTimeoutMs`.',
     remedy: '`store.transaction` retries automatically. Make transactions shorter.',
   },
   ROW_LOCKED: {
@@ -91,9 +94,9 @@ const storeErrors = {
   },
   LOCK_TIMEOUT: {
     outcome: 'not-applied',
-    message: (d: { readonly subject: string; readonly waitMs?: number | undefined }) =>
-      `${d.subject} was not granted within ${d.waitMs === undefined ? 'the lock timeout of the server' : `${d.waitMs} ms`}`,
-    cause: "A database lock was not granted within `waitMs` or within the server's lock timeout.",
+    message: (d: { readonly subject: string; readonly waitTimeoutMs?: number | undefined }) =>
+      `${d.subject} was not granted within ${d.waitTimeoutMs === undefined ? 'the lock timeout of the server' : `${d.waitTimeoutMs} ms`}`,
+    cause: "A database lock was not granted within `waitTimeoutMs` or within the server's lock timeout.",
     remedy: 'Retry later, or increase the timeout.',
   },
   TRANSACTION_TIMEOUT: {
@@ -148,21 +151,25 @@ const storeErrors = {
   },
   COMMIT_UNKNOWN: {
     outcome: 'unknown',
-    message: (d: { readonly transactionId: string; readonly witnessed: boolean; readonly atMs: number }) =>
+    message: (d: {
+      readonly transactionId: string
+      readonly hasCommitMarker: boolean
+      readonly atMs: number
+    }) =>
       `no reply to COMMIT of transaction ${d.transactionId}; ${
-        d.witnessed
+        d.hasCommitMarker
           ? 'call store.resolve(error) to find out whether it committed'
-          : 'its outcome is unknown (use { witness: true } so that store.resolve can determine it)'
+          : 'its outcome is unknown (use { commitMarker: true } so that store.resolve can determine it)'
       }`,
     cause: 'The connection was lost after COMMIT was sent.',
-    remedy: 'Call `store.resolve(error)` if the transaction ran with `witness: true`.',
+    remedy: 'Call `store.resolve(error)` if the transaction ran with `commitMarker: true`.',
   },
   WITNESS_EXPIRED: {
     outcome: 'unknown',
     message: (d: { readonly transactionId: string }) =>
       `the outcome of transaction ${d.transactionId} is no longer stored; check the rows that it would have written`,
     cause:
-      '`store.resolve` was called too late: more than half of `witnessWindowMs` after the connection was lost.',
+      '`store.resolve` was called too late: more than half of `commitMarkerRetentionMs` after the connection was lost.',
     remedy: 'Check the rows that the transaction would have written. In future, call `store.resolve` sooner.',
   },
   AFTER_COMMIT_FAILED: {
@@ -291,15 +298,15 @@ const ownershipErrors = {
 const lockErrors = {
   LOCK_NOT_ACQUIRED: {
     outcome: 'not-applied',
-    message: (d: { readonly name: string; readonly waitMs: number }) =>
-      `lock "${d.name}" did not become free within ${d.waitMs} ms`,
-    cause: 'The lock did not become free within `waitMs`. The caller was removed from the wait queue.',
-    remedy: 'Retry later, or increase `waitMs`.',
+    message: (d: { readonly name: string; readonly waitTimeoutMs: number }) =>
+      `lock "${d.name}" did not become free within ${d.waitTimeoutMs} ms`,
+    cause: 'The lock did not become free within `waitTimeoutMs`. The caller was removed from the wait queue.',
+    remedy: 'Retry later, or increase `waitTimeoutMs`.',
   },
   LOCK_QUEUE_FULL: {
     outcome: 'not-applied',
-    message: (d: { readonly name: string; readonly entriesMax: number }) =>
-      `lock "${d.name}" has reached its limit of ${d.entriesMax} holders and waiters; spread the work over several names`,
+    message: (d: { readonly name: string; readonly maxEntries: number }) =>
+      `lock "${d.name}" has reached its limit of ${d.maxEntries} holders and waiters; spread the work over several names`,
     cause: 'The lock has reached its limit of 1,000 holders and waiters.',
     remedy: 'Spread the work over several lock names.',
   },
@@ -421,8 +428,8 @@ const raceErrors = {
     outcome: 'unknown',
     message: (d: { readonly reason: string }) => d.reason,
     cause:
-      'A task, `setup` or the race file blocked the event loop for `spinMs`. The message names the task.',
-    remedy: 'Fix the endless loop, or increase `spinMs`.',
+      'A task, `setup` or the race file blocked the event loop for `spinTimeoutMs`. The message names the task.',
+    remedy: 'Fix the endless loop, or increase `spinTimeoutMs`.',
   },
   HUNT_FAILED: {
     outcome: 'unknown',
@@ -514,7 +521,7 @@ const replicaErrors = {
     message: (d: { readonly collection: string; readonly siblings: number }) =>
       `a record of "${d.collection}" has ${d.siblings} concurrent versions; read them, then put the merged value with the returned context`,
     cause:
-      '`update` found several values in a `multi-value` record, or a write would exceed `siblingsMax` concurrent versions. The HTTP status is 409.',
+      '`update` found several values in a `multi-value` record, or a write would exceed `maxSiblings` concurrent versions. The HTTP status is 409.',
     remedy: 'Read the record with `get`, merge its `values`, and `put` the result with the returned context.',
   },
   REPLICA_MERGE_FAILED: {
@@ -568,9 +575,9 @@ const historyErrors = {
 const causalityErrors = {
   CLOCK_DRIFT: {
     outcome: 'not-applied',
-    message: (d: { readonly replica: string; readonly aheadMs: number; readonly driftMaxMs: number }) =>
-      `a timestamp from replica ${JSON.stringify(d.replica)} is ${d.aheadMs} ms ahead of the local clock, but only ${d.driftMaxMs} ms are allowed; compare the clocks of both machines`,
-    cause: 'A stamp of another replica is more than `driftMaxMs` ahead of this clock.',
+    message: (d: { readonly replica: string; readonly aheadMs: number; readonly maxDriftMs: number }) =>
+      `a timestamp from replica ${JSON.stringify(d.replica)} is ${d.aheadMs} ms ahead of the local clock, but only ${d.maxDriftMs} ms are allowed; compare the clocks of both machines`,
+    cause: 'A stamp of another replica is more than `maxDriftMs` ahead of this clock.',
     remedy: 'Correct the wrong clock. If it was ahead, write the record again at that replica.',
   },
 } as const satisfies Record<string, ErrorKind>
@@ -699,7 +706,7 @@ const participantErrors = {
     outcome: 'not-applied',
     message: (d: { readonly subject: string }) => `${d.subject}: no successful "try" is recorded`,
     cause: 'A `confirm` arrived, but the `try` of its step never arrived, was refused, or has been pruned.',
-    remedy: 'Send `try` first, or increase `windowMs`.',
+    remedy: 'Send `try` first, or increase `retentionMs`.',
   },
   STEP_INVALID: {
     outcome: 'not-applied',
@@ -747,7 +754,7 @@ const twoPhaseErrors = {
       `two-phase transaction ${d.id} was aborted: ${ABORT_REASONS[d.reason]}`,
     cause:
       'The commit decision was not stored. `reason` is `recovery` (recovery aborted first), `late` (the deadline passed) or `lost` (the connection to the log was lost).',
-    remedy: 'Retry the transaction. If recovery aborts healthy transactions, increase `inDoubtMs`.',
+    remedy: 'Retry the transaction. If recovery aborts healthy transactions, increase `inDoubtTimeoutMs`.',
   },
   TWO_PHASE_IN_DOUBT: {
     outcome: 'unknown',

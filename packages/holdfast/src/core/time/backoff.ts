@@ -1,9 +1,12 @@
 import type { Clock } from './clock.ts'
 
-/** Exponential back-off: the delay starts at about `baseMs` and doubles with each retry, up to `capMs`. */
+/**
+ * Exponential back-off: the delay starts at about `initialDelayMs` and doubles with each retry, up to
+ * `maxDelayMs`.
+ */
 export interface Backoff {
-  readonly baseMs: number
-  readonly capMs: number
+  readonly initialDelayMs: number
+  readonly maxDelayMs: number
 }
 
 /**
@@ -13,6 +16,6 @@ export interface Backoff {
  * @see Brooker, "Exponential Backoff and Jitter", AWS Architecture Blog, 2015
  */
 export function backoffMs(attempt: number, backoff: Backoff, clock: Pick<Clock, 'random'>): number {
-  const step = Math.min(backoff.capMs, backoff.baseMs * 2 ** Math.min(attempt - 1, 30))
+  const step = Math.min(backoff.maxDelayMs, backoff.initialDelayMs * 2 ** Math.min(attempt - 1, 30))
   return step / 2 + (step / 2) * clock.random()
 }

@@ -17,7 +17,7 @@ export type ConsumeOptions<Name extends string = string> = ConsumerTuning &
 
 interface Batched {
   /** With this option, the method receives an array of messages. */
-  readonly batch: { readonly sizeMax?: number }
+  readonly batch: { readonly maxSize?: number }
 }
 
 /** The type of `tx` is not checked, because it depends on the options of the module. */

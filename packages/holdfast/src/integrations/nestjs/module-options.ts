@@ -23,7 +23,7 @@ export interface HoldfastModuleOptions extends ManagedOutboxOptions {
   /** If false, the relay and consumers wait for `outbox.start()`. Publishing still works. Default true. */
   readonly autostart?: boolean | undefined
   /** How long the shutdown waits for the relay and for each consumer to finish their work. Default 5,000. */
-  readonly drainMs?: number | undefined
+  readonly drainTimeoutMs?: number | undefined
   /** Use this callback to close the store and the broker. It runs after the HTTP server has closed. */
   readonly onShutdown?: (() => unknown) | undefined
 }
@@ -41,7 +41,7 @@ export const ModuleOptions = v.object({
     valueThat<ConsumerTuning>('an object', (value) => isObject('consumers', value) === true),
   ),
   autostart: v.optional(flag, true),
-  drainMs: v.optional(durationMs({ min: 0 }), 5_000),
+  drainTimeoutMs: v.optional(durationMs({ min: 0 }), 5_000),
   onShutdown: v.optional(functionOf<() => unknown>()),
 } satisfies EntriesOf<HoldfastModuleOptions>)
 

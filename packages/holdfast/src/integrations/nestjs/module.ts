@@ -69,7 +69,7 @@ function createLifecycle(given: HoldfastModuleOptions, modules: ModulesContainer
   checkArguments('HoldfastModule', own.length === 1 || 'import it once, in the root module')
   for (const module of own) module.distance = -1
 
-  const { store, consumers, onShutdown, autostart: _autostart, drainMs: _drainMs, ...ofOutbox } = given
+  const { store, consumers, onShutdown, autostart: _autostart, drainTimeoutMs: _drainMs, ...ofOutbox } = given
   const outbox = managedOutbox(store, { ...ofOutbox, log: given.log ?? new Logger('Holdfast') })
   return {
     store,
@@ -78,7 +78,7 @@ function createLifecycle(given: HoldfastModuleOptions, modules: ModulesContainer
     onApplicationBootstrap(): void {
       if (resolved.autostart) void outbox.start()
     },
-    onModuleDestroy: () => outbox.stop({ drainMs: resolved.drainMs }),
+    onModuleDestroy: () => outbox.stop({ drainTimeoutMs: resolved.drainTimeoutMs }),
     onApplicationShutdown: () => onShutdown?.(),
   }
 }

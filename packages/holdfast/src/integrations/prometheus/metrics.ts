@@ -28,7 +28,7 @@ export function createMetrics(store: Store, given: MetricsOptions = {}): Metrics
   checkArguments('createMetrics', isStore(store))
   const options = resolveOptions('createMetrics', MetricsSchema, given)
   const gauges = new StoreGauges(store, options)
-  const registry = new Registry(options.seriesMax)
+  const registry = new Registry(options.maxSeries)
   const close = observe(countInto(registry), (error) =>
     options.log.warn('could not record a metric', { error }),
   )

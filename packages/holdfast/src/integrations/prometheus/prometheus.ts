@@ -2,15 +2,15 @@
 import { type Labels, SeriesSet } from './series.ts'
 
 export class Registry {
-  readonly #seriesMax: number
+  readonly #maxSeries: number
   readonly #printers: (() => string)[] = []
 
-  constructor(seriesMax: number) {
-    this.#seriesMax = seriesMax
+  constructor(maxSeries: number) {
+    this.#maxSeries = maxSeries
   }
 
   counter(name: string, help: string): (labels: Labels, amount?: number) => void {
-    const set = new SeriesSet(this.#seriesMax, () => 0)
+    const set = new SeriesSet(this.#maxSeries, () => 0)
     this.#printers.push(() => printFamily({ name, help, type: 'counter' }, set.all()))
     return (labels, amount = 1) => {
       set.of(labels).value += amount
@@ -18,7 +18,7 @@ export class Registry {
   }
 
   histogram(name: string, help: string, bounds: readonly number[]): (labels: Labels, value: number) => void {
-    const set = new SeriesSet(this.#seriesMax, () => ({
+    const set = new SeriesSet(this.#maxSeries, () => ({
       sum: 0,
       count: 0,
       buckets: bounds.map((bound) => ({ bound, count: 0 })),

@@ -13,7 +13,7 @@ export const GAUGES = {
   up: { name: 'holdfast.store.up', help: '1 if all gauges could be read from the store.' },
   truncated: {
     name: 'holdfast.store.truncated',
-    help: '1 if a query reached rowsMax. Its gauges are then lower bounds.',
+    help: '1 if a query reached maxRows. Its gauges are then lower bounds.',
   },
   outboxBacklog: { name: 'holdfast.outbox.backlog', help: 'Messages that the broker does not have yet.' },
   outboxLag: { name: 'holdfast.outbox.lag', help: 'Age of the oldest message of the backlog.', unit: 's' },
@@ -121,13 +121,13 @@ function sagasWhere(store: Store, condition: Sql): Sql {
   return sql`select name as saga, state, 1 as amount from ${store.table('saga')} where ${condition}`
 }
 
-/** Groups at most `rowsMax` rows of the source by its labels. Takes no row locks. */
-export function summarize(store: Store, source: Source, rowsMax: number): Sql {
+/** Groups at most `maxRows` rows of the source by its labels. Takes no row locks. */
+export function summarize(store: Store, source: Source, maxRows: number): Sql {
   const labels = sql.join(
     source.labels.map((label) => sql.ident(label)),
     ', ',
   )
   const ageMs = source.age === undefined ? sql`0` : sql`coalesce(${store.dialect.nowMs} - min(since_ms), 0)`
   return sql`select ${labels}, count(*) as row_count, sum(amount) as amount, ${ageMs} as age_ms
-    from (${source.rows(store)} limit ${rowsMax}) as limited group by ${labels}`
+    from (${source.rows(store)} limit ${maxRows}) as limited group by ${labels}`
 }

@@ -14,19 +14,19 @@ export interface MetricsOptions {
   /** The total time limit for reading all gauges. Default 2,000. */
   readonly timeoutMs?: number | undefined
   /** How long gauge values are cached. Default 5,000. */
-  readonly cacheMs?: number | undefined
+  readonly refreshIntervalMs?: number | undefined
   /** The maximum number of rows that one query counts. Default 10,000. */
-  readonly rowsMax?: number | undefined
+  readonly maxRows?: number | undefined
   /** The maximum number of label combinations per metric. Default 200. */
-  readonly seriesMax?: number | undefined
+  readonly maxSeries?: number | undefined
   readonly log?: Logger | undefined
 }
 
 export const MetricsSchema = v.object({
   timeoutMs: v.optional(durationMs(), 2_000),
-  cacheMs: v.optional(durationMs({ min: 0 }), 5_000),
-  rowsMax: v.optional(count(1, 100_000_000), 10_000),
-  seriesMax: v.optional(count(1, 100_000), 200),
+  refreshIntervalMs: v.optional(durationMs({ min: 0 }), 5_000),
+  maxRows: v.optional(count(1, 100_000_000), 10_000),
+  maxSeries: v.optional(count(1, 100_000), 200),
   log,
 } satisfies EntriesOf<MetricsOptions>)
 
@@ -59,7 +59,7 @@ export class StoreGauges {
     if (this.#reading === undefined || clock.monotonic() >= this.#expiresAtMs) {
       this.#expiresAtMs = Number.POSITIVE_INFINITY
       this.#reading = asOwnWork(() => this.#read()).finally(() => {
-        this.#expiresAtMs = clock.monotonic() + this.#options.cacheMs
+        this.#expiresAtMs = clock.monotonic() + this.#options.refreshIntervalMs
       })
     }
     return this.#reading
@@ -67,7 +67,7 @@ export class StoreGauges {
 
   async #read(): Promise<Sample[]> {
     const store = this.#store
-    const { timeoutMs, rowsMax } = this.#options
+    const { timeoutMs, maxRows } = this.#options
     const timeout = new AbortController()
     const alarm = after(store.clock, timeoutMs, () =>
       timeout.abort(new Error(`no reply within ${timeoutMs} ms`)),
@@ -78,7 +78,7 @@ export class StoreGauges {
       const results = new Map<Source, Row[] | undefined>()
       for (const source of SOURCES)
         if (tables.some(({ capability }) => capability === source.capability))
-          results.set(source, await this.#query(summarize(store, source, rowsMax), timeout.signal))
+          results.set(source, await this.#query(summarize(store, source, maxRows), timeout.signal))
       return this.#toSamples(results)
     } finally {
       alarm.cancel()
@@ -88,7 +88,13 @@ export class StoreGauges {
   /** Runs a read-only query. Returns undefined if the query fails. */
   async #query(statement: Sql, signal: AbortSignal): Promise<Row[] | undefined> {
     const { timeoutMs, log } = this.#options
-    const options = { readOnly: true, isolation: 'read-committed', retries: 0, timeoutMs, signal } as const
+    const options = {
+      readOnly: true,
+      isolation: 'read-committed',
+      retry: { maxAttempts: 1 },
+      timeoutMs,
+      signal,
+    } as const
     try {
       // Cancelling a statement takes seconds if the server does not respond. `orAbort` skips that wait.
       return await orAbort(
@@ -112,7 +118,7 @@ export class StoreGauges {
         continue
       }
       for (const row of rows) this.#add(source, row)
-      const isTruncated = rows.reduce((sum, row) => sum + Number(row.row_count), 0) >= this.#options.rowsMax
+      const isTruncated = rows.reduce((sum, row) => sum + Number(row.row_count), 0) >= this.#options.maxRows
       samples.push({ gauge: GAUGES.truncated, labels: { query: source.name }, value: Number(isTruncated) })
     }
     for (const [gauge, set] of this.#series)
@@ -129,7 +135,7 @@ export class StoreGauges {
   }
 
   #seriesOf(gauge: Gauge, labels: Labels): { value: number } {
-    const set = this.#series.get(gauge) ?? new SeriesSet(this.#options.seriesMax, () => 0)
+    const set = this.#series.get(gauge) ?? new SeriesSet(this.#options.maxSeries, () => 0)
     this.#series.set(gauge, set)
     return set.of(labels)
   }

@@ -1,11 +1,11 @@
 /**
  * One client connection. It cycles through three states, each with a deadline that the client cannot extend:
  *
- * - reading: the client has `idleMs` to start a request, and then `transferMs` to complete it.
+ * - reading: the client has `idleMs` to start a request, and then `transferTimeoutMs` to complete it.
  * - working: one call runs, with a time limit that the session sets. The server keeps reading the socket to
  *   notice a disconnect. If another request arrives, reading pauses.
- * - writing: the kernel must accept the reply within `transferMs`. So replies cannot accumulate if the client
- *   does not read them.
+ * - writing: the kernel must accept the reply within `transferTimeoutMs`. So replies cannot accumulate if the
+ *   client does not read them.
  *
  * The memory of a connection is therefore limited to one request, one reply and the socket's buffer.
  */
@@ -63,7 +63,7 @@ export class ServerConnection {
 
   async #serve(): Promise<void> {
     const session = this.#session
-    const authentication = after(systemClock, this.#service.settings.transferMs, () => {
+    const authentication = after(systemClock, this.#service.settings.transferTimeoutMs, () => {
       if (session.state !== 'authenticated') this.destroy()
     })
     try {
@@ -96,7 +96,7 @@ export class ServerConnection {
 
   /** Returns the next request, or undefined if the connection ends first. */
   async #read(): Promise<Buffer | undefined> {
-    const { idleMs, transferMs } = this.#service.settings
+    const { idleMs, transferTimeoutMs } = this.#service.settings
     let deadline = this.#destroyAfter(idleMs)
     let hasBegun = false
     try {
@@ -107,7 +107,7 @@ export class ServerConnection {
         if (!hasBegun && !this.#frames.isEmpty) {
           hasBegun = true
           deadline.cancel()
-          deadline = this.#destroyAfter(transferMs)
+          deadline = this.#destroyAfter(transferTimeoutMs)
         }
         await new Promise<void>((resolve) => {
           this.#wake = resolve
@@ -120,7 +120,7 @@ export class ServerConnection {
   }
 
   async #write(frame: Buffer): Promise<void> {
-    const deadline = this.#destroyAfter(this.#service.settings.transferMs)
+    const deadline = this.#destroyAfter(this.#service.settings.transferTimeoutMs)
     try {
       await orAbort(new Promise((resolve) => this.#socket.write(frame, resolve)), this.#closed.signal)
     } finally {

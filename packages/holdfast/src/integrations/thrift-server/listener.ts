@@ -24,7 +24,7 @@ export async function listenOnSocket(
   settings: Settings,
   handlers: readonly MethodHandler[],
 ): Promise<SocketListener> {
-  const { host, port, tls, connectionsMax } = settings
+  const { host, port, tls, maxConnections } = settings
   const warn = limitedWarnings(settings.log)
   const service = { settings, warn, handlers: new Map(handlers.map((one) => [one.method.name, one])) }
   const connections = new Set<ServerConnection>()
@@ -32,8 +32,8 @@ export async function listenOnSocket(
 
   const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 10_000 }, (socket) => {
     socket.on('error', () => socket.destroy())
-    if (connections.size >= connectionsMax && !evictUnauthenticated(connections)) {
-      warn('refused a Thrift connection; raise connectionsMax', { connectionsMax })
+    if (connections.size >= maxConnections && !evictUnauthenticated(connections)) {
+      warn('refused a Thrift connection; raise maxConnections', { maxConnections })
       socket.destroy()
       return
     }
@@ -65,7 +65,7 @@ export async function listenOnSocket(
   }
 }
 
-/** Closes the oldest unauthenticated connection, so that attackers cannot use up `connectionsMax`. */
+/** Closes the oldest unauthenticated connection, so that attackers cannot use up `maxConnections`. */
 function evictUnauthenticated(connections: Set<ServerConnection>): boolean {
   for (const connection of connections) {
     if (!connection.isEvictable) continue

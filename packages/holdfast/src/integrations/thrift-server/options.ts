@@ -41,22 +41,22 @@ const Options = v.object({
   ids: v.optional(objectWith<PermutedIds>('an id generator', 'fill', 'next')),
   /** The maximum size of a request. */
   limitBytes: v.optional(count(4_096, 100_000_000), 2_000_000),
-  connectionsMax: v.optional(count(1, 100_000), 500),
+  maxConnections: v.optional(count(1, 100_000), 500),
   /** The maximum number of locks that clients hold or wait for through this server. */
-  locksMax: v.optional(count(1, 1_000_000), 10_000),
+  maxLocks: v.optional(count(1, 1_000_000), 10_000),
   idleMs: v.optional(durationMs(), 60_000),
   /** The time limit for each of these client actions: authenticating, sending a request, reading a reply. */
-  transferMs: v.optional(durationMs(), 10_000),
-  /** The time limit for one call, in addition to its `waitMs`. */
-  callMs: v.optional(durationMs({ max: 3_600_000 }), 30_000),
-  drainMs: v.optional(durationMs({ min: 0 }), 10_000),
+  transferTimeoutMs: v.optional(durationMs(), 10_000),
+  /** The time limit for one call, in addition to its `waitTimeoutMs`. */
+  callTimeoutMs: v.optional(durationMs({ max: 3_600_000 }), 30_000),
+  drainTimeoutMs: v.optional(durationMs({ min: 0 }), 10_000),
   log,
 })
 
 export type ThriftServerOptions = v.InferInput<typeof Options>
 export type Settings = v.InferOutput<typeof Options>
 
-/** The longest `waitMs` and `ttlMs` of a request. */
+/** The longest `waitTimeoutMs` and `ttlMs` of a request. */
 export const DURATION_MAX_MS = 3_600_000
 
 export function resolveSettings(given: ThriftServerOptions): Settings {

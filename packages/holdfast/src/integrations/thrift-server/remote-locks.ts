@@ -36,31 +36,31 @@ interface Entry {
 
 export class RemoteLocks {
   readonly #engine: LockEngine
-  readonly #locksMax: number
+  readonly #maxLocks: number
   /** The key is the holder's name. */
   readonly #entries = new Map<string, Entry>()
 
-  constructor(engine: LockEngine, locksMax: number) {
+  constructor(engine: LockEngine, maxLocks: number) {
     this.#engine = engine
-    this.#locksMax = locksMax
+    this.#maxLocks = maxLocks
   }
 
   async acquire(
-    { name, ttlMs = 10_000, waitMs = 0, owner = 'thrift' }: ThriftValueOf<typeof acquireLock.args>,
+    { name, ttlMs = 10_000, waitTimeoutMs = 0, owner = 'thrift' }: ThriftValueOf<typeof acquireLock.args>,
     signal: AbortSignal,
   ): Promise<WireLock> {
     const receivedAtMs = this.#nowMs()
     const lock = { name, ttlMs, secret: randomUUID() }
     const request = this.#requestOf(lock, owner)
-    checkArguments('lock', isCount('waitMs', waitMs, 0, DURATION_MAX_MS))
-    if (this.#entries.size >= this.#locksMax) {
-      const reason = `it has reached its limit of ${this.#locksMax} locks`
+    checkArguments('lock', isCount('waitTimeoutMs', waitTimeoutMs, 0, DURATION_MAX_MS))
+    if (this.#entries.size >= this.#maxLocks) {
+      const reason = `it has reached its limit of ${this.#maxLocks} locks`
       throw new HoldfastError('SERVER_UNAVAILABLE', { reason }, { outcome: 'not-applied' })
     }
     const entry: Entry = { request, state: 'waiting', sweepAtMs: receivedAtMs }
     this.#entries.set(request.holder, entry)
     try {
-      const { token, validUntilMs } = await this.#wait(request, waitMs, signal)
+      const { token, validUntilMs } = await this.#wait(request, waitTimeoutMs, signal)
       entry.state = 'held'
       entry.sweepAtMs = validUntilMs
       return { ...lock, holder: request.holder, token, validMs: Math.floor(validUntilMs - receivedAtMs) }
@@ -93,9 +93,9 @@ export class RemoteLocks {
   }
 
   async sweep(signal: AbortSignal): Promise<void> {
-    // Check all locks early if more than half of `locksMax` is used. Clients may have released some of them
+    // Check all locks early if more than half of `maxLocks` is used. Clients may have released some of them
     // through another server.
-    const isCrowded = this.#entries.size > this.#locksMax / 2
+    const isCrowded = this.#entries.size > this.#maxLocks / 2
     for (const entry of [...this.#entries.values()]) {
       if (signal.aborted) return
       if (entry.state !== 'waiting' && (isCrowded || entry.sweepAtMs <= this.#nowMs()))
@@ -111,9 +111,9 @@ export class RemoteLocks {
     else if (found === undefined || entry.sweepAtMs <= this.#nowMs()) await this.#remove(request)
   }
 
-  async #wait(request: LockRequest, waitMs: number, signal: AbortSignal): Promise<Grant> {
-    const endMs = this.#nowMs() + waitMs
-    const wait = waitMs > 0
+  async #wait(request: LockRequest, waitTimeoutMs: number, signal: AbortSignal): Promise<Grant> {
+    const endMs = this.#nowMs() + waitTimeoutMs
+    const wait = waitTimeoutMs > 0
     const wakeup = new Wakeup()
     const unwatch = wait ? this.#engine.watch(request, () => wakeup.notify()) : undefined
     try {
@@ -124,10 +124,10 @@ export class RemoteLocks {
         throwIfAborted(signal)
         if (answer.kind === 'held') return answer
         if (answer.kind === 'full')
-          throw new HoldfastError('LOCK_QUEUE_FULL', { name: request.name, entriesMax: answer.entriesMax })
+          throw new HoldfastError('LOCK_QUEUE_FULL', { name: request.name, maxEntries: answer.maxEntries })
         const leftMs = endMs - this.#nowMs()
         if (answer.kind === 'refused' || leftMs <= 0)
-          throw new HoldfastError('LOCK_NOT_ACQUIRED', { name: request.name, waitMs })
+          throw new HoldfastError('LOCK_NOT_ACQUIRED', { name: request.name, waitTimeoutMs })
         // Polling also keeps this waiter's queue entry from expiring.
         await wakeup.wait(Math.min(answer.pollInMs, request.ttlMs / 3, leftMs), signal)
         throwIfAborted(signal)

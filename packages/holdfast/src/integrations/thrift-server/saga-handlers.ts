@@ -33,9 +33,9 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
       checkArguments('startSaga', saga !== undefined || `the server does not offer the saga ${show(name)}`)
       await saga?.start(store, parseOptionalJson('input', inputJson), { id })
     }),
-    handler(readSaga, async ({ id, waitMs = 0 }, signal) => {
-      checkArguments('readSaga', isCount('waitMs', waitMs, 0, DURATION_MAX_MS))
-      const endMs = clock.monotonic() + waitMs
+    handler(readSaga, async ({ id, waitTimeoutMs = 0 }, signal) => {
+      checkArguments('readSaga', isCount('waitTimeoutMs', waitTimeoutMs, 0, DURATION_MAX_MS))
+      const endMs = clock.monotonic() + waitTimeoutMs
       for (let pauseMs = POLL_MS.first; ; pauseMs = Math.min(pauseMs * 1.5, POLL_MS.longest)) {
         const info = await find(id)
         if (info.endedAtMs !== null || info.state === 'stuck') return describe(info, signal)

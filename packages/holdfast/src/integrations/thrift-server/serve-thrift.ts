@@ -33,8 +33,8 @@ const PROBE_LIMIT_MS = 5_000
 export async function serveThrift(store: Store, options: ThriftServerOptions): Promise<ThriftServer> {
   checkArguments('serveThrift', isStore(store))
   const settings = resolveSettings(options)
-  const { host, sagas, log, drainMs, lockEngine = storeLocks(store) } = settings
-  const locks = new RemoteLocks(lockEngine, settings.locksMax)
+  const { host, sagas, log, drainTimeoutMs, lockEngine = storeLocks(store) } = settings
+  const locks = new RemoteLocks(lockEngine, settings.maxLocks)
   let ownIds: PermutedIds | undefined
 
   /** Creates the default generator on first use, so that its warning appears only if clients use ids. */
@@ -65,15 +65,15 @@ export async function serveThrift(store: Store, options: ThriftServerOptions): P
   ])
 
   const part: Background = background(
-    { name: 'Thrift server', clock: systemClock, log, drainMs },
+    { name: 'Thrift server', clock: systemClock, log, drainTimeoutMs },
     async (life) => {
       try {
         await Promise.all([
-          every(life, { name: 'use the store and the lock engine', everyMs: 1_000 }, async (signal) => {
+          every(life, { name: 'use the store and the lock engine', intervalMs: 1_000 }, async (signal) => {
             await orAbort(within(life.clock, PROBE_LIMIT_MS, probe()), signal)
             life.started()
           }),
-          every(life, { name: 'release expired locks', everyMs: 250 }, (signal) =>
+          every(life, { name: 'release expired locks', intervalMs: 250 }, (signal) =>
             orAbort(locks.sweep(signal), signal),
           ),
         ])

@@ -79,8 +79,9 @@ export class ThriftSession {
     args: unknown,
     signal: AbortSignal,
   ): Promise<Buffer> {
-    const { waitMs = 0 } = args as { waitMs?: number }
-    const limitMs = this.#service.settings.callMs + Math.min(Math.max(waitMs, 0), DURATION_MAX_MS)
+    const { waitTimeoutMs = 0 } = args as { waitTimeoutMs?: number }
+    const limitMs =
+      this.#service.settings.callTimeoutMs + Math.min(Math.max(waitTimeoutMs, 0), DURATION_MAX_MS)
     const late = () => new HoldfastError('SERVER_UNAVAILABLE', { reason: `it took more than ${limitMs} ms` })
     try {
       return reply(request, method, { success: await within(systemClock, limitMs, run(args, signal), late) })

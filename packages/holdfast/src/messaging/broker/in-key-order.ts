@@ -3,7 +3,7 @@ import type { Message, PublishResult } from './broker.ts'
 
 interface InKeyOrderOptions {
   /** The maximum number of messages that are sent but not yet confirmed. */
-  readonly inFlightMax: number
+  readonly maxInFlight: number
   readonly signal: AbortSignal
 }
 
@@ -18,7 +18,7 @@ interface InKeyOrderOptions {
 export async function publishInKeyOrder(
   batch: readonly Message[],
   send: (message: Message) => PublishResult | Promise<PublishResult>,
-  { inFlightMax, signal }: InKeyOrderOptions,
+  { maxInFlight, signal }: InKeyOrderOptions,
 ): Promise<PublishResult[]> {
   const results: (PublishResult | undefined)[] = batch.map(() => undefined)
   const groups = groupByKey(batch)
@@ -37,7 +37,7 @@ export async function publishInKeyOrder(
   }
 
   const workers: Promise<void>[] = []
-  while (workers.length < inFlightMax && next < groups.length) workers.push(work())
+  while (workers.length < maxInFlight && next < groups.length) workers.push(work())
   await Promise.all(workers)
   if (!results.includes(undefined)) return results as PublishResult[]
   const notSent: PublishResult = {

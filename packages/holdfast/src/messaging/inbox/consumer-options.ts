@@ -25,7 +25,7 @@ import { type ConsumerRetry, consumerRetryOption } from './retry-policy.ts'
 export interface HandlerContext {
   /**
    * Fires if the lease of the partition is lost, if `handlerTimeoutMs` has passed, or if `stop` has waited
-   * for `drainMs`. The transaction is then rolled back, even if the handler ignores the signal.
+   * for `drainTimeoutMs`. The transaction is then rolled back, even if the handler ignores the signal.
    */
   readonly signal: AbortSignal
   /** The number of this attempt, starting at 1. If the first attempt ended in a crash, it is not counted. */
@@ -89,7 +89,7 @@ export interface ConsumerBase {
    * How often the consumer checks for dead letters that an operator wants to retry. Pass 0 to disable the
    * checks. Default 5,000.
    */
-  readonly deadLetterPollMs?: number | undefined
+  readonly deadLetterPollIntervalMs?: number | undefined
   /** The position at which a new group starts to read. Default `earliest`. */
   readonly from?: 'earliest' | 'latest' | undefined
   /** The consumer's label in `holdfast status`. It need not be unique. Default: host and process id. */
@@ -108,7 +108,7 @@ interface UntypedConsumerOptions extends ConsumerBase {
   readonly topics?: readonly string[] | undefined
   readonly handler?: Handler<never, never> | undefined
   readonly batchHandler?: BatchHandler<never, never> | undefined
-  readonly batch?: { readonly sizeMax?: number } | undefined
+  readonly batch?: { readonly maxSize?: number } | undefined
 }
 
 const topicName = storedName(IDEMPOTENCY_RECORD_KEY_MAX.phase)
@@ -128,7 +128,7 @@ const Options = v.pipe(
     ),
     handler: v.optional(functionOf<Handler<unknown, unknown>>()),
     batchHandler: v.optional(functionOf<BatchHandler<unknown, unknown>>()),
-    batch: v.optional(v.object({ sizeMax: v.optional(count(1, 10_000)) })),
+    batch: v.optional(v.object({ maxSize: v.optional(count(1, 10_000)) })),
     transaction: v.optional(functionOf<OpenTransaction>()),
     broker: objectWith<Broker>('a broker', 'subscribe'),
     group: storedName(150),
@@ -138,7 +138,7 @@ const Options = v.pipe(
     ttlMs: v.optional(durationMs({ min: 50 }), 10_000),
     isolation: v.optional(isolation),
     handlerTimeoutMs: v.optional(durationMs(), 30_000),
-    deadLetterPollMs: v.optional(durationMs({ min: 0 }), 5_000),
+    deadLetterPollIntervalMs: v.optional(durationMs({ min: 0 }), 5_000),
     from: v.optional(oneOf('earliest', 'latest'), 'earliest'),
     owner: v.optional(storedName(OWNER_LABEL_MAX)),
     autostart: v.optional(flag, true),
@@ -180,7 +180,7 @@ export interface ResolvedConsumer extends Omit<Resolved, 'topic' | 'topics' | 'b
   readonly topics: readonly string[]
   /** The `owner` label, extended to a unique name. */
   readonly owner: string
-  readonly batchSizeMax: number
+  readonly maxBatchSize: number
 }
 
 /** @throws CONFIG_INVALID with a list of all invalid options */
@@ -190,6 +190,6 @@ export function resolveConsumerOptions(given: UntypedConsumerOptions): ResolvedC
     ...options,
     topics: topics ?? [topic as string],
     owner: uniqueOwner(owner),
-    batchSizeMax: options.batchHandler === undefined ? 1 : (batch?.sizeMax ?? 100),
+    maxBatchSize: options.batchHandler === undefined ? 1 : (batch?.maxSize ?? 100),
   }
 }

@@ -29,7 +29,7 @@ import { HandlerRunner, type HandlerTotals } from './runner.ts'
 import { MessageScheduler } from './scheduler.ts'
 import { inboxTables } from './tables.ts'
 
-export interface ConsumerFigures extends Readonly<HandlerTotals> {
+export interface ConsumerStats extends Readonly<HandlerTotals> {
   readonly group: string
   /** The number of partitions that this process reads, out of `partitionsTotal` in all its topics. */
   readonly partitions: number
@@ -66,7 +66,7 @@ export interface Consumer extends Background {
    */
   drainUntilIdle(options?: DrainUntilIdleOptions): Promise<void>
   /** Returns the current state and the totals since the consumer was created. */
-  figures(): ConsumerFigures
+  stats(): ConsumerStats
 }
 
 const DRAIN_MS = 10_000
@@ -77,23 +77,31 @@ const PRUNE_MAX = 1_000
 export function startConsumer(
   store: Store,
   rules: InboxRules,
-  windowMs: number,
+  retentionMs: number,
   options: ResolvedConsumer,
 ): Consumer {
   const { group, topics, broker, log, autostart, signal } = options
   const totals: HandlerTotals = { handled: 0, duplicates: 0, retries: 0, deadLetters: 0 }
   let run: ConsumerRun | undefined
   const worker = background(
-    { name: 'consumer', fields: { group }, clock: store.clock, log, drainMs: DRAIN_MS, autostart, signal },
+    {
+      name: 'consumer',
+      fields: { group },
+      clock: store.clock,
+      log,
+      drainTimeoutMs: DRAIN_MS,
+      autostart,
+      signal,
+    },
     async (life) => {
       await requireTables(store, life.stopping)
       run = new ConsumerRun(life, store, options, new HandlerRunner(life, store, rules, options, totals))
-      await run.run(windowMs)
+      await run.run(retentionMs)
     },
   )
 
   const sources = (): MessageSource[] => run?.sources() ?? []
-  const figures = (): ConsumerFigures => ({
+  const stats = (): ConsumerStats => ({
     group,
     partitions: sources().length,
     partitionsTotal: topics.length * broker.partitions,
@@ -118,13 +126,12 @@ export function startConsumer(
         reading = { sinceMs: clock.monotonic(), sources: sources() }
       const nowMs = clock.monotonic()
       if (reading !== undefined && run?.isIdle(reading.sinceMs, nowMs, idleMs)) return
-      if (nowMs >= endMs)
-        throw drainTimeout(deadlineMs, figures(), state === 'working' ? undefined : lastError)
+      if (nowMs >= endMs) throw drainTimeout(deadlineMs, stats(), state === 'working' ? undefined : lastError)
       await clock.sleep(Math.max(1, Math.min(10, endMs - nowMs)), signal)
     }
   }
 
-  return Object.assign(worker, { figures, drainUntilIdle })
+  return Object.assign(worker, { stats, drainUntilIdle })
 }
 
 const DrainOptions = v.object({
@@ -140,7 +147,7 @@ const DrainOptions = v.object({
 export async function drainConsumer(
   start: () => Consumer,
   options: DrainUntilIdleOptions | undefined,
-): Promise<ConsumerFigures> {
+): Promise<ConsumerStats> {
   const consumer = start()
   consumer.start()
   try {
@@ -148,7 +155,7 @@ export async function drainConsumer(
   } finally {
     await consumer.stop()
   }
-  return consumer.figures()
+  return consumer.stats()
 }
 
 /** Checks the consumer's tables. @throws SCHEMA_REVISION if they are missing or incompatible */
@@ -191,13 +198,13 @@ class ConsumerRun {
   }
 
   /** Runs until the consumer stops. @throws errors that a retry cannot fix */
-  run(windowMs: number): Promise<void> {
+  run(retentionMs: number): Promise<void> {
     const [store, options] = [this.#store, this.#options]
     return runTogether(
       this.#life,
       ...options.topics.map((topic) => (life: Life) => this.#readTopic(life, topic)),
       (life) => retryDeadLetters(life, store, options, this.scheduler, () => this.sources()),
-      (life) => keepPruningIdempotencyRecords(life, store, `inbox/${options.group}`, windowMs),
+      (life) => keepPruningIdempotencyRecords(life, store, `inbox/${options.group}`, retentionMs),
       ({ stopping }) => Promise.race([this.#failed.promise, aborted(stopping)]),
     )
   }
@@ -250,7 +257,7 @@ class ConsumerRun {
       names: Array.from({ length: broker.partitions }, (_, partition) => String(partition)),
       owner,
       ttlMs,
-      drainMs: DRAIN_MS,
+      drainTimeoutMs: DRAIN_MS,
       open: (lease) => {
         const partition = new ConsumerPartition(context, topic, lease)
         this.#partitions.add(partition)
@@ -267,20 +274,24 @@ class ConsumerRun {
   }
 }
 
-/** Periodically deletes idempotency records and attempt counters that are older than `windowMs`. */
+/** Periodically deletes idempotency records and attempt counters that are older than `retentionMs`. */
 function keepPruningIdempotencyRecords(
   life: Life,
   store: Store,
   scope: string,
-  windowMs: number,
+  retentionMs: number,
 ): Promise<void> {
-  const everyMs = Math.min(600_000, Math.max(1_000, windowMs / 20))
-  const limits = { scope, olderThanMs: windowMs, limit: PRUNE_MAX }
-  return every(life, { name: 'delete old idempotency records', everyMs, isDelayed: true }, async (signal) => {
-    const records = await pruneEffects(store, { ...limits, batchesMax: 1, signal })
-    const attempts = await store.transaction((tx) => pruneAttempts(tx, limits), { signal })
-    return Math.max(records, attempts) >= PRUNE_MAX ? 'more' : undefined
-  })
+  const intervalMs = Math.min(600_000, Math.max(1_000, retentionMs / 20))
+  const limits = { scope, olderThanMs: retentionMs, limit: PRUNE_MAX }
+  return every(
+    life,
+    { name: 'delete old idempotency records', intervalMs, isDelayed: true },
+    async (signal) => {
+      const records = await pruneEffects(store, { ...limits, maxBatches: 1, signal })
+      const attempts = await store.transaction((tx) => pruneAttempts(tx, limits), { signal })
+      return Math.max(records, attempts) >= PRUNE_MAX ? 'more' : undefined
+    },
+  )
 }
 
 function leaseScope(group: string, topic: string): string {
@@ -291,9 +302,9 @@ function isSame<T>(before: readonly T[], now: readonly T[]): boolean {
   return before.length === now.length && before.every((each, i) => each === now[i])
 }
 
-function drainTimeout(deadlineMs: number, figures: ConsumerFigures, lastError: unknown): HoldfastError {
+function drainTimeout(deadlineMs: number, stats: ConsumerStats, lastError: unknown): HoldfastError {
   const reason = lastError === undefined ? '' : `; last error: ${lastError}`
-  return new HoldfastError('DRAIN_TIMEOUT', { deadlineMs, state: `${describe(figures)}${reason}` })
+  return new HoldfastError('DRAIN_TIMEOUT', { deadlineMs, state: `${describe(stats)}${reason}` })
 }
 
 function describe({
@@ -303,6 +314,6 @@ function describe({
   parkedKeys,
   running,
   handled,
-}: ConsumerFigures): string {
+}: ConsumerStats): string {
   return `it reads ${partitions} of ${partitionsTotal} partitions, with ${inFlight} messages in flight, ${parkedKeys} parked keys, ${running} running handlers and ${handled} handled messages`
 }

@@ -6,7 +6,7 @@
  *   when it stops. If the next consumer finds the row, its predecessor has crashed. The first messages that
  *   it receives are then suspects, because they may have been in flight during the crash.
  * - Each attempt to handle a suspect is counted in `inbox_attempt` before the handler starts. After
- *   `attemptsMax` attempts, the message becomes a dead letter.
+ *   `maxAttempts` attempts, the message becomes a dead letter.
  * - A crash uses up an attempt of every running suspect, including harmless ones. After a second crash, the
  *   suspects therefore run one at a time. Further crashes then count only against the faulty message.
  */

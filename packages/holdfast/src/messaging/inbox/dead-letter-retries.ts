@@ -3,7 +3,7 @@
  *
  * 1. An operator runs `holdfast dead-letters retry`, or calls `deadLetters(store).retry`. This sets
  *    `retry_requested = 1` in the row of the dead letter.
- * 2. Every `deadLetterPollMs` (default 5 s), each consumer reads the requested dead letters of its
+ * 2. Every `deadLetterPollIntervalMs` (default 5 s), each consumer reads the requested dead letters of its
  *    partitions. It queues each one behind the in-flight messages of the same key.
  * 3. The consumer clears the request before the handler starts. Each request thus allows one attempt, even if
  *    the message crashes the process.
@@ -40,8 +40,8 @@ export async function retryDeadLetters(
   scheduler: MessageScheduler,
   sources: () => readonly MessageSource[],
 ): Promise<void> {
-  const { group, broker, deadLetterPollMs: everyMs } = options
-  if (everyMs === 0) return
+  const { group, broker, deadLetterPollIntervalMs: intervalMs } = options
+  if (intervalMs === 0) return
   /**
    * The ids of the dead letters that are queued or being handled. Each subscription has its own set, because
    * its queued work is discarded when it closes.
@@ -70,7 +70,7 @@ export async function retryDeadLetters(
     })
   }
 
-  await every(life, { name: 'read retry requests', everyMs, isDelayed: true }, async (signal) => {
+  await every(life, { name: 'read retry requests', intervalMs, isDelayed: true }, async (signal) => {
     const open = sources()
     if (open.length === 0) return
     const { partitions } = broker
@@ -98,7 +98,7 @@ export async function retryDeadLetters(
     // because other messages with the same key can block a dead letter.
     const ended = new AbortController()
     void Promise.all(accepted).then(() => ended.abort())
-    await life.clock.sleep(everyMs, AbortSignal.any([signal, ended.signal])).catch(() => {})
+    await life.clock.sleep(intervalMs, AbortSignal.any([signal, ended.signal])).catch(() => {})
     return 'more'
   })
 }

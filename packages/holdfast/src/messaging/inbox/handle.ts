@@ -16,7 +16,7 @@ export type Handled<Result> =
 
 export interface InboxRules {
   readonly topics: ReadonlyMap<string, TopicOptions>
-  readonly payloadLimitBytes: number
+  readonly maxPayloadBytes: number
 }
 
 /**
@@ -54,7 +54,7 @@ export function* handleMessage<Tx extends Transaction, Result>(
     if (kind === 'repeated') return { kind: 'duplicate' }
   }
   yield* wait(failpoint('inbox.handle.recorded'))
-  const received = yield* receive(message, rules.topics.get(message.topic), rules.payloadLimitBytes)
+  const received = yield* receive(message, rules.topics.get(message.topic), rules.maxPayloadBytes)
   const result = yield* wait(work(received))
   yield* wait(failpoint('inbox.handle.worked'))
   return { kind: 'handled', result }
@@ -76,7 +76,7 @@ export async function handleBatch(
   await failpoint('inbox.handle.recorded')
   const received = await Promise.all(
     fresh.map(async (message) =>
-      runSteps(receive(message, rules.topics.get(message.topic), rules.payloadLimitBytes)),
+      runSteps(receive(message, rules.topics.get(message.topic), rules.maxPayloadBytes)),
     ),
   )
   if (received.length > 0) await work(received)

@@ -18,7 +18,7 @@ import type { Message } from '../broker/index.ts'
 import { type Topics as InboxTopics, topicsOption } from '../topics.ts'
 import {
   type Consumer,
-  type ConsumerFigures,
+  type ConsumerStats,
   type DrainUntilIdleOptions,
   drainConsumer,
   startConsumer,
@@ -41,9 +41,9 @@ export interface InboxOptions<Topics extends InboxTopics> {
    * How long the inbox remembers handled messages, on the store's clock. A duplicate that arrives later is
    * handled again. Default: 7 days, in milliseconds.
    */
-  readonly windowMs?: number | undefined
+  readonly retentionMs?: number | undefined
   /** The maximum size of a payload in UTF-8 bytes. Larger messages become dead letters. Default 1 MiB. */
-  readonly payloadLimitBytes?: number | undefined
+  readonly maxPayloadBytes?: number | undefined
 }
 
 export type ConsumerOptions<
@@ -67,7 +67,7 @@ export type ConsumerWork<Topics extends InboxTopics, Name extends string, Tx = O
     | {
         readonly batchHandler: BatchHandler<ReceivedPayloadOf<Topics, Name>, Tx>
         /** The maximum number of messages in one transaction. Default 100. */
-        readonly batch?: { readonly sizeMax?: number }
+        readonly batch?: { readonly maxSize?: number }
         readonly handler?: undefined
       }
   )
@@ -124,19 +124,19 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
   drainOnce<Name extends keyof Topics & string, Tx = unknown>(
     options: ConsumerOptions<Topics, Name, Tx> & WithTransaction,
     drain?: DrainUntilIdleOptions,
-  ): Promise<ConsumerFigures>
+  ): Promise<ConsumerStats>
   drainOnce<Name extends keyof Topics & string>(
     options: ConsumerOptions<Topics, Name>,
     drain?: DrainUntilIdleOptions,
-  ): Promise<ConsumerFigures>
+  ): Promise<ConsumerStats>
 }
 
 const TEN_YEARS_MS = 315_576_000_000
 
 export const inboxEntries = {
   topics: v.optional(topicsOption),
-  windowMs: v.optional(durationMs({ max: TEN_YEARS_MS }), 604_800_000),
-  payloadLimitBytes: v.optional(count(1, 268_435_456), 1_048_576),
+  retentionMs: v.optional(durationMs({ max: TEN_YEARS_MS }), 604_800_000),
+  maxPayloadBytes: v.optional(count(1, 268_435_456), 1_048_576),
 } satisfies EntriesOf<InboxOptions<InboxTopics>>
 
 const Options = v.object(inboxEntries)
@@ -152,8 +152,8 @@ export function createInbox<const Topics extends InboxTopics = InboxTopics>(
   options: InboxOptions<Topics> = {},
 ): Inbox<Topics> {
   checkArguments('createInbox', isStore(store))
-  const { topics, windowMs, payloadLimitBytes } = resolveOptions('createInbox', Options, options)
-  const rules = { topics: topics ?? new Map(), payloadLimitBytes }
+  const { topics, retentionMs, maxPayloadBytes } = resolveOptions('createInbox', Options, options)
+  const rules = { topics: topics ?? new Map(), maxPayloadBytes }
 
   function consumer<Name extends keyof Topics & string, Tx = OwnTransaction>(
     given: ConsumerOptions<Topics, Name, Tx>,
@@ -168,7 +168,7 @@ export function createInbox<const Topics extends InboxTopics = InboxTopics>(
             `topic ${JSON.stringify(name)} is not declared (declared: ${[...topics.keys()].join(', ')})`,
         ),
       )
-    return startConsumer(store, rules, windowMs, resolved)
+    return startConsumer(store, rules, retentionMs, resolved)
   }
 
   return {

@@ -1,4 +1,4 @@
-export type { Consumer, ConsumerFigures, DrainUntilIdleOptions } from './consumer.ts'
+export type { Consumer, ConsumerStats, DrainUntilIdleOptions } from './consumer.ts'
 export type {
   BatchHandler,
   ConsumerBase,

@@ -11,7 +11,7 @@ export interface MessageSource {
    * Set after the previous consumer has crashed. This many of the next messages may have caused the crash.
    */
   suspects: number
-  /** Fires if handlers must stop: the lease is lost, or `stop` has waited for `drainMs`. */
+  /** Fires if handlers must stop: the lease is lost, or `stop` has waited for `drainTimeoutMs`. */
   readonly signal: AbortSignal
   /** Reports store failures during message handling to the log and to `health()`. */
   readonly handling: Activity

@@ -76,7 +76,7 @@ interface ParkingOptions {
    * The upper limit for a retry delay that is read from the store. The stored delay can be too long if the
    * retry options have changed or the clock was set back.
    */
-  readonly waitMaxMs: number
+  readonly maxWaitMs: number
   /** Passes a message to the scheduler. */
   readonly resume: (key: string | null, work: Work) => void
   /** Reports that the subscription is lost because of `error`, and ends it. */
@@ -126,7 +126,7 @@ export class Parking {
   ): void {
     for (const { key_queue: keyQueue, last, wait_ms } of stored) {
       if (BigInt(last) > this.#sequence) this.#sequence = BigInt(last)
-      const waitMs = Math.min(Math.max(0, Number(wait_ms)), this.#options.waitMaxMs)
+      const waitMs = Math.min(Math.max(0, Number(wait_ms)), this.#options.maxWaitMs)
       this.#open({ name: keyQueue, isSuspect: hasCrashed, added: 0 }, waitMs)
     }
     if (wasUsed) this.#check ??= this.#checkLater(0)

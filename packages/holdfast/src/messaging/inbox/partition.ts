@@ -135,7 +135,7 @@ export class ConsumerPartition implements LeasedPart {
       place,
       lease,
       turns: this.#context.parkingTurns,
-      waitMaxMs: options.retry.capMs,
+      maxWaitMs: options.retry.maxDelayMs,
       resume: (key, work) => scheduler.push(source, key, work),
       lose: lost.reject,
     })

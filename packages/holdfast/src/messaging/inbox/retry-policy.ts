@@ -1,20 +1,21 @@
 /**
  * The retry policy for message handlers.
  *
- * - If a handler throws or times out, the message is retried after a pause. The pause starts at `baseMs` and
- *   doubles with each failure, up to `capMs`. Random jitter shortens it by up to half.
- * - After `attemptsMax` failed attempts, the message becomes a dead letter. A topic's own `attemptsMax`
+ * - If a handler throws or times out, the message is retried after a pause. The pause starts at
+ *   `initialDelayMs` and doubles with each failure, up to `maxDelayMs`. Random jitter shortens it by up to
+ *   half.
+ * - After `maxAttempts` failed attempts, the message becomes a dead letter. A topic's own `maxAttempts`
  *   overrides the consumer's.
  * - After a MESSAGE_INVALID error, the message becomes a dead letter immediately.
  * - Failures of the store do not count as attempts. They are retried without limit, with the same pauses.
  * - Later messages of the key wait for the retry, unless the topic has `onFailure: 'skip'`.
  */
-import { type MessageRetry, messageRetryOption } from '../../primitives/worker/retry-option.ts'
+import { type RetryOptions, retryOption } from '../../core/validation/retry-option.ts'
 
-export type ConsumerRetry = MessageRetry
+export type ConsumerRetry = RetryOptions
 
-export const consumerRetryOption = messageRetryOption({
-  defaults: { attemptsMax: 10, baseMs: 100, capMs: 30_000 },
+export const consumerRetryOption = retryOption({
+  defaults: { maxAttempts: 10, initialDelayMs: 100, maxDelayMs: 30_000 },
   attemptsLimit: 1_000,
 })
 
@@ -45,12 +46,12 @@ const STORE_FAILURES: ReadonlySet<unknown> = new Set([
 /** Decides how to continue after a failed attempt. Uses no clock and no I/O. */
 export function decideHandlerRetry(
   { error, attempt, storeFailures }: HandlerFailure,
-  attemptsMax: number,
+  maxAttempts: number,
 ): HandlerRetryDecision {
   const code = codeOf(error)
   if (code === 'STALE_EPOCH') return { kind: 'lost' }
   if (isStoreFailure(error)) return { kind: 'store-failed', failures: storeFailures }
-  if (code === 'MESSAGE_INVALID' || attempt >= attemptsMax) return { kind: 'dead-letter' }
+  if (code === 'MESSAGE_INVALID' || attempt >= maxAttempts) return { kind: 'dead-letter' }
   return { kind: 'retry', failures: attempt }
 }
 

@@ -51,7 +51,7 @@ export class HandlerRunner {
     if (work.retried !== undefined) return this.#runRetried(source, work, work.retried)
     try {
       if (!(await this.#count(source, work))) return { kind: 'alone' }
-      if (work.attempt > this.#attemptsMax(work)) {
+      if (work.attempt > this.#maxAttempts(work)) {
         throw new HoldfastError('MESSAGE_INVALID', {
           reason: `the process ended ${work.attempt} times while it was handling this message`,
         })
@@ -235,7 +235,7 @@ export class HandlerRunner {
         const waitMs = this.#life.pauseMs(step.failures, retry)
         this.#life.log.warn('a handler failed; the message is retried', {
           ...logFieldsOf(work),
-          attemptsMax: this.#attemptsMax(work),
+          maxAttempts: this.#maxAttempts(work),
           waitMs: Math.round(waitMs),
           error,
         })
@@ -249,14 +249,14 @@ export class HandlerRunner {
     }
   }
 
-  #attemptsMax({ message }: Work): number {
-    return this.#rules.topics.get(message.topic)?.attemptsMax ?? this.#options.retry.attemptsMax
+  #maxAttempts({ message }: Work): number {
+    return this.#rules.topics.get(message.topic)?.maxAttempts ?? this.#options.retry.maxAttempts
   }
 
   #stepAfter(work: Work, error: unknown): HandlerRetryDecision {
     work.storeFailures = isStoreFailure(error) ? work.storeFailures + 1 : 0
     const { attempt, storeFailures } = work
-    return decideHandlerRetry({ error, attempt, storeFailures }, this.#attemptsMax(work))
+    return decideHandlerRetry({ error, attempt, storeFailures }, this.#maxAttempts(work))
   }
 
   /** Stores the message as a dead letter. If that fails, the message is handled again after a pause. */
@@ -271,7 +271,7 @@ export class HandlerRunner {
           group,
           lease: source.lease,
           partitions: broker.partitions,
-          attempts: Math.min(work.attempt, this.#attemptsMax(work)),
+          attempts: Math.min(work.attempt, this.#maxAttempts(work)),
           error,
         })
       })
@@ -295,7 +295,7 @@ export class HandlerRunner {
         error: second,
         handlerError: error,
       })
-      const failures = step.kind === 'dead-letter' ? this.#attemptsMax(work) : step.failures
+      const failures = step.kind === 'dead-letter' ? this.#maxAttempts(work) : step.failures
       return { kind: 'wait', waitMs: this.#life.pauseMs(failures, retry) }
     }
   }

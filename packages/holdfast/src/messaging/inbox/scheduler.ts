@@ -22,7 +22,7 @@ export class MessageScheduler {
   lastActivityMs: number
   readonly #life: Life
   readonly #runner: HandlerRunner
-  readonly #options: Pick<ResolvedConsumer, 'concurrency' | 'batchSizeMax'>
+  readonly #options: Pick<ResolvedConsumer, 'concurrency' | 'maxBatchSize'>
   readonly #keyQueues = new KeyQueues<Work, MessageSource>()
   readonly #runningOf = new Map<MessageSource, number>()
   readonly #onSourceIdle = new Map<MessageSource, () => void>()
@@ -32,7 +32,7 @@ export class MessageScheduler {
   constructor(
     life: Life,
     runner: HandlerRunner,
-    options: Pick<ResolvedConsumer, 'concurrency' | 'batchSizeMax'>,
+    options: Pick<ResolvedConsumer, 'concurrency' | 'maxBatchSize'>,
   ) {
     this.#life = life
     this.#runner = runner
@@ -139,15 +139,15 @@ export class MessageScheduler {
 
   /**
    * Selects the messages for one transaction, starting with the queue `first`. A normal handler gets one
-   * message. A batch handler gets up to `batchSizeMax` messages, which can have different keys.
+   * message. A batch handler gets up to `maxBatchSize` messages, which can have different keys.
    */
   #selectBatch(
     first: KeyQueue<Work, MessageSource>,
   ): { keyQueue: KeyQueue<Work, MessageSource>; works: readonly Work[] }[] {
     const [work] = first.items as [Work]
-    const { batchSizeMax } = this.#options
-    if (batchSizeMax === 1 || !mayBatch(work)) return [{ keyQueue: first, works: [work] }]
-    let left = batchSizeMax
+    const { maxBatchSize } = this.#options
+    if (maxBatchSize === 1 || !mayBatch(work)) return [{ keyQueue: first, works: [work] }]
+    let left = maxBatchSize
     const part = (keyQueue: KeyQueue<Work, MessageSource>) => {
       const end = keyQueue.items.findIndex((w, i) => i === left || !mayBatch(w))
       const works = keyQueue.items.slice(0, end === -1 ? undefined : end)

@@ -32,7 +32,7 @@ export interface OutboundMessage<Name extends string = string, Payload = unknown
    * Delays delivery by this time, on the store's clock. Later messages of the key can overtake a delayed
    * message. Default 0.
    */
-  readonly deliverAfterMs?: number
+  readonly delayMs?: number
 }
 
 /** A validated message, encoded for the `outbox` table. */
@@ -48,7 +48,7 @@ export interface OutboxRow {
   readonly lockId: bigint | undefined
 }
 
-const KNOWN_FIELDS = new Set(['topic', 'key', 'payload', 'headers', 'id', 'deliverAfterMs'])
+const KNOWN_FIELDS = new Set(['topic', 'key', 'payload', 'headers', 'id', 'delayMs'])
 const TEN_YEARS_MS = 315_576_000_000
 const HEADERS_LIMIT_BYTES = 16_384
 
@@ -75,7 +75,7 @@ function checkEnvelope(options: ResolvedOutboxOptions, message: OutboundMessage)
       problems: [`the message must be an object, got ${show(message)}`],
     })
   }
-  const { topic, key, id, deliverAfterMs } = message
+  const { topic, key, id, delayMs } = message
   const problems: Check[] = []
   for (const name of Object.keys(message)) {
     if (!KNOWN_FIELDS.has(name))
@@ -87,7 +87,7 @@ function checkEnvelope(options: ResolvedOutboxOptions, message: OutboundMessage)
   }
   if (key !== undefined && key !== null) problems.push(isName('key', key))
   if (id !== undefined) problems.push(isName('id', id))
-  if (deliverAfterMs !== undefined) problems.push(isDelay(deliverAfterMs))
+  if (delayMs !== undefined) problems.push(isDelay(delayMs))
   const found = problems.filter((p) => p !== true)
   if (found.length > 0)
     throw new HoldfastError('CONFIG_INVALID', { subject: 'outbox.publish', problems: found })
@@ -97,7 +97,7 @@ function checkEnvelope(options: ResolvedOutboxOptions, message: OutboundMessage)
 function isDelay(value: number): Check {
   return (
     (typeof value === 'number' && value >= 0 && value <= TEN_YEARS_MS) ||
-    `deliverAfterMs must be a number of milliseconds from 0 to ${TEN_YEARS_MS}, got ${show(value)}`
+    `delayMs must be a number of milliseconds from 0 to ${TEN_YEARS_MS}, got ${show(value)}`
   )
 }
 
@@ -106,15 +106,15 @@ function isDelay(value: number): Check {
  * schema's transformations must not be applied twice.
  */
 function toRow(options: ResolvedOutboxOptions, message: OutboundMessage): OutboxRow {
-  const { topic, key = null, id = randomUUID(), payload, headers, deliverAfterMs = 0 } = message
+  const { topic, key = null, id = randomUUID(), payload, headers, delayMs = 0 } = message
   return {
     partition: partitionOf(key ?? id, OUTBOX_PARTITIONS),
     id,
     topic,
     key,
-    payload: encodeJson(`payload of "${topic}"`, payload, options.payloadLimitBytes),
+    payload: encodeJson(`payload of "${topic}"`, payload, options.maxPayloadBytes),
     headers: headers === undefined ? null : encodeHeaders(topic, headers),
-    delayMs: Math.ceil(deliverAfterMs),
+    delayMs: Math.ceil(delayMs),
     lockId:
       key !== null && options.topics.get(topic)?.order === 'commit' ? lockIdOf(options.name, key) : undefined,
   }

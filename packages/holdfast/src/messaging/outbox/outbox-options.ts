@@ -21,7 +21,7 @@ export interface OutboxOptions<T extends Topics = Topics> {
   /** Distinguishes several outboxes in one store. Default `default`. */
   readonly name?: string | undefined
   /** The maximum size of a payload as JSON, in UTF-8 bytes. Default 1 MiB. */
-  readonly payloadLimitBytes?: number | undefined
+  readonly maxPayloadBytes?: number | undefined
   /**
    * PostgreSQL only. If true, sends a NOTIFY after each COMMIT to wake relays in other processes. Those
    * relays need the `listen` option. Default false: they find the messages by polling.
@@ -35,7 +35,7 @@ export const outboxEntries = {
   topics: v.optional(topicsOption),
   otherTopics: v.optional(oneOf('allow', 'refuse')),
   name: v.optional(storedName(100), 'default'),
-  payloadLimitBytes: v.optional(count(1, 268_435_456), 1_048_576),
+  maxPayloadBytes: v.optional(count(1, 268_435_456), 1_048_576),
   notify: v.optional(flag, false),
   log,
 } satisfies EntriesOf<OutboxOptions>

@@ -22,9 +22,9 @@ import {
   insertOne,
   readBacklog,
 } from './publish-statements.ts'
-import { addToRate, createOutboxTotals, type OutboxTotals, ratePerSecond } from './relay/figures.ts'
 import { OutboxRelay, type Relay } from './relay/relay.ts'
 import type { RelayOptions } from './relay/relay-options.ts'
+import { addToRate, createOutboxTotals, type OutboxTotals, ratePerSecond } from './relay/stats.ts'
 
 /** Identifies a published message. Consumers drop duplicates by this id. */
 export interface Published {
@@ -35,7 +35,7 @@ export interface Published {
  * The state of an outbox. The numbers of waiting messages and their age come from the store. Rates and totals
  * cover only this process.
  */
-export interface OutboxFigures {
+export interface OutboxStats {
   readonly name: string
   /** The number of messages that wait to be published. Includes parked messages, but not delayed messages. */
   readonly backlog: number
@@ -113,7 +113,7 @@ export interface Outbox<T extends Topics = any> {
    */
   relay(options: RelayOptions): Relay
 
-  figures(): Promise<OutboxFigures>
+  stats(): Promise<OutboxStats>
 }
 
 /**
@@ -212,7 +212,7 @@ class StoreOutbox implements Outbox {
     return new OutboxRelay(this.#store, this.#options, options, this.#totals)
   }
 
-  async figures(): Promise<OutboxFigures> {
+  async stats(): Promise<OutboxStats> {
     const store = this.#store
     return store.transaction(
       async (tx) => {

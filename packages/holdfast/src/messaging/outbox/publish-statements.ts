@@ -1,4 +1,4 @@
-/** The SQL for `outbox.publish` and `outbox.figures`. The relay's SQL is in relay-statements.ts. */
+/** The SQL for `outbox.publish` and `outbox.stats`. The relay's SQL is in relay-statements.ts. */
 
 import type { Statement } from '../../store/engine/engine.ts'
 import type { InsertColumn } from '../../store/sql/dialect.ts'

@@ -23,7 +23,7 @@ export interface PruneOptions {
   /** The number of rows per transaction. Default 1,000. */
   readonly limit?: number
   /** The maximum number of transactions per call. Default 1,000. */
-  readonly batchesMax?: number
+  readonly maxBatches?: number
   readonly signal?: AbortSignal
 }
 
@@ -31,7 +31,7 @@ const Options = v.object({
   scope: storedName(),
   olderThanMs: ageMs,
   limit: v.optional(count(1, 10_000), 1_000),
-  batchesMax: v.optional(count(1, 1_000_000), 1_000),
+  maxBatches: v.optional(count(1, 1_000_000), 1_000),
   signal: v.optional(abortSignal),
 } satisfies EntriesOf<PruneOptions>)
 
@@ -40,9 +40,9 @@ const Options = v.object({
  */
 export async function pruneEffects(store: Store, options: PruneOptions): Promise<number> {
   checkArguments('pruneEffects', isStore(store))
-  const { limit, batchesMax, signal } = resolveOptions('pruneEffects', Options, options)
+  const { limit, maxBatches, signal } = resolveOptions('pruneEffects', Options, options)
   let removed = 0
-  for (let batch = 1; batch <= batchesMax; batch++) {
+  for (let batch = 1; batch <= maxBatches; batch++) {
     throwIfAborted(signal)
     const { seen, deleted } = await store.transaction((tx) => pruneBatch(tx, options, limit), {
       isolation: 'read-committed',

@@ -29,23 +29,23 @@ export interface KeepLeasesOptions extends LeaseCallbacks {
   readonly owner?: string | undefined
   /**
    * How long a lease lasts without a renewal. If a holder is killed, its leases are taken over within `ttlMs`
-   * plus `lookEveryMs`. Default 10,000.
+   * plus `pollIntervalMs`. Default 10,000.
    */
   readonly ttlMs?: number | undefined
   /**
    * The interval between renewals. It must be at most half of `ttlMs`, so that a failed renewal can be
    * retried in time. Default: a third of `ttlMs`.
    */
-  readonly renewEveryMs?: number | undefined
-  /** How often the keeper polls the lease table. Default 1,000, or `renewEveryMs` if that is less. */
-  readonly lookEveryMs?: number | undefined
+  readonly renewIntervalMs?: number | undefined
+  /** How often the keeper polls the lease table. Default 1,000, or `renewIntervalMs` if that is less. */
+  readonly pollIntervalMs?: number | undefined
   /**
    * If true (default), all keepers with the same scope divide the leases evenly. If false, this keeper
    * acquires every free lease.
    */
   readonly share?: boolean | undefined
   /** The time limit of `onDrain`. With 0, `onDrain` is not called. Default 5,000. */
-  readonly drainMs?: number | undefined
+  readonly drainTimeoutMs?: number | undefined
   readonly autostart?: boolean | undefined
   readonly log?: Logger | undefined
   /** Aborting this signal calls `stop()`. */
@@ -73,13 +73,13 @@ const Options = v.object({
   names: leaseNames,
   owner: v.optional(storedName(OWNER_LABEL_MAX)),
   ttlMs: v.optional(leaseTtlMs, 10_000),
-  renewEveryMs: v.optional(durationMs()),
-  lookEveryMs: v.optional(durationMs()),
+  renewIntervalMs: v.optional(durationMs()),
+  pollIntervalMs: v.optional(durationMs()),
   share: v.optional(flag, true),
   onGained: functionOf<KeepLeasesOptions['onGained']>(),
   onDrain: v.optional(functionOf<NonNullable<KeepLeasesOptions['onDrain']>>()),
   onLost: v.optional(functionOf<NonNullable<KeepLeasesOptions['onLost']>>()),
-  drainMs: v.optional(durationMs({ min: 0 }), 5_000),
+  drainTimeoutMs: v.optional(durationMs({ min: 0 }), 5_000),
   autostart: v.optional(flag, true),
   log,
   signal: v.optional(abortSignal),
@@ -91,17 +91,20 @@ const Options = v.object({
  * Two keepers never hold the same lease, according to the store's clock. The `signal` of a lease fires a
  * tenth of `ttlMs` before the lease can expire in the store.
  *
- * When a keeper stops, the other keepers take over its leases within `lookEveryMs`. When a new keeper joins,
- * it must also wait for `onDrain` of the current holders. When a keeper is killed, the takeover takes up to
- * `ttlMs` longer.
+ * When a keeper stops, the other keepers take over its leases within `pollIntervalMs`. When a new keeper
+ * joins, it must also wait for `onDrain` of the current holders. When a keeper is killed, the takeover takes
+ * up to `ttlMs` longer.
  * @throws CONFIG_INVALID
  */
 export function keepLeases(store: Store, options: KeepLeasesOptions): LeaseKeeper {
   checkArguments('keepLeases', isStore(store))
   const { owner: label, signal, autostart, log, ...given } = resolveOptions('keepLeases', Options, options)
-  const { ttlMs, renewEveryMs = Math.floor(ttlMs / 3) } = given
-  if (renewEveryMs * 2 > ttlMs)
-    checkArguments('keepLeases', `renewEveryMs (${renewEveryMs}) must be at most half of ttlMs (${ttlMs})`)
+  const { ttlMs, renewIntervalMs = Math.floor(ttlMs / 3) } = given
+  if (renewIntervalMs * 2 > ttlMs)
+    checkArguments(
+      'keepLeases',
+      `renewIntervalMs (${renewIntervalMs}) must be at most half of ttlMs (${ttlMs})`,
+    )
   const owner = uniqueOwner(label)
   const { onGained, onDrain, onLost } = given
   const callbacks = {
@@ -116,12 +119,12 @@ export function keepLeases(store: Store, options: KeepLeasesOptions): LeaseKeepe
       fields: { scope: given.scope },
       clock: store.clock,
       log,
-      drainMs: given.drainMs,
+      drainTimeoutMs: given.drainTimeoutMs,
       autostart,
       signal,
     },
     (life) => {
-      kept = new KeptLeases(life, store, { ...given, ...callbacks, owner, renewEveryMs })
+      kept = new KeptLeases(life, store, { ...given, ...callbacks, owner, renewIntervalMs })
       return kept.run()
     },
   )

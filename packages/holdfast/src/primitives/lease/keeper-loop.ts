@@ -38,7 +38,7 @@ export interface LeaseCallbacks {
   readonly onGained: (held: HeldLease) => void
   /**
    * Called before a lease is released for a handover or by `stop`. Accept no new work, and resolve when the
-   * work in flight has ended. The lease is renewed until then, for at most `drainMs`.
+   * work in flight has ended. The lease is renewed until then, for at most `drainTimeoutMs`.
    */
   readonly onDrain?: ((held: HeldLease) => void | Promise<void>) | undefined
   /** Called once per gained lease, when it is released, taken over, or not renewed in time. */
@@ -51,17 +51,17 @@ export interface KeptLeasesOptions extends LeaseCallbacks {
   /** The name of the owner. It is stored exactly as given, so the caller must make it unique. */
   readonly owner: string
   readonly ttlMs: number
-  readonly renewEveryMs?: number | undefined
-  readonly lookEveryMs?: number | undefined
+  readonly renewIntervalMs?: number | undefined
+  readonly pollIntervalMs?: number | undefined
   readonly share?: boolean | undefined
-  readonly drainMs: number
+  readonly drainTimeoutMs: number
 }
 
 /** The loop of `keepLeases`. Other workers also run it directly, as part of their own lifecycle. */
 export class KeptLeases {
   readonly #life: Life
   readonly #store: Store
-  readonly #options: KeptLeasesOptions & { readonly renewEveryMs: number; readonly lookEveryMs: number }
+  readonly #options: KeptLeasesOptions & { readonly renewIntervalMs: number; readonly pollIntervalMs: number }
   readonly #membersScope: string
   readonly #leases = new Map<string, KeptLease>()
   readonly #leaseDeadlines: LeaseDeadlines<KeptLease>
@@ -75,12 +75,12 @@ export class KeptLeases {
 
   constructor(life: Life, store: Store, options: KeptLeasesOptions) {
     const ttlMs = Math.floor(options.ttlMs)
-    const { renewEveryMs = Math.floor(ttlMs / 3) } = options
-    const { lookEveryMs = Math.min(1_000, renewEveryMs) } = options
+    const { renewIntervalMs = Math.floor(ttlMs / 3) } = options
+    const { pollIntervalMs = Math.min(1_000, renewIntervalMs) } = options
     this.#life = life
     this.#store = store
     this.#leaseDeadlines = new LeaseDeadlines(life.clock)
-    this.#options = { ...options, ttlMs, renewEveryMs, lookEveryMs }
+    this.#options = { ...options, ttlMs, renewIntervalMs, pollIntervalMs }
     this.#membersScope = `${options.scope}/members`
   }
 
@@ -108,12 +108,12 @@ export class KeptLeases {
   }
 
   async #runRounds(): Promise<void> {
-    const { lookEveryMs, renewEveryMs } = this.#options
+    const { pollIntervalMs, renewIntervalMs } = this.#options
     const { clock } = this.#life
     const { signal } = this.#ended
     const activity = this.#life.activity('renew leases', {
-      baseMs: Math.min(50, renewEveryMs),
-      capMs: lookEveryMs,
+      initialDelayMs: Math.min(50, renewIntervalMs),
+      maxDelayMs: pollIntervalMs,
     })
     while (!signal.aborted) {
       let waitMs: number
@@ -122,7 +122,7 @@ export class KeptLeases {
         activity.succeeded()
         this.#life.started()
         // Poll sooner if another member is about to release a lease. The jitter spreads the members' polls.
-        waitMs = (waiting ? Math.min(lookEveryMs, 100) : lookEveryMs) * (0.9 + 0.2 * clock.random())
+        waitMs = (waiting ? Math.min(pollIntervalMs, 100) : pollIntervalMs) * (0.9 + 0.2 * clock.random())
         waitMs = Math.min(waitMs, this.#renewAtMs - clock.monotonic())
       } catch (error) {
         if (signal.aborted) return
@@ -180,7 +180,7 @@ export class KeptLeases {
   }
 
   async #poll(renew: boolean): Promise<LeasePollResult> {
-    const { scope, owner, ttlMs, names, renewEveryMs } = this.#options
+    const { scope, owner, ttlMs, names, renewIntervalMs } = this.#options
     const { clock } = this.#life
     const { dialect } = this.#store
     const scopes = [scope, this.#membersScope]
@@ -205,11 +205,11 @@ export class KeptLeases {
     })
     if (renew) {
       this.#renewals += 1
-      this.#renewAtMs = sentAtMs + renewEveryMs
+      this.#renewAtMs = sentAtMs + renewIntervalMs
     }
     // Only a renewal may extend the deadlines. The stored expiry time alone is not reliable, because the
     // store's clock may have been wrong.
-    const renewedAtMs = this.#renewAtMs - renewEveryMs
+    const renewedAtMs = this.#renewAtMs - renewIntervalMs
     const mine = rows.filter((row) => row.scope === scope && row.owner === owner)
     return {
       mine: mine.map((row) => toLease(row, { ttlMs, sentAtMs: renewedAtMs, readAtMs })),
@@ -291,12 +291,12 @@ export class KeptLeases {
   }
 
   async #drain(held: KeptLease): Promise<void> {
-    const { onDrain, drainMs } = this.#options
+    const { onDrain, drainTimeoutMs } = this.#options
     const { aborting, clock, log } = this.#life
-    if (onDrain === undefined || drainMs === 0 || aborting.aborted) return
+    if (onDrain === undefined || drainTimeoutMs === 0 || aborting.aborted) return
     const drained = new AbortController()
     // If the worker is stopping, no timer is needed here. The worker fires `aborting` at its own time limit.
-    const late = this.#isStopping ? undefined : clock.sleep(drainMs, drained.signal).catch(() => {})
+    const late = this.#isStopping ? undefined : clock.sleep(drainTimeoutMs, drained.signal).catch(() => {})
     try {
       const ends = [
         Promise.resolve(onDrain(held)),
@@ -322,11 +322,11 @@ export class KeptLeases {
   }
 
   async #release(scopes: readonly string[]): Promise<void> {
-    const { owner, renewEveryMs } = this.#options
+    const { owner, renewIntervalMs } = this.#options
     await this.#store
       .transaction((tx) => releaseOwned(tx, { scopes, owner }), {
         isolation: 'read-committed',
-        timeoutMs: renewEveryMs,
+        timeoutMs: renewIntervalMs,
         urgent: true,
       })
       .catch((error: unknown) => {
@@ -347,7 +347,7 @@ export class KeptLeases {
   }
 
   #requestLimits(): { timeoutMs: number; signal: AbortSignal } {
-    return { timeoutMs: this.#options.renewEveryMs, signal: this.#ended.signal }
+    return { timeoutMs: this.#options.renewIntervalMs, signal: this.#ended.signal }
   }
 }
 

@@ -79,7 +79,11 @@ export const startSaga = method(
   'startSaga',
   struct({ name: [1, string], id: [2, string] }, { inputJson: [3, string] }),
 )
-export const readSaga = method('readSaga', struct({ id: [1, string] }, { waitMs: [2, i32] }), sagaStruct)
+export const readSaga = method(
+  'readSaga',
+  struct({ id: [1, string] }, { waitTimeoutMs: [2, i32] }),
+  sagaStruct,
+)
 export const signalSaga = method(
   'signalSaga',
   struct({ id: [1, string], name: [2, string] }, { signalId: [3, string], payloadJson: [4, string] }),
@@ -87,7 +91,7 @@ export const signalSaga = method(
 )
 export const acquireLock = method(
   'acquireLock',
-  struct({ name: [1, string] }, { ttlMs: [2, i32], waitMs: [3, i32], owner: [4, string] }),
+  struct({ name: [1, string] }, { ttlMs: [2, i32], waitTimeoutMs: [3, i32], owner: [4, string] }),
   lockStruct,
 )
 export const renewLock = method('renewLock', struct({ held: [1, lockStruct] }), i32)

@@ -9,7 +9,7 @@
  * - `waiting` lasts until all failing activities have recovered. Then the part is `working` again.
  * - `failed` is final: `run` threw a permanent error. The error is logged, and `done` rejects.
  * - `stopped` is final: `stop` was called and `run` has returned. `stop` aborts `life.stopping` immediately,
- *   and `life.aborting` after `drainMs`.
+ *   and `life.aborting` after `drainTimeoutMs`.
  *
  * After any other error, `run` is called again with back-off. A part therefore survives a database that is
  * unreachable, read-only, or not migrated yet.
@@ -24,7 +24,7 @@ import { toInspectable } from '../../core/errors/thrown.ts'
 import { type Backoff, backoffMs } from '../../core/time/backoff.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import { deferred } from '../../core/time/deferred.ts'
-import { resolveDrainMs } from './drain.ts'
+import { resolveDrainTimeoutMs } from './drain.ts'
 import { FailureLogLimiter } from './failure-log-limiter.ts'
 import type { Health, HealthState } from './health.ts'
 
@@ -40,10 +40,10 @@ export interface Background extends AsyncDisposable {
   start(): void
   health(): Health
   /**
-   * Stops accepting new work. Waits at most `drainMs` for the work in flight, then aborts that work. A second
-   * call with a smaller `drainMs` shortens the wait.
+   * Stops accepting new work. Waits at most `drainTimeoutMs` for the work in flight, then aborts that work. A
+   * second call with a smaller `drainTimeoutMs` shortens the wait.
    */
-  stop(options?: { readonly drainMs?: number }): Promise<void>
+  stop(options?: { readonly drainTimeoutMs?: number }): Promise<void>
 }
 
 interface BackgroundOptions {
@@ -53,8 +53,8 @@ interface BackgroundOptions {
   readonly fields?: LogFields
   readonly clock: Clock
   readonly log: Log
-  /** The `drainMs` that `stop` uses by default. */
-  readonly drainMs: number
+  /** The `drainTimeoutMs` that `stop` uses by default. */
+  readonly drainTimeoutMs: number
   readonly autostart?: boolean | undefined
   /** Aborting this signal stops the worker. */
   readonly signal?: AbortSignal | undefined
@@ -90,7 +90,7 @@ export interface Activity {
   ended(): void
 }
 
-export const RETRY_BACKOFF: Backoff = { baseMs: 50, capMs: 5_000 }
+export const RETRY_BACKOFF: Backoff = { initialDelayMs: 50, maxDelayMs: 5_000 }
 
 export function background(options: BackgroundOptions, run: (life: Life) => Promise<void>): Background {
   return new BackgroundPart(options, run)
@@ -165,11 +165,15 @@ export class BackgroundPart implements Background {
     return this.#health
   }
 
-  stop(options: { readonly drainMs?: number } = {}): Promise<void> {
-    const drainMs = resolveDrainMs(`${this.#options.name}.stop`, options, this.#options.drainMs)
-    const setsLimit = this.#stopped === undefined || options.drainMs !== undefined
+  stop(options: { readonly drainTimeoutMs?: number } = {}): Promise<void> {
+    const drainTimeoutMs = resolveDrainTimeoutMs(
+      `${this.#options.name}.stop`,
+      options,
+      this.#options.drainTimeoutMs,
+    )
+    const setsLimit = this.#stopped === undefined || options.drainTimeoutMs !== undefined
     this.#stopped ??= this.#stop()
-    if (setsLimit) this.#abortAfter(drainMs)
+    if (setsLimit) this.#abortAfter(drainTimeoutMs)
     return this.#stopped
   }
 
@@ -253,11 +257,11 @@ export class BackgroundPart implements Background {
     this.#aborting.abort()
   }
 
-  #abortAfter(drainMs: number): void {
-    const reason = `the ${this.#options.name} was stopped and did not finish within ${drainMs} ms`
+  #abortAfter(drainTimeoutMs: number): void {
+    const reason = `the ${this.#options.name} was stopped and did not finish within ${drainTimeoutMs} ms`
     const abort = (): void => this.#aborting.abort(new DOMException(reason, 'AbortError'))
-    if (drainMs === 0) abort()
-    else this.#life.clock.sleep(drainMs, this.#drained.signal).then(abort, () => {})
+    if (drainTimeoutMs === 0) abort()
+    else this.#life.clock.sleep(drainTimeoutMs, this.#drained.signal).then(abort, () => {})
   }
 
   async #stop(): Promise<void> {

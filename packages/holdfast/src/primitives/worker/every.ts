@@ -4,26 +4,26 @@ import { type Life, RETRY_BACKOFF } from './background.ts'
 interface EveryOptions {
   /** Names the work in log lines. Starts with a verb, as in "delete old idempotency records". */
   readonly name: string
-  readonly everyMs: number
+  readonly intervalMs: number
   /** If true, waits one interval before the first call. */
   readonly isDelayed?: boolean
 }
 
 /**
- * Calls `work` about every `everyMs` until `life.stopping` aborts. If `work` returns `'more'`, the next call
- * follows immediately. If it throws, it is retried with back-off. The interval varies randomly by up to 25%,
- * to spread the load of several processes.
+ * Calls `work` about every `intervalMs` until `life.stopping` aborts. If `work` returns `'more'`, the next
+ * call follows immediately. If it throws, it is retried with back-off. The interval varies randomly by up to
+ * 25%, to spread the load of several processes.
  * @throws errors that a retry cannot fix
  */
 export async function every(
   life: Life,
-  { name, everyMs, isDelayed = false }: EveryOptions,
+  { name, intervalMs, isDelayed = false }: EveryOptions,
   work: (signal: AbortSignal) => Promise<'more' | unknown>,
 ): Promise<void> {
   const { clock, stopping } = life
-  const activity = life.activity(name, { capMs: Math.min(everyMs, RETRY_BACKOFF.capMs) })
+  const activity = life.activity(name, { maxDelayMs: Math.min(intervalMs, RETRY_BACKOFF.maxDelayMs) })
   const pause = (ms: number): Promise<void> => clock.sleep(ms, stopping).catch(() => {})
-  const interval = (): number => everyMs * (0.75 + clock.random() / 2)
+  const interval = (): number => intervalMs * (0.75 + clock.random() / 2)
   if (isDelayed) await pause(interval())
   while (!stopping.aborted) {
     try {

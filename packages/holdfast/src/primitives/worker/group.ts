@@ -31,7 +31,7 @@ export function backgroundGroup<Name extends string>(
   const ready = settled(all.map((part) => part.ready))
   const done = settled(all.map((part) => part.done))
 
-  async function stop(options?: { readonly drainMs?: number }): Promise<void> {
+  async function stop(options?: { readonly drainTimeoutMs?: number }): Promise<void> {
     const errors: unknown[] = []
     for (const part of all.toReversed()) {
       try {

@@ -21,7 +21,7 @@ export type GrowCounter = VersionVector
  * A grow-only counter (G-Counter). It stores one count per replica, up to 2^53 - 1.
  * @see Shapiro et al. 2011, section 3.1.1
  */
-export const growCounter = withStateChecks(
+export const gCounter = withStateChecks(
   {
     kind: 'grow-counter',
     empty: emptyVector,
@@ -64,7 +64,7 @@ export interface UpDownCounter {
  * Size: two counts per replica that has changed the counter.
  * @see Shapiro et al. 2011, section 3.1.2 (PN-Counter)
  */
-export const upDownCounter = withStateChecks(
+export const pnCounter = withStateChecks(
   {
     kind: 'up-down-counter',
     empty: { ups: emptyVector, downs: emptyVector },
@@ -86,10 +86,10 @@ export const upDownCounter = withStateChecks(
     add(state: UpDownCounter, replica: ReplicaId, by: number): UpDownCounter {
       checkSafeInteger('counter', 'by', by, -Number.MAX_SAFE_INTEGER)
       return by < 0
-        ? { ups: state.ups, downs: growCounter.increment(state.downs, replica, -by) }
-        : { ups: growCounter.increment(state.ups, replica, by), downs: state.downs }
+        ? { ups: state.ups, downs: gCounter.increment(state.downs, replica, -by) }
+        : { ups: gCounter.increment(state.ups, replica, by), downs: state.downs }
     },
-    total: (state: UpDownCounter): bigint => growCounter.total(state.ups) - growCounter.total(state.downs),
+    total: (state: UpDownCounter): bigint => gCounter.total(state.ups) - gCounter.total(state.downs),
   },
   (state: UpDownCounter) => isVector(state?.ups) && isVector(state?.downs),
 ) satisfies Mergeable<UpDownCounter>

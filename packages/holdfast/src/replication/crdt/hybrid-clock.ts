@@ -9,14 +9,14 @@ import {
   storedName,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
-import { assertStamp, LOGICAL_MAX, type Stamp, WALL_MS_MAX } from './stamp.ts'
+import { assertStamp, type HlcTimestamp, LOGICAL_MAX, WALL_MS_MAX } from './stamp.ts'
 
 const HybridClockOptions = v.object({
   replica: storedName(),
   /** How far a stamp of another replica may be ahead of this machine's clock. Default 60,000. */
-  driftMaxMs: v.optional(durationMs({ min: 0 }), 60_000),
+  maxDriftMs: v.optional(durationMs({ min: 0 }), 60_000),
   /** The latest stamp that this replica stored. Pass it after a restart, so that new stamps are greater. */
-  last: v.optional(valueThat<Stamp>('a stamp', (value) => isObject('last', value) === true)),
+  last: v.optional(valueThat<HlcTimestamp>('a stamp', (value) => isObject('last', value) === true)),
   clock: v.optional(clock, systemClock),
 })
 export type HybridClockOptions = v.InferInput<typeof HybridClockOptions>
@@ -27,22 +27,22 @@ export interface HybridClock {
    * Returns a stamp for a local event. It exceeds every stamp that this clock has returned or observed.
    * @throws CONFIG_INVALID if the time exceeds 2^48 - 1 ms (the year 10889)
    */
-  tick(): Stamp
+  tick(): HlcTimestamp
   /**
    * Records a stamp of another replica, so that later stamps of this clock exceed it. An error leaves the
    * clock unchanged.
-   * @throws CLOCK_DRIFT if the stamp is more than `driftMaxMs` ahead; PAYLOAD_INVALID if it is malformed
+   * @throws CLOCK_DRIFT if the stamp is more than `maxDriftMs` ahead; PAYLOAD_INVALID if it is malformed
    */
-  observe(remote: Stamp): void
+  observe(remote: HlcTimestamp): void
   /** The latest stamp that was returned or observed. Store it together with the stamped value. */
-  readonly last: Stamp
+  readonly last: HlcTimestamp
 }
 
 /** Creates a hybrid logical clock. @throws CONFIG_INVALID; PAYLOAD_INVALID if `last` is malformed */
-export function hybridClock(options: HybridClockOptions): HybridClock {
-  const { replica, driftMaxMs, clock } = resolveOptions('hybridClock', HybridClockOptions, options)
+export function createHybridClock(options: HybridClockOptions): HybridClock {
+  const { replica, maxDriftMs, clock } = resolveOptions('createHybridClock', HybridClockOptions, options)
   if (options.last !== undefined) assertStamp(options.last)
-  let last: Stamp = options.last ? { ...options.last, replica } : { wallMs: 0, logical: 0, replica }
+  let last: HlcTimestamp = options.last ? { ...options.last, replica } : { wallMs: 0, logical: 0, replica }
   return {
     tick() {
       last = nextStamp(last, clock.now())
@@ -50,7 +50,7 @@ export function hybridClock(options: HybridClockOptions): HybridClock {
     },
     observe(remote) {
       assertStamp(remote)
-      checkDrift(remote, { nowMs: clock.now(), driftMaxMs })
+      checkDrift(remote, { nowMs: clock.now(), maxDriftMs })
       if (isLater(remote, last)) last = { wallMs: remote.wallMs, logical: remote.logical, replica }
     },
     get last() {
@@ -63,7 +63,7 @@ export function hybridClock(options: HybridClockOptions): HybridClock {
  * Returns the stamp that follows `last` at the wall-clock time `nowMs`.
  * @throws CONFIG_INVALID if the time exceeds 2^48 - 1 ms
  */
-export function nextStamp(last: Stamp, nowMs: number): Stamp {
+export function nextStamp(last: HlcTimestamp, nowMs: number): HlcTimestamp {
   assertStamp(last)
   checkArguments('nextStamp', Number.isFinite(nowMs) || `nowMs must be a number, got ${show(nowMs)}`)
   const { replica } = last
@@ -76,21 +76,21 @@ export function nextStamp(last: Stamp, nowMs: number): Stamp {
 
 /** Refuses a stamp from the far future, because all later stamps would have to exceed it. */
 export function checkDrift(
-  { wallMs, replica }: Stamp,
-  { nowMs, driftMaxMs }: { readonly nowMs: number; readonly driftMaxMs: number },
+  { wallMs, replica }: HlcTimestamp,
+  { nowMs, maxDriftMs }: { readonly nowMs: number; readonly maxDriftMs: number },
 ): void {
   const aheadMs = wallMs - nowMs
-  if (aheadMs > driftMaxMs) throw new HoldfastError('CLOCK_DRIFT', { replica, aheadMs, driftMaxMs })
+  if (aheadMs > maxDriftMs) throw new HoldfastError('CLOCK_DRIFT', { replica, aheadMs, maxDriftMs })
 }
 
-function isLater(a: Stamp, b: Stamp): boolean {
+function isLater(a: HlcTimestamp, b: HlcTimestamp): boolean {
   return a.wallMs > b.wallMs || (a.wallMs === b.wallMs && a.logical > b.logical)
 }
 
-function checkWallTime(stamp: Stamp): Stamp {
+function checkWallTime(stamp: HlcTimestamp): HlcTimestamp {
   if (!(stamp.wallMs <= WALL_MS_MAX))
     throw new HoldfastError('CONFIG_INVALID', {
-      subject: 'hybridClock',
+      subject: 'createHybridClock',
       problems: ['the time exceeds the maximum of 2^48 - 1 ms'],
     })
   return stamp

@@ -1,18 +1,24 @@
 import { canonicalJson } from '../../core/validation/json.ts'
 import { readExactFields } from './decode.ts'
 import { type Mergeable, withStateChecks } from './mergeable.ts'
-import { assertStamp, compareStamps, decodeStamp, encodeStamp, type Stamp } from './stamp.ts'
+import {
+  assertStamp,
+  compareHlcTimestamps,
+  decodeHlcTimestamp,
+  encodeHlcTimestamp,
+  type HlcTimestamp,
+} from './stamp.ts'
 import { copyAsJson } from './value.ts'
 
 /** A value and the stamp of its write, or null if the register was never written. */
-export type LastWriterWins<T> = { readonly stamp: Stamp; readonly value: T } | null
+export type LastWriterWins<T> = { readonly stamp: HlcTimestamp; readonly value: T } | null
 
 export interface LastWriterWinsKind<T> extends Mergeable<LastWriterWins<T>> {
   /**
    * Writes `value`, unless the state holds a later write.
    * @throws PAYLOAD_INVALID if the value is not JSON or exceeds 1 MiB, or if the stamp is malformed
    */
-  write(state: LastWriterWins<T>, stamp: Stamp, value: T): LastWriterWins<T>
+  write(state: LastWriterWins<T>, stamp: HlcTimestamp, value: T): LastWriterWins<T>
 }
 
 /**
@@ -34,11 +40,11 @@ export function lastWriterWins<T>(): LastWriterWinsKind<T> {
       assertStamp(stamp)
       return merge(state, { stamp, value: copyAsJson(value) })
     },
-    encode: (state) => state && { stamp: encodeStamp(state.stamp), value: state.value },
+    encode: (state) => state && { stamp: encodeHlcTimestamp(state.stamp), value: state.value },
     decode(json) {
       if (json === null) return null
       const { stamp, value } = readExactFields('last-writer-wins', json, ['stamp', 'value'])
-      return { stamp: decodeStamp(stamp), value: value as T }
+      return { stamp: decodeHlcTimestamp(stamp), value: value as T }
     },
   }
   return withStateChecks(methods, isRegister)
@@ -52,7 +58,7 @@ function compareWrites<T>(a: LastWriterWins<T>, b: LastWriterWins<T>): -1 | 0 | 
   if (a === b) return 0
   if (a === null) return -1
   if (b === null) return 1
-  const byStamp = compareStamps(a.stamp, b.stamp)
+  const byStamp = compareHlcTimestamps(a.stamp, b.stamp)
   if (byStamp !== 0) return byStamp
   const [x, y] = [canonicalJson(a.value), canonicalJson(b.value)]
   if (x === y) return 0

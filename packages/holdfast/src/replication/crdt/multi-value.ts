@@ -3,11 +3,11 @@ import { decodeDots, encodeDots, type LiveDots, mergeDots, withLiveDot, withoutD
 import { type Mergeable, withStateChecks } from './mergeable.ts'
 import { copyAsJson } from './value.ts'
 import {
-  bumpVector,
   compareVectors,
   decodeVector,
   emptyVector,
   encodeVector,
+  incrementVector,
   isVector,
   mergeVectors,
   nextDot,
@@ -66,7 +66,7 @@ export function multiValue<T>(): MultiValueKind<T> {
       }
     },
     clear: (state, replica, past = state.context) => ({
-      context: bumpVector(mergeVectors(state.context, past), replica),
+      context: incrementVector(mergeVectors(state.context, past), replica),
       alive: withoutDots(state.alive, past),
     }),
     values: (state) => state.alive.map((dot) => dot.value),

@@ -4,12 +4,12 @@ import { malformedState, readExactFields, readPairs } from './decode.ts'
 import { decodeDots, encodeDots, type LiveDots, mergeDots, withLiveDot } from './live-dots.ts'
 import { isMergeableArgument, type Mergeable, withStateChecks } from './mergeable.ts'
 import {
-  bumpVector,
   checkReplica,
   compareVectors,
   decodeVector,
   emptyVector,
   encodeVector,
+  incrementVector,
   isVector,
   mergeVectors,
   nextDot,
@@ -83,7 +83,7 @@ export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKin
       if (!state.entries.has(key)) return state
       const entries = new Map(state.entries)
       entries.delete(key)
-      return { context: bumpVector(state.context, replica), entries }
+      return { context: incrementVector(state.context, replica), entries }
     },
     get(state, key) {
       checkKey(key)

@@ -8,7 +8,7 @@ import type { ReplicaId } from './version-vector.ts'
  * not prove that A caused B.
  * @see Kulkarni, Demirbas, Madappa, Avva, Leone 2014, Logical Physical Clocks
  */
-export interface Stamp {
+export interface HlcTimestamp {
   /** Milliseconds since 1970, 0 to 2^48 - 1. */
   readonly wallMs: number
   /** Counts the events within one millisecond, 0 to 65535. */
@@ -20,7 +20,7 @@ export const WALL_MS_MAX = 2 ** 48 - 1
 export const LOGICAL_MAX = 0xffff
 
 /** Orders stamps by `wallMs`, then `logical`, then `replica`. Returns 0 only for identical stamps. */
-export function compareStamps(a: Stamp, b: Stamp): -1 | 0 | 1 {
+export function compareHlcTimestamps(a: HlcTimestamp, b: HlcTimestamp): -1 | 0 | 1 {
   assertStamp(a)
   assertStamp(b)
   if (a.wallMs !== b.wallMs) return a.wallMs < b.wallMs ? -1 : 1
@@ -31,16 +31,16 @@ export function compareStamps(a: Stamp, b: Stamp): -1 | 0 | 1 {
 
 /**
  * Returns a string such as `0190a1b2c3d4-0007-berlin`. JavaScript's default string order (UTF-16 code units)
- * sorts these strings like `compareStamps`.
+ * sorts these strings like `compareHlcTimestamps`.
  * @throws PAYLOAD_INVALID if the stamp is malformed
  */
-export function encodeStamp(stamp: Stamp): string {
+export function encodeHlcTimestamp(stamp: HlcTimestamp): string {
   assertStamp(stamp)
   return `${hex(stamp.wallMs, 12)}-${hex(stamp.logical, 4)}-${stamp.replica}`
 }
 
-/** @throws PAYLOAD_INVALID if `text` is not a valid result of `encodeStamp` */
-export function decodeStamp(text: unknown): Stamp {
+/** @throws PAYLOAD_INVALID if `text` is not a valid result of `encodeHlcTimestamp` */
+export function decodeHlcTimestamp(text: unknown): HlcTimestamp {
   const parts = typeof text === 'string' ? /^([0-9a-f]{12})-([0-9a-f]{4})-(.+)$/s.exec(text) : null
   const [, wall, logical, replica] = parts ?? []
   if (wall === undefined || logical === undefined || isName('replica', replica) !== true)
@@ -60,7 +60,7 @@ export function decodeStamp(text: unknown): Stamp {
  * Validates a stamp before it is stored. For example, a fraction or NaN could not be decoded later.
  * @throws PAYLOAD_INVALID
  */
-export function assertStamp(stamp: Stamp): void {
+export function assertStamp(stamp: HlcTimestamp): void {
   const { wallMs, logical, replica } = stamp ?? {}
   if (!isWhole(wallMs, WALL_MS_MAX))
     throw malformedState('stamp', '$.wallMs', 'must be whole milliseconds from 0 to 2^48 - 1')

@@ -80,7 +80,7 @@ export function withDot(vector: VersionVector, dot: Dot): VersionVector {
 }
 
 /** Returns a vector with one more event of `replica`. @throws CONFIG_INVALID if the name is invalid */
-export function bumpVector(vector: VersionVector, replica: ReplicaId): VersionVector {
+export function incrementVector(vector: VersionVector, replica: ReplicaId): VersionVector {
   return withDot(vector, nextDot(vector, replica))
 }
 

@@ -22,7 +22,7 @@ export interface CollectionOptions<T = any> {
    * Limits the concurrent versions of a record. At the limit, writes with an outdated `context` fail with
    * REPLICA_SIBLINGS. The limit does not apply to a `Mergeable`. Default 16.
    */
-  readonly siblingsMax?: number
+  readonly maxSiblings?: number
 }
 
 export type Collections = Readonly<Record<string, CollectionOptions>>
@@ -39,8 +39,8 @@ export interface Collection extends Required<Omit<CollectionOptions, 'schema'>> 
   readonly schema: StandardSchemaV1 | undefined
 }
 
-/** Declares the type of the values if it cannot be inferred: `collection<Cart>({ merge: … })`. */
-export function collection<T>(options: CollectionOptions<T>): CollectionOptions<T> {
+/** Declares the type of the values if it cannot be inferred: `defineCollection<Cart>({ merge: … })`. */
+export function defineCollection<T>(options: CollectionOptions<T>): CollectionOptions<T> {
   return options
 }
 
@@ -52,7 +52,7 @@ export function resolveCollection(name: string, given: v.InferOutput<typeof Coll
     onStale:
       given.onStale ?? (given.merge === 'multi-value' || isMergeable(given.merge) ? 'sibling' : 'refuse'),
     logConflicts: given.logConflicts ?? !isMergeable(given.merge),
-    siblingsMax: given.siblingsMax,
+    maxSiblings: given.maxSiblings,
   })
 }
 
@@ -65,7 +65,7 @@ export const CollectionOptions = v.pipe(
       ),
       onStale: v.optional(oneOf('refuse', 'sibling')),
       logConflicts: v.optional(flag),
-      siblingsMax: v.optional(count(1, 1_000), 16),
+      maxSiblings: v.optional(count(1, 1_000), 16),
     } satisfies EntriesOf<CollectionOptions>,
     'must be an object with a merge option',
   ),

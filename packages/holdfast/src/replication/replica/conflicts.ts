@@ -15,7 +15,7 @@ import type { RecordId, RecordState } from './record-state.ts'
 export interface ConflictSide {
   readonly replica: string
   readonly count: number
-  /** The time of the write, in the format of `encodeStamp`. */
+  /** The time of the write, in the format of `encodeHlcTimestamp`. */
   readonly at: string
   readonly deleted: boolean
   readonly value?: unknown

@@ -1,7 +1,7 @@
 import { checkSchema } from '../../core/validation/standard-schema.ts'
 import type { Transaction } from '../../store/store.ts'
 import { checkDrift } from '../crdt/hybrid-clock.ts'
-import { decodeStamp, type Stamp } from '../crdt/index.ts'
+import { decodeHlcTimestamp, type HlcTimestamp } from '../crdt/index.ts'
 import type { Collection } from './collection.ts'
 import { readFloors } from './members.ts'
 import { decodeRecordValue } from './policy.ts'
@@ -17,7 +17,7 @@ interface IncomingState {
    * A message older than `ageMaxMs` does not create a record, because the record may have been deleted and
    * pruned since the message was sent.
    */
-  readonly oldest?: { readonly at: Stamp; readonly ageMaxMs: number }
+  readonly oldest?: { readonly at: HlcTimestamp; readonly ageMaxMs: number }
   /** True if the state comes from a pull. A pull must not recreate the row of a pruned deletion. */
   readonly pulled?: boolean
 }
@@ -82,7 +82,7 @@ async function checkVersions(
 ): Promise<void> {
   const nowMs = tx.store.clock.now()
   for (const { value } of state.alive) {
-    checkDrift(decodeStamp(value.at), { nowMs, driftMaxMs: options.driftMaxMs })
+    checkDrift(decodeHlcTimestamp(value.at), { nowMs, maxDriftMs: options.maxDriftMs })
     if (collection === undefined || 'deleted' in value) continue
     decodeRecordValue(collection.merge, value.value)
     if (collection.schema !== undefined) {

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { isName } from '../../core/validation/arguments.ts'
-import { decodeStamp, encodeStamp, type ReplicaId, type Stamp } from '../crdt/index.ts'
+import { decodeHlcTimestamp, encodeHlcTimestamp, type HlcTimestamp, type ReplicaId } from '../crdt/index.ts'
 import { type RecordId, type RecordState, recordState } from './record-state.ts'
 
 /** A message between members, sent on the topic of their replica set. A `pulse` is a heartbeat. */
@@ -9,7 +9,7 @@ type ReplicaMessage =
       readonly kind: 'change'
       readonly from: ReplicaId
       /** The time of the write, on the sender's hybrid clock. */
-      readonly at: Stamp
+      readonly at: HlcTimestamp
       readonly state: RecordState
       /** The id of the change, if the sender wants each member to acknowledge it. */
       readonly ack: string | undefined
@@ -32,7 +32,7 @@ export function encodeReplicaMessage(message: ReplicaMessage): object {
     v: 1,
     kind,
     from,
-    at: encodeStamp(at),
+    at: encodeHlcTimestamp(at),
     collection,
     key,
     state: recordState.encode(state),
@@ -62,7 +62,7 @@ export function decodeReplicaMessage(json: unknown): ReplicaMessage {
       return {
         kind: 'change',
         from,
-        at: decodeStamp(message.at),
+        at: decodeHlcTimestamp(message.at),
         collection: readTextField(message, 'collection', 100),
         key: readTextField(message, 'key'),
         state: decodeState(message.state),
@@ -78,7 +78,7 @@ export function decodeState(json: unknown): RecordState {
   const state = recordState.decode(json)
   for (const [i, { value }] of state.alive.entries()) {
     const version = Object(value) as Record<string, unknown>
-    decodeStamp(version.at)
+    decodeHlcTimestamp(version.at)
     if (version.deleted !== true && !('value' in version))
       throw malformed(`$.state.alive[${i}]`, 'must have a value, or be deleted')
   }

@@ -9,11 +9,11 @@ import { BUCKETS, type RecordId, type RecordState } from './record-state.ts'
  * values. `httpPeer` implements it over HTTP, but any transport works.
  */
 export interface PeerLink {
-  ask(question: PeerQuestion, options: { readonly signal: AbortSignal }): Promise<unknown>
+  ask(question: PeerRequest, options: { readonly signal: AbortSignal }): Promise<unknown>
 }
 
 /** The content of one request. A pull sends these kinds of request in the listed order. */
-export type PeerQuestionBody =
+export type PeerRequestBody =
   | { readonly ask: 'sums' }
   | {
       readonly ask: 'vectors'
@@ -26,11 +26,11 @@ export type PeerQuestionBody =
   | { readonly ask: 'pulled'; readonly atMs: number }
 
 /** One request of a pull, with its protocol version and its sender. */
-export type PeerQuestion = {
+export type PeerRequest = {
   readonly v: 1
   readonly set: string
   readonly from: ReplicaId
-} & PeerQuestionBody
+} & PeerRequestBody
 
 /**
  * One checksum per bucket (a group of records, chosen by hash), in the form
@@ -65,7 +65,7 @@ export interface StatesAnswer {
 export const PEER_STATES_MAX = 100
 
 /** @throws PAYLOAD_INVALID */
-export function decodeQuestion(json: unknown): PeerQuestion {
+export function decodeQuestion(json: unknown): PeerRequest {
   const question = Object(json) as Record<string, unknown>
   if (question.v !== 1) throw malformed('$.v', 'must be 1, the only supported protocol version')
   for (const name of ['set', 'from']) {
@@ -93,7 +93,7 @@ export function decodeQuestion(json: unknown): PeerQuestion {
     default:
       throw malformed('$.ask', 'must be "sums", "vectors", "states" or "pulled"')
   }
-  return question as unknown as PeerQuestion
+  return question as unknown as PeerRequest
 }
 
 /** @throws PAYLOAD_INVALID */

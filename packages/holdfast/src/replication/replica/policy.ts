@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { Mergeable, ReplicaId, Stamp } from '../crdt/index.ts'
-import { compareStamps, decodeStamp } from '../crdt/index.ts'
+import type { HlcTimestamp, Mergeable, ReplicaId } from '../crdt/index.ts'
+import { compareHlcTimestamps, decodeHlcTimestamp } from '../crdt/index.ts'
 import type { RecordState } from './record-state.ts'
 
 /** One version of a record that no other write has replaced. */
@@ -9,7 +9,7 @@ export interface RecordVersion<T = unknown> {
   readonly replica: ReplicaId
   readonly count: number
   /** The time of the write, on the writer's hybrid clock. */
-  readonly at: Stamp
+  readonly at: HlcTimestamp
   readonly deleted: boolean
   /** Undefined if this version is a deletion. */
   readonly value: T | undefined
@@ -75,7 +75,7 @@ function merged<T>(kept: readonly RecordVersion<T>[], policy: Mergeable<T> | Mer
 
 function versionsOf<T>(state: RecordState, policy: MergePolicy<T>): RecordVersion<T>[] {
   return state.alive.map(({ replica, count, value: stored }) => {
-    const at = decodeStamp(stored.at)
+    const at = decodeHlcTimestamp(stored.at)
     if ('deleted' in stored) return { replica, count, at, deleted: true, value: undefined }
     return { replica, count, at, deleted: false, value: decodeRecordValue(policy, stored.value) }
   })
@@ -85,7 +85,7 @@ function versionsOf<T>(state: RecordState, policy: MergePolicy<T>): RecordVersio
 function latest<T>(versions: readonly RecordVersion<T>[]): RecordVersion<T> | undefined {
   let last: RecordVersion<T> | undefined
   for (const version of versions) {
-    if (last === undefined || compareStamps(version.at, last.at) >= 0) last = version
+    if (last === undefined || compareHlcTimestamps(version.at, last.at) >= 0) last = version
   }
   return last
 }

@@ -3,7 +3,7 @@
  *
  * If a tombstone were pruned too early, a late message or a pull from an outdated member would restore the
  * record. A tombstone therefore stays until every member has pulled it, and all earlier messages are older
- * than `messageAgeMaxMs`. Such old messages cannot create a record (see merge-incoming.ts).
+ * than `maxMessageAgeMs`. Such old messages cannot create a record (see merge-incoming.ts).
  *
  * Pruning also deletes the record's version vector. If a new record with the same key reused a count, members
  * that still have the tombstone would discard the new write. The store therefore keeps the highest pruned
@@ -40,13 +40,13 @@ const BATCH = 500
  */
 export function pruneBefore(
   peers: readonly { readonly replica: ReplicaId; readonly hasOursAtMs: number | null }[],
-  { members, id, messageAgeMaxMs }: { members: readonly ReplicaId[]; id: ReplicaId; messageAgeMaxMs: number },
+  { members, id, maxMessageAgeMs }: { members: readonly ReplicaId[]; id: ReplicaId; maxMessageAgeMs: number },
 ): number | undefined {
   const instants = members
     .filter((member) => member !== id)
     .map((member) => peers.find(({ replica }) => replica === member)?.hasOursAtMs ?? null)
   if (instants.length === 0 || instants.some((at) => at === null)) return undefined
-  return Math.min(...(instants as number[])) - messageAgeMaxMs - PRUNE_MARGIN_MS
+  return Math.min(...(instants as number[])) - maxMessageAgeMs - PRUNE_MARGIN_MS
 }
 
 /** Prunes old tombstones, conflicts and acknowledgements, in batches. */
@@ -54,14 +54,14 @@ export async function prune(
   store: Store,
   { members, id }: ResolvedReplica,
   given: {
-    readonly messageAgeMaxMs: number
-    readonly conflictsKeptMs: number
+    readonly maxMessageAgeMs: number
+    readonly conflictRetentionMs: number
     readonly signal?: AbortSignal
   },
 ): Promise<Pruned> {
-  const { messageAgeMaxMs, conflictsKeptMs, signal } = given
+  const { maxMessageAgeMs, conflictRetentionMs, signal } = given
   await deleteFutureInstants(store)
-  const beforeMs = pruneBefore(await readPeers(store), { members, id, messageAgeMaxMs })
+  const beforeMs = pruneBefore(await readPeers(store), { members, id, maxMessageAgeMs })
   let tombstones = 0
   for (let deleted = BATCH; beforeMs !== undefined && deleted === BATCH; tombstones += deleted) {
     deleted = await store.transaction((tx) => pruneBatch(tx, beforeMs), {
@@ -69,7 +69,7 @@ export async function prune(
       ...(signal && { signal }),
     })
   }
-  const conflicts = await deleteOlder(store, 'replica_conflict', conflictsKeptMs, signal)
+  const conflicts = await deleteOlder(store, 'replica_conflict', conflictRetentionMs, signal)
   const acks = await deleteOlder(store, 'replica_ack', ACK_KEPT_MS, signal)
   return { tombstones, conflicts, acks }
 }

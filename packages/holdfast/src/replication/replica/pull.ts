@@ -30,7 +30,7 @@ import {
   decodeVectors,
   PEER_STATES_MAX,
   type PeerLink,
-  type PeerQuestionBody,
+  type PeerRequestBody,
   type StatesAnswer,
   type VectorsAnswer,
 } from './peer-link.ts'
@@ -59,7 +59,7 @@ interface PullSettings extends MergeSettings {
   readonly signal: AbortSignal
 }
 
-type Ask = (question: PeerQuestionBody) => Promise<unknown>
+type Ask = (question: PeerRequestBody) => Promise<unknown>
 
 /**
  * Fetches the versions that only the peer has, and notifies the peer when all are merged.

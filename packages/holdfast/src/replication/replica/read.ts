@@ -18,7 +18,7 @@ const ReadOptions = v.object({
    */
   atLeast: v.optional(text),
   /** How long to wait until the writes in `atLeast` have reached this replica. Default 0. */
-  waitMs: v.optional(durationMs({ min: 0 }), 0),
+  waitTimeoutMs: v.optional(durationMs({ min: 0 }), 0),
   signal: v.optional(abortSignal),
 })
 export type ReadOptions = v.InferInput<typeof ReadOptions>
@@ -36,9 +36,9 @@ export async function readLocalRecord(
   { id, record, collection }: { id: ReplicaId; record: RecordId; collection: Collection },
   given: ReadOptions,
 ): Promise<FoundRecord> {
-  const { atLeast, waitMs, signal } = resolveOptions('replica.get', ReadOptions, given)
+  const { atLeast, waitTimeoutMs, signal } = resolveOptions('replica.get', ReadOptions, given)
   const { clock } = 'store' in on ? on.store : on
-  const endMs = clock.monotonic() + waitMs
+  const endMs = clock.monotonic() + waitTimeoutMs
   for (;;) {
     throwIfAborted(signal)
     const state = (await loadRecord(on, record)) ?? recordState.empty

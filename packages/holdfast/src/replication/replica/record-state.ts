@@ -11,16 +11,16 @@
 import { createHash } from 'node:crypto'
 import { nextStamp } from '../crdt/hybrid-clock.ts'
 import {
-  compareStamps,
+  compareHlcTimestamps,
   compareVectors,
-  decodeStamp,
-  encodeStamp,
+  decodeHlcTimestamp,
+  encodeHlcTimestamp,
   encodeVector,
+  type HlcTimestamp,
   type MultiValue,
   mergeVectors,
   multiValue,
   type ReplicaId,
-  type Stamp,
   type VersionVector,
 } from '../crdt/index.ts'
 import { mergeDots } from '../crdt/live-dots.ts'
@@ -50,7 +50,7 @@ interface RecordWrite {
   /** The new write gets a count above this number, so that it does not reuse a pruned or lost count. */
   readonly countFloor: number
   /** How far a stamp may be ahead of `nowMs` before other members refuse it. Default: no limit. */
-  readonly driftMaxMs?: number
+  readonly maxDriftMs?: number
 }
 
 /**
@@ -60,13 +60,13 @@ interface RecordWrite {
  * later writes would have future stamps too, and the other members would refuse them.
  */
 export function writeRecord(state: RecordState, write: RecordWrite): RecordState {
-  const { replica, nowMs, value, countFloor, past = state.context, driftMaxMs = Infinity } = write
+  const { replica, nowMs, value, countFloor, past = state.context, maxDriftMs = Infinity } = write
   const earlier = state.alive.flatMap((dot) => {
-    const stamp = decodeStamp(dot.value.at)
+    const stamp = decodeHlcTimestamp(dot.value.at)
     const isReplaced = dot.count <= (past.get(dot.replica) ?? 0)
-    return isReplaced && stamp.wallMs > nowMs + driftMaxMs ? [] : [stamp]
+    return isReplaced && stamp.wallMs > nowMs + maxDriftMs ? [] : [stamp]
   })
-  const at = encodeStamp(nextStamp({ ...lastStamp(earlier, replica), replica }, nowMs))
+  const at = encodeHlcTimestamp(nextStamp({ ...lastStamp(earlier, replica), replica }, nowMs))
   const version: StoredVersion = value === undefined ? { at, deleted: true } : { at, value: value.json }
   return recordState.write(aboveFloor(state, replica, countFloor), replica, version, past)
 }
@@ -77,8 +77,8 @@ function aboveFloor(state: RecordState, replica: ReplicaId, floor: number): Reco
   return { ...state, context: new Map(state.context).set(replica, floor) }
 }
 
-function lastStamp(stamps: readonly Stamp[], replica: ReplicaId): Stamp {
-  return stamps.reduce((last, stamp) => (compareStamps(stamp, last) > 0 ? stamp : last), {
+function lastStamp(stamps: readonly HlcTimestamp[], replica: ReplicaId): HlcTimestamp {
+  return stamps.reduce((last, stamp) => (compareHlcTimestamps(stamp, last) > 0 ? stamp : last), {
     wallMs: 0,
     logical: 0,
     replica,

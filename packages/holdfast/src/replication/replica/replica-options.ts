@@ -28,9 +28,9 @@ export interface ReplicaOptions<C extends Collections> {
    */
   readonly set?: string
   /** The maximum size of a value in bytes, encoded as JSON. Default 64 KiB; at most 1 MiB. */
-  readonly valueLimitBytes?: number
+  readonly maxPayloadBytes?: number
   /** How far the stamp of a received write may be ahead of this machine's clock. Default 60,000. */
-  readonly driftMaxMs?: number
+  readonly maxDriftMs?: number
   readonly log?: Logger
 }
 
@@ -39,8 +39,8 @@ export interface ResolvedReplica {
   readonly members: readonly ReplicaId[]
   readonly collections: ReadonlyMap<string, Collection>
   readonly set: string
-  readonly valueLimitBytes: number
-  readonly driftMaxMs: number
+  readonly maxPayloadBytes: number
+  readonly maxDriftMs: number
   readonly log: Log
 }
 
@@ -76,8 +76,8 @@ function schemaOf(id: ReplicaId, names: readonly string[]) {
       ),
     ),
     set: v.optional(storedName(40), 'default'),
-    valueLimitBytes: v.optional(count(1, 1_048_576), 65_536),
-    driftMaxMs: v.optional(durationMs({ min: 0 }), 60_000),
+    maxPayloadBytes: v.optional(count(1, 1_048_576), 65_536),
+    maxDriftMs: v.optional(durationMs({ min: 0 }), 60_000),
     log,
   } satisfies EntriesOf<ReplicaOptions<Collections>>)
 }

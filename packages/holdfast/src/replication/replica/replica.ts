@@ -27,7 +27,7 @@ import type { ReplicaStartOptions } from './start-options.ts'
 import { collectReplicaStatus, type ReplicaStatus, readStaleness, type Staleness } from './status.ts'
 import { type Change, type ComputeValue, WriteOptions, write } from './write.ts'
 
-const ReplicaReceiveOptions = v.object({ messageAgeMaxMs: v.optional(ageMs) })
+const ReplicaReceiveOptions = v.object({ maxMessageAgeMs: v.optional(ageMs) })
 type ReplicaReceiveOptions = v.InferInput<typeof ReplicaReceiveOptions>
 
 /** One store's copy of a set of records. Every replica accepts reads and writes. */
@@ -74,7 +74,8 @@ export interface Replica<C extends Collections = any> {
 
   /**
    * Reads a record from the local store. The result includes the context for the next write.
-   * @throws REPLICA_BEHIND if the writes in `atLeast` do not arrive within `waitMs`; REPLICA_MERGE_FAILED
+   * @throws REPLICA_BEHIND if the writes in `atLeast` do not arrive within `waitTimeoutMs`;
+   * REPLICA_MERGE_FAILED
    */
   get<Name extends keyof C & string>(
     on: Store | Transaction,
@@ -142,7 +143,7 @@ class StoreReplica implements Replica {
     this.outbox = createOutbox(store, {
       name: outboxName(options.set),
       // The limit is larger than one value, because a message contains all concurrent versions of a record.
-      payloadLimitBytes: 32 * options.valueLimitBytes + 1_048_576,
+      maxPayloadBytes: 32 * options.maxPayloadBytes + 1_048_576,
     })
   }
 
@@ -241,7 +242,7 @@ class StoreReplica implements Replica {
     options: ReplicaReceiveOptions = {},
   ): Promise<Merged | undefined> {
     checkArguments('replica.receive', isTransaction(tx))
-    const { messageAgeMaxMs } = resolveOptions('replica.receive', ReplicaReceiveOptions, options)
+    const { maxMessageAgeMs } = resolveOptions('replica.receive', ReplicaReceiveOptions, options)
     const message = decodeReplicaMessage(payload)
     const { from } = message
     if (from === this.id) return undefined
@@ -258,7 +259,7 @@ class StoreReplica implements Replica {
     const merged = await mergeIncoming({ options: this.#options, onLostWrites: this.#onLostWrites }, tx, {
       record: { collection, key },
       state,
-      ...(messageAgeMaxMs !== undefined && { oldest: { at, ageMaxMs: messageAgeMaxMs } }),
+      ...(maxMessageAgeMs !== undefined && { oldest: { at, ageMaxMs: maxMessageAgeMs } }),
     })
     if (ack !== undefined && merged.kind !== 'too-old') {
       await this.outbox.publish(tx, {
@@ -280,7 +281,7 @@ class StoreReplica implements Replica {
       onLostWrites: this.#onLostWrites,
       outbox: this.outbox,
       identify: (tx) => this.#identify(tx),
-      receive: (tx, payload, messageAgeMaxMs) => this.receive(tx, payload, { messageAgeMaxMs }),
+      receive: (tx, payload, maxMessageAgeMs) => this.receive(tx, payload, { maxMessageAgeMs }),
     })
   }
 

@@ -6,8 +6,8 @@ import { after } from '../../core/time/timer.ts'
 import { checkArguments, isText } from '../../core/validation/arguments.ts'
 import { TIMER_MAX_MS } from '../../core/validation/option-schemas.ts'
 import type { Broker } from '../../messaging/broker/index.ts'
-import { type Consumer, type ConsumerFigures, createInbox } from '../../messaging/inbox/index.ts'
-import type { Outbox, Relay, RelayFigures } from '../../messaging/outbox/index.ts'
+import { type Consumer, type ConsumerStats, createInbox } from '../../messaging/inbox/index.ts'
+import type { Outbox, Relay, RelayStats } from '../../messaging/outbox/index.ts'
 import { type Background, background, type Life } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
 import { backgroundGroup } from '../../primitives/worker/group.ts'
@@ -24,9 +24,9 @@ import type { ResolvedReplica } from './replica-options.ts'
 import { type ReplicaStartOptions, type ResolvedStart, resolveStartOptions } from './start-options.ts'
 import { replicaTables } from './tables.ts'
 
-export interface RunningFigures {
-  readonly relay: RelayFigures | undefined
-  readonly consumer: ConsumerFigures | undefined
+export interface RunningStats {
+  readonly relay: RelayStats | undefined
+  readonly consumer: ConsumerStats | undefined
   readonly pulls: number
   readonly pullsFailed: number
 }
@@ -34,7 +34,7 @@ export interface RunningFigures {
 export interface Running extends Background {
   /** Pulls from the peer now. @throws REPLICA_PEER_UNAVAILABLE */
   pull(peer: ReplicaId): Promise<PullReport>
-  figures(): RunningFigures
+  stats(): RunningStats
 }
 
 interface RunningParts extends MergeSettings {
@@ -43,7 +43,7 @@ interface RunningParts extends MergeSettings {
   readonly log: Log
   readonly outbox: Outbox
   identify(tx: Transaction): Promise<void>
-  receive(tx: Transaction, payload: unknown, messageAgeMaxMs: number | undefined): Promise<unknown>
+  receive(tx: Transaction, payload: unknown, maxMessageAgeMs: number | undefined): Promise<unknown>
 }
 
 /** @throws CONFIG_INVALID with a list of all invalid options */
@@ -76,7 +76,7 @@ class RunningReplica implements Running {
         fields: { replica: options.id },
         clock: store.clock,
         log,
-        drainMs: 10_000,
+        drainTimeoutMs: 10_000,
         autostart,
         signal,
       },
@@ -136,16 +136,16 @@ class RunningReplica implements Running {
     }
   }
 
-  figures(): RunningFigures {
+  stats(): RunningStats {
     return {
-      relay: this.#relay?.figures(),
-      consumer: this.#consumer?.figures(),
+      relay: this.#relay?.stats(),
+      consumer: this.#consumer?.stats(),
       pulls: this.#pulls,
       pullsFailed: this.#pullsFailed,
     }
   }
 
-  stop(options?: { readonly drainMs?: number }): Promise<void> {
+  stop(options?: { readonly drainTimeoutMs?: number }): Promise<void> {
     return this.#part.stop(options)
   }
 
@@ -162,16 +162,16 @@ class RunningReplica implements Running {
       },
       { signal: life.stopping, timeoutMs: START_TIMEOUT_MS },
     )
-    const { broker, peers, pullEveryMs, pulseEveryMs, pruneEveryMs } = this.#given
+    const { broker, peers, pullIntervalMs, heartbeatIntervalMs, pruneIntervalMs } = this.#given
     const tasks = Object.keys(peers).map((peer) =>
-      periodic(`pull from ${peer}`, pullEveryMs, (signal) => this.#pull(peer, signal)),
+      periodic(`pull from ${peer}`, pullIntervalMs, (signal) => this.#pull(peer, signal)),
     )
-    tasks.push(periodic('prune records', pruneEveryMs, (signal) => this.#prune(signal)))
+    tasks.push(periodic('prune records', pruneIntervalMs, (signal) => this.#prune(signal)))
     if (broker !== undefined) {
       const messages = this.#startMessages(broker)
       tasks.push(
         (inner) => runWithin(inner, messages),
-        periodic('send a heartbeat', pulseEveryMs, (signal) => this.#pulse(broker, signal)),
+        periodic('send a heartbeat', heartbeatIntervalMs, (signal) => this.#pulse(broker, signal)),
       )
     }
     life.started()
@@ -180,13 +180,13 @@ class RunningReplica implements Running {
 
   #startMessages(broker: Broker): Background {
     const { set, id } = this.#parts.options
-    const { concurrency, ttlMs, peers, messageAgeMaxMs } = this.#given
+    const { concurrency, ttlMs, peers, maxMessageAgeMs } = this.#given
     const { store } = this.#parts
     const log = withInfoAsDebug(this.#parts.log)
     // If no peers are configured, deleted records are never pruned, so a message of any age can be merged.
-    const ageMaxMs = Object.keys(peers).length > 0 ? messageAgeMaxMs : undefined
+    const ageMaxMs = Object.keys(peers).length > 0 ? maxMessageAgeMs : undefined
     const relay = this.#parts.outbox.relay({ broker, ttlMs, log })
-    const inbox = createInbox(store, { windowMs: INBOX_WINDOW_MS, payloadLimitBytes: 268_435_456 })
+    const inbox = createInbox(store, { retentionMs: INBOX_WINDOW_MS, maxPayloadBytes: 268_435_456 })
     const consumer = inbox.consumer({
       broker,
       topic: topicOf(set),
@@ -210,14 +210,14 @@ class RunningReplica implements Running {
   }
 
   #prune(signal: AbortSignal): Promise<unknown> {
-    const { messageAgeMaxMs, conflictsKeptMs } = this.#given
+    const { maxMessageAgeMs, conflictRetentionMs } = this.#given
     const { store, options } = this.#parts
-    return prune(store, options, { messageAgeMaxMs, conflictsKeptMs, signal })
+    return prune(store, options, { maxMessageAgeMs, conflictRetentionMs, signal })
   }
 }
 
-function periodic(name: string, everyMs: number, work: (signal: AbortSignal) => Promise<unknown>) {
-  return (life: Life): Promise<void> => every(life, { name, everyMs }, work)
+function periodic(name: string, intervalMs: number, work: (signal: AbortSignal) => Promise<unknown>) {
+  return (life: Life): Promise<void> => every(life, { name, intervalMs }, work)
 }
 
 /**
@@ -225,11 +225,11 @@ function periodic(name: string, everyMs: number, work: (signal: AbortSignal) => 
  * `life.aborting`, it stops immediately. Rethrows the error if `part` fails.
  */
 async function runWithin(life: Life, part: Background): Promise<void> {
-  void aborted(life.aborting).then(() => part.stop({ drainMs: 0 }))
+  void aborted(life.aborting).then(() => part.stop({ drainTimeoutMs: 0 }))
   try {
     await Promise.race([part.done, aborted(life.stopping)])
   } finally {
-    await part.stop(life.stopping.aborted ? { drainMs: TIMER_MAX_MS } : {})
+    await part.stop(life.stopping.aborted ? { drainTimeoutMs: TIMER_MAX_MS } : {})
   }
 }
 

@@ -28,20 +28,20 @@ const ReplicaStartOptions = v.object({
     {},
   ),
   /** The average time between two pulls from a peer. Default 10,000. */
-  pullEveryMs: v.optional(durationMs(), 10_000),
+  pullIntervalMs: v.optional(durationMs(), 10_000),
   /** The time limit of one pull. Default 300,000. */
   pullTimeoutMs: v.optional(durationMs(), 300_000),
   /** The time between two heartbeats over the broker. Default 5,000. */
-  pulseEveryMs: v.optional(durationMs(), 5_000),
+  heartbeatIntervalMs: v.optional(durationMs(), 5_000),
   /**
    * Prevents a late message from restoring a deleted record. Deletions are remembered at least this long, and
    * older messages cannot create a record. Use the same value at all members. Default: one day.
    */
-  messageAgeMaxMs: v.optional(ageMs, 86_400_000),
+  maxMessageAgeMs: v.optional(ageMs, 86_400_000),
   /** How long conflicts are kept. Default: 30 days. */
-  conflictsKeptMs: v.optional(ageMs, 2_592_000_000),
+  conflictRetentionMs: v.optional(ageMs, 2_592_000_000),
   /** How often old tombstones, conflicts and acknowledgements are deleted. Default 60,000. */
-  pruneEveryMs: v.optional(durationMs(), 60_000),
+  pruneIntervalMs: v.optional(durationMs(), 60_000),
   /** How many messages are merged concurrently. Default 16. */
   concurrency: v.optional(count(1, 10_000), 16),
   /**

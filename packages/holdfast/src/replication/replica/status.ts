@@ -68,7 +68,7 @@ export async function collectReplicaStatus(
   store: Store,
   { id, members, outbox }: { id: ReplicaId; members: readonly ReplicaId[]; outbox: Outbox },
 ): Promise<ReplicaStatus> {
-  const { backlog, oldestAgeMs } = await outbox.figures()
+  const { backlog, oldestAgeMs } = await outbox.stats()
   return {
     replica: id,
     ...(await readStaleness(store, { id, members })),

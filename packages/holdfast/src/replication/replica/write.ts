@@ -6,7 +6,7 @@ import { flag, oneOf, text } from '../../core/validation/option-schemas.ts'
 import { checkSchema } from '../../core/validation/standard-schema.ts'
 import type { Outbox } from '../../messaging/outbox/index.ts'
 import type { Transaction } from '../../store/store.ts'
-import { decodeStamp, emptyVector, type VersionVector } from '../crdt/index.ts'
+import { decodeHlcTimestamp, emptyVector, type VersionVector } from '../crdt/index.ts'
 import type { Collection } from './collection.ts'
 import { describeConflict, logConflict } from './conflicts.ts'
 import { classifyContext, covers, decodeContext, encodeContext } from './context.ts'
@@ -66,7 +66,7 @@ export async function write(
   { collection, record, given }: { collection: Collection; record: RecordId; given: WriteOptions },
   decide: ComputeValue,
 ): Promise<Change | undefined> {
-  const { id: replica, driftMaxMs } = options
+  const { id: replica, maxDriftMs } = options
   let after: RecordState | undefined
   let seen = emptyVector
   const before = await changeRecord(tx, record, async (found) => {
@@ -96,7 +96,7 @@ export async function write(
       past: seen,
       value,
       countFloor,
-      driftMaxMs,
+      maxDriftMs,
     })
     return after
   })
@@ -174,7 +174,7 @@ async function checkWriterContext(
   if (relation === 'stale') {
     if ((given.onStale ?? collection.onStale) === 'refuse')
       throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection: collection.name })
-    if (local.alive.length >= collection.siblingsMax && !isMergeable(collection.merge)) {
+    if (local.alive.length >= collection.maxSiblings && !isMergeable(collection.merge)) {
       throw new HoldfastError('REPLICA_SIBLINGS', {
         collection: collection.name,
         siblings: local.alive.length,
@@ -207,11 +207,11 @@ async function validateAndEncode(
 ): Promise<unknown> {
   const subject = `value of "${collection.name}"`
   if (collection.schema !== undefined) await checkSchema(subject, collection.schema, value)
-  return JSON.parse(encodeJson(subject, encodeRecordValue(collection.merge, value), options.valueLimitBytes))
+  return JSON.parse(encodeJson(subject, encodeRecordValue(collection.merge, value), options.maxPayloadBytes))
 }
 
 function ownStamp(state: RecordState, replica: string) {
   const own = state.alive.findLast((dot) => dot.replica === replica)
   if (own === undefined) throw new Error('the record does not contain the version that was just written')
-  return decodeStamp(own.value.at)
+  return decodeHlcTimestamp(own.value.at)
 }

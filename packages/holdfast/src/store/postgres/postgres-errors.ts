@@ -45,7 +45,8 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
   '40001': (cause) => new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause }),
   '40P01': (cause) => new HoldfastError('DEADLOCK', undefined, { cause }),
   '40003': unavailable('does not know whether the statement was completed'),
-  '55P03': (cause) => new HoldfastError('LOCK_TIMEOUT', { subject: 'a lock', waitMs: undefined }, { cause }),
+  '55P03': (cause) =>
+    new HoldfastError('LOCK_TIMEOUT', { subject: 'a lock', waitTimeoutMs: undefined }, { cause }),
   '57014': (cause) => new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs: undefined }, { cause }),
   '25P02': (cause) => new HoldfastError('TRANSACTION_ABORTED', undefined, { cause }),
   '25P03': unavailable('ended the connection: idle in a transaction for too long'),

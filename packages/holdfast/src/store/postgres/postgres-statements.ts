@@ -44,18 +44,20 @@ export class PostgresStatements implements Statements {
   /** Locks the rows. Other statements are queued, so the temporary timeout does not affect them. */
   async lockRows(request: RowLockRequest): Promise<Row[]> {
     const { wait } = request
-    const waitMs = typeof wait === 'object' ? wait.waitMs : undefined
+    const waitTimeoutMs = typeof wait === 'object' ? wait.waitTimeoutMs : undefined
     const lock = { ...compileSql(lockStatement(request), postgresDialect), prepare: false }
     try {
       return await this.enqueue(async () => {
         const before =
-          waitMs === undefined ? undefined : await this.#setStatementTimeout(`${Math.ceil(waitMs)}ms`)
+          waitTimeoutMs === undefined
+            ? undefined
+            : await this.#setStatementTimeout(`${Math.ceil(waitTimeoutMs)}ms`)
         const { rows } = await this.#send(lock)
         if (before !== undefined) await this.#setStatementTimeout(before)
         return rows
       })
     } catch (error) {
-      throw lockError(this.translate(error, 'statement'), request, waitMs)
+      throw lockError(this.translate(error, 'statement'), request, waitTimeoutMs)
     }
   }
 
@@ -131,12 +133,20 @@ function lockStatement({ from, where, orderBy, limit, strength, wait }: RowLockR
   return sql`select * from ${from} where ${where}${sql.join(tail, '')}`
 }
 
-function lockError(error: unknown, { table, wait }: RowLockRequest, waitMs: number | undefined): unknown {
+function lockError(
+  error: unknown,
+  { table, wait }: RowLockRequest,
+  waitTimeoutMs: number | undefined,
+): unknown {
   const { code, cause } = error as { code?: string; cause?: unknown }
   if (code === 'LOCK_TIMEOUT' && wait === 'nowait')
     return new HoldfastError('ROW_LOCKED', { subject: `a row of "${table}"` }, { cause })
-  if (code === 'TRANSACTION_TIMEOUT' && waitMs !== undefined)
-    return new HoldfastError('LOCK_TIMEOUT', { subject: `the lock on rows of "${table}"`, waitMs }, { cause })
+  if (code === 'TRANSACTION_TIMEOUT' && waitTimeoutMs !== undefined)
+    return new HoldfastError(
+      'LOCK_TIMEOUT',
+      { subject: `the lock on rows of "${table}"`, waitTimeoutMs },
+      { cause },
+    )
   return error
 }
 

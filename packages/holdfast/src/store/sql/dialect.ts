@@ -38,7 +38,7 @@ export type Isolation = 'read-committed' | 'repeatable-read' | 'serializable'
 /** The strengths of PostgreSQL's row locks, strongest first. */
 export type LockStrength = 'update' | 'no-key-update' | 'share' | 'key-share'
 
-export type LockWait = 'block' | 'nowait' | 'skip-locked' | { readonly waitMs: number }
+export type LockWait = 'block' | 'nowait' | 'skip-locked' | { readonly waitTimeoutMs: number }
 
 /** A column of a multi-row insert, with the SQL type of its parameters. */
 export interface InsertColumn {

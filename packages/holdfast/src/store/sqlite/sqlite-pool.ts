@@ -7,15 +7,15 @@ import { isBusy, translateSqliteError } from './sqlite-errors.ts'
 
 export interface PoolOptions {
   readonly open: () => SqliteDatabaseLike
-  readonly busyWaitMs: number
-  readonly readersMax: number
+  readonly busyTimeoutMs: number
+  readonly maxReaders: number
   readonly synchronous: 'full' | 'normal'
   readonly prefix: string
   readonly clock: Clock
 }
 
 /**
- * Manages the connections to one SQLite file: one writer and up to `readersMax` readers.
+ * Manages the connections to one SQLite file: one writer and up to `maxReaders` readers.
  *
  * A transaction needs a permit from `writers` to use the writer, or from `readers` to use a reader.
  */
@@ -32,7 +32,7 @@ export class SqlitePool {
 
   constructor(options: PoolOptions) {
     this.options = options
-    this.readers = new PrioritySemaphore(options.readersMax)
+    this.readers = new PrioritySemaphore(options.maxReaders)
   }
 
   get isClosing(): boolean {
@@ -96,7 +96,7 @@ export class SqlitePool {
   async #end(): Promise<void> {
     const permits = [
       this.writers.enter(),
-      ...Array.from({ length: this.options.readersMax }, () => this.readers.enter()),
+      ...Array.from({ length: this.options.maxReaders }, () => this.readers.enter()),
     ]
     const leaves = await Promise.all(permits)
     this.#closed = true
@@ -144,8 +144,8 @@ export class SqlitePool {
    * need a brief exclusive lock, and several processes may start at the same time.
    */
   async #useWal(connection: SqliteConnection): Promise<void> {
-    const { clock, busyWaitMs } = this.options
-    const deadline = clock.monotonic() + busyWaitMs
+    const { clock, busyTimeoutMs } = this.options
+    const deadline = clock.monotonic() + busyTimeoutMs
     for (;;) {
       try {
         const [answer] = connection.db.prepare('pragma journal_mode = wal').all() as {

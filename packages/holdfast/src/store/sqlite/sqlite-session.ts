@@ -54,16 +54,16 @@ export class SqliteSession implements Session {
     if (this.#options.readOnly)
       throw new HoldfastError('UNSUPPORTED', { reason: 'a read-only transaction cannot lock rows' })
     const { wait, table } = request
-    const waitMs = wait === 'nowait' ? 0 : typeof wait === 'object' ? wait.waitMs : undefined
+    const waitTimeoutMs = wait === 'nowait' ? 0 : typeof wait === 'object' ? wait.waitTimeoutMs : undefined
     try {
-      await this.#ready(waitMs)
+      await this.#ready(waitTimeoutMs)
     } catch (error) {
-      if ((error as { code?: string }).code !== 'STORE_BUSY' || waitMs === undefined) throw error
-      throw waitMs === 0
+      if ((error as { code?: string }).code !== 'STORE_BUSY' || waitTimeoutMs === undefined) throw error
+      throw waitTimeoutMs === 0
         ? new HoldfastError('ROW_LOCKED', { subject: `the SQLite file of "${table}"` }, { cause: error })
         : new HoldfastError(
             'LOCK_TIMEOUT',
-            { subject: `the SQLite file of "${table}"`, waitMs },
+            { subject: `the SQLite file of "${table}"`, waitTimeoutMs },
             { cause: error },
           )
     }
@@ -160,10 +160,10 @@ export class SqliteSession implements Session {
   }
 
   /** Waits until the transaction has begun. Concurrent callers share one BEGIN and continue in call order. */
-  async #ready(waitMs: number | undefined): Promise<void> {
+  async #ready(waitTimeoutMs: number | undefined): Promise<void> {
     if (this.#released) throw endedError()
     if (this.#open !== undefined && this.#waitingForBegin === 0) return
-    this.#opening ??= this.#begin(waitMs)
+    this.#opening ??= this.#begin(waitTimeoutMs)
     this.#waitingForBegin += 1
     try {
       await this.#opening
@@ -176,11 +176,11 @@ export class SqliteSession implements Session {
     }
   }
 
-  async #begin(waitMs: number | undefined): Promise<void> {
+  async #begin(waitTimeoutMs: number | undefined): Promise<void> {
     const open =
       this.#options.readOnly && !(await this.#pool.inMemory())
         ? await this.#beginRead()
-        : await this.#beginWrite(waitMs)
+        : await this.#beginWrite(waitTimeoutMs)
     if (this.#released) open.release(false)
     else this.#open = open
   }
@@ -208,15 +208,15 @@ export class SqliteSession implements Session {
   /**
    * BEGIN IMMEDIATE acquires the write lock up front, so no later statement fails with SQLITE_BUSY_SNAPSHOT.
    *
-   * `waitMs` limits the total wait for the lock. By default, the transaction's deadline limits the wait for
-   * writers in this process, and `busyWaitMs` limits the wait for other processes.
+   * `waitTimeoutMs` limits the total wait for the lock. By default, the transaction's deadline limits the
+   * wait for writers in this process, and `busyTimeoutMs` limits the wait for other processes.
    */
-  async #beginWrite(waitMs: number | undefined): Promise<HeldConnection> {
+  async #beginWrite(waitTimeoutMs: number | undefined): Promise<HeldConnection> {
     const pool = this.#pool
-    const { clock, prefix, busyWaitMs } = pool.options
+    const { clock, prefix, busyTimeoutMs } = pool.options
     const startMs = clock.monotonic()
-    const leave = pool.writers.tryEnter() ?? (await this.#queue(waitMs))
-    const deadline = waitMs === undefined ? clock.monotonic() + busyWaitMs : startMs + waitMs
+    const leave = pool.writers.tryEnter() ?? (await this.#queue(waitTimeoutMs))
+    const deadline = waitTimeoutMs === undefined ? clock.monotonic() + busyTimeoutMs : startMs + waitTimeoutMs
     try {
       const connection = await pool.writer()
       for (let tries = 1; !this.#released; tries++) {
@@ -228,7 +228,7 @@ export class SqliteSession implements Session {
           if (clock.monotonic() >= deadline) {
             throw new HoldfastError(
               'STORE_BUSY',
-              { heldBy: 'another process', waitMs: waitMs ?? busyWaitMs },
+              { heldBy: 'another process', waitTimeoutMs: waitTimeoutMs ?? busyTimeoutMs },
               { cause: error },
             )
           }
@@ -258,16 +258,16 @@ export class SqliteSession implements Session {
     }
   }
 
-  async #queue(waitMs: number | undefined): Promise<() => void> {
+  async #queue(waitTimeoutMs: number | undefined): Promise<() => void> {
     const { clock } = this.#pool.options
     const { writers } = this.#pool
     const { urgent, deadline } = this.#options
-    if (waitMs === undefined) return writers.enter(deadline, { urgent })
-    const busy = new HoldfastError('STORE_BUSY', { heldBy: 'another transaction', waitMs })
-    if (waitMs === 0) throw busy
+    if (waitTimeoutMs === undefined) return writers.enter(deadline, { urgent })
+    const busy = new HoldfastError('STORE_BUSY', { heldBy: 'another transaction', waitTimeoutMs })
+    if (waitTimeoutMs === 0) throw busy
     const timeout = new AbortController()
     const entered = new AbortController()
-    clock.sleep(waitMs, entered.signal).then(
+    clock.sleep(waitTimeoutMs, entered.signal).then(
       () => timeout.abort(busy),
       () => {},
     )

@@ -23,9 +23,9 @@ export interface SqliteOptions extends Omit<StoreOptions, 'schema'> {
    * How long a transaction waits for another process to release the write lock before it throws STORE_BUSY.
    * Default 5,000. The wait does not block the event loop.
    */
-  readonly busyWaitMs?: number | undefined
+  readonly busyTimeoutMs?: number | undefined
   /** The maximum number of concurrent read-only transactions. Each uses its own connection. Default 4. */
-  readonly readersMax?: number | undefined
+  readonly maxReaders?: number | undefined
   /**
    * `full` (default): each commit survives a power failure. `normal`: a power failure may undo the last
    * commits, although their messages may have been sent. A killed process loses nothing in either mode.
@@ -37,8 +37,8 @@ const { schema: _, ...entries } = storeEntries
 const Options = v.object({
   ...entries,
   open: functionOf<SqliteOptions['open']>(),
-  busyWaitMs: v.optional(durationMs(), 5_000),
-  readersMax: v.optional(count(1, 64), 4),
+  busyTimeoutMs: v.optional(durationMs(), 5_000),
+  maxReaders: v.optional(count(1, 64), 4),
   synchronous: v.optional(oneOf('full', 'normal'), 'full'),
 } satisfies EntriesOf<SqliteOptions>)
 

@@ -29,7 +29,7 @@ export async function autocommit<T>(
     if (!scope?.mayHaveCommitted || !isUnanswered(error, given)) throw error
     throw new HoldfastError(
       'COMMIT_UNKNOWN',
-      { transactionId: randomUUID(), witnessed: false, atMs: context.store.clock.now() },
+      { transactionId: randomUUID(), hasCommitMarker: false, atMs: context.store.clock.now() },
       { cause: error },
     )
   }

@@ -2,7 +2,7 @@
  * Determines whether a transaction committed, after the reply to COMMIT was lost.
  *
  * In that case, `commit.ts` discards the connection and throws COMMIT_UNKNOWN, without retrying or running
- * hooks. If the transaction used `witness: true`, the application can call `store.resolve(error)`.
+ * hooks. If the transaction used `commitMarker: true`, the application can call `store.resolve(error)`.
  *
  * Such a transaction inserts a commit marker (id, 'applied') just before COMMIT. Reading that row would not
  * be enough: the COMMIT may be delayed in the network and succeed after the read. So `resolve` inserts (id,
@@ -38,19 +38,20 @@ export const writeCommitMarker: Flush<string> = async (tx, transactionIds) =>
 export async function resolveCommitMarker(
   store: Store,
   error: HoldfastError<'COMMIT_UNKNOWN'>,
-  windowMs: number,
+  retentionMs: number,
 ): Promise<'applied' | 'not-applied'> {
   checkArguments('resolve', isUnknownCommit(error))
-  const { transactionId, witnessed, atMs } = error.details
-  if (!witnessed) {
+  const { transactionId, hasCommitMarker, atMs } = error.details
+  if (!hasCommitMarker) {
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'resolve',
-      problems: ['the transaction wrote no commit marker; run it with { witness: true }'],
+      problems: ['the transaction wrote no commit marker; run it with { commitMarker: true }'],
     })
   }
-  // Commit markers are deleted after `windowMs`. Rely on them for only half of that time, because the clock
-  // of the deleting process might be ahead.
-  if (store.clock.now() - atMs > windowMs / 2) throw new HoldfastError('WITNESS_EXPIRED', { transactionId })
+  // Commit markers are deleted after `retentionMs`. Rely on them for only half of that time, because the
+  // clock of the deleting process might be ahead.
+  if (store.clock.now() - atMs > retentionMs / 2)
+    throw new HoldfastError('WITNESS_EXPIRED', { transactionId })
   return store.transaction(async (tx) => {
     const inserted = await tx.execute(
       store.dialect.insertRows(
@@ -92,9 +93,9 @@ export type PruneWitnessesOptions = v.InferInput<typeof PruneWitnessesOptions>
  * Do not delete commit markers too early: `store.resolve` would report a committed transaction as
  * `not-applied`. If you call `resolve` up to one hour after an error, keep them for at least two hours.
  */
-export async function pruneWitnesses(store: Store, options: PruneWitnessesOptions): Promise<number> {
-  checkArguments('pruneWitnesses', isStore(store))
-  const { olderThanMs, signal } = resolveOptions('pruneWitnesses', PruneWitnessesOptions, options)
+export async function pruneCommitMarkers(store: Store, options: PruneWitnessesOptions): Promise<number> {
+  checkArguments('pruneCommitMarkers', isStore(store))
+  const { olderThanMs, signal } = resolveOptions('pruneCommitMarkers', PruneWitnessesOptions, options)
   const before = Math.floor(store.clock.now() - olderThanMs)
   for (let removed = 0; ; ) {
     throwIfAborted(signal)

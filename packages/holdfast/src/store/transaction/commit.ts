@@ -8,8 +8,9 @@
  *   discarded, and the application receives COMMIT_UNKNOWN. The transaction is not retried, because it could
  *   be applied twice. Its `afterCommit` hooks do not run.
  *
- * After COMMIT_UNKNOWN, `store.resolve(error)` returns the final outcome. This requires `witness: true` (see
- * `commit-marker.ts`). Without that option, the application must check its own data or retry idempotently.
+ * After COMMIT_UNKNOWN, `store.resolve(error)` returns the final outcome. This requires `commitMarker: true`
+ * (see `commit-marker.ts`). Without that option, the application must check its own data or retry
+ * idempotently.
  */
 import { randomUUID } from 'node:crypto'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
@@ -64,7 +65,7 @@ export async function commitTransaction(
     const atMs = context.store.clock.now()
     throw new HoldfastError(
       'COMMIT_UNKNOWN',
-      { transactionId: transactionId ?? randomUUID(), witnessed: transactionId !== undefined, atMs },
+      { transactionId: transactionId ?? randomUUID(), hasCommitMarker: transactionId !== undefined, atMs },
       { cause: error },
     )
   }

@@ -14,12 +14,12 @@ import { equalTo } from '../sql/where.ts'
 import type { LockRowsOptions, Where } from '../store.ts'
 
 const waitOption = valueThat<NonNullable<LockRowsOptions['wait']>>(
-  '"block", "nowait", "skip-locked" or { waitMs } with a number of milliseconds',
+  '"block", "nowait", "skip-locked" or { waitTimeoutMs } with a number of milliseconds',
   (value) =>
     value === 'block' ||
     value === 'nowait' ||
     value === 'skip-locked' ||
-    v.is(v.strictObject({ waitMs: durationMs() }), value),
+    v.is(v.strictObject({ waitTimeoutMs: durationMs() }), value),
 )
 
 const columns = valueThat<readonly string[]>(

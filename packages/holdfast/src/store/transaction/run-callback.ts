@@ -19,7 +19,7 @@ export const ROLLBACK_TIMEOUT_MS = 2_000
 export interface StoreContext {
   readonly store: Store
   readonly engine: Engine
-  /** Called after each commit of a transaction that used `witness: true`. */
+  /** Called after each commit of a transaction that used `commitMarker: true`. */
   readonly onCommitMarker: () => void
 }
 

@@ -9,14 +9,14 @@
  * Serialization failures, deadlocks and a busy SQLite file are retried. All attempts share one deadline.
  *
  * If the reply to COMMIT is lost, the connection is discarded and the call throws COMMIT_UNKNOWN. There is no
- * retry, and no hook runs. With `witness: true`, `store.resolve(error)` returns the outcome.
+ * retry, and no hook runs. With `commitMarker: true`, `store.resolve(error)` returns the outcome.
  */
 import { randomUUID } from 'node:crypto'
 import { channels } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
-import { type Backoff, backoffMs } from '../../core/time/backoff.ts'
+import { backoffMs } from '../../core/time/backoff.ts'
 import { NOT_BEGUN } from '../engine/borrowed-client.ts'
 import { Deadline } from '../engine/deadline.ts'
 import type { Session, Statement } from '../engine/engine.ts'
@@ -28,8 +28,6 @@ import { isRetriable } from './is-retriable.ts'
 import type { OwnScope } from './own-scope.ts'
 import { runCallback, type StoreContext } from './run-callback.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
-
-export const TRANSACTION_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }
 
 /**
  * Runs `work` in a transaction, with retries. Set `alone` if `work` is one statement that needs no BEGIN.
@@ -64,7 +62,7 @@ async function runAttempts<T>(
       subject: 'transaction',
       problems: ['the work must be a function'],
     })
-  const { timeoutMs, retries, signal } = resolveTransactionOptions(given)
+  const { timeoutMs, retry, signal } = resolveTransactionOptions(given)
   throwIfAborted(signal)
   const timedOut = () =>
     new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs, waiting: context.engine.waiting })
@@ -77,16 +75,16 @@ async function runAttempts<T>(
         return await runOnce(context, run, { mode: given, attempt, alone, deadline })
       } catch (error) {
         if (
-          attempt <= retries &&
+          attempt < retry.maxAttempts &&
           isHoldfastError(error, 'TRANSACTION_STATE') &&
           error.details.reason === NOT_BEGUN
         ) {
           run = (tx, number) => tx.query('select 1').then(() => work(tx, number))
           continue
         }
-        if (attempt > retries || !mayRetry(error) || deadline.fired) throw error
+        if (attempt >= retry.maxAttempts || !mayRetry(error) || deadline.fired) throw error
         const { clock } = context.store
-        await clock.sleep(backoffMs(attempt, TRANSACTION_BACKOFF, clock), deadline.signal)
+        await clock.sleep(backoffMs(attempt, retry, clock), deadline.signal)
       }
     }
   } finally {
@@ -100,7 +98,7 @@ async function runOnce<T>(
   options: { mode: TransactionOptions; attempt: number; alone: boolean; deadline: Deadline },
 ): Promise<T> {
   const { mode, attempt, alone, deadline } = options
-  const transactionId = mode.witness ? randomUUID() : undefined
+  const transactionId = mode.commitMarker ? randomUUID() : undefined
   let last: Statement | undefined
   const { session, scope, result } = await runCallback(context, options, run)
   await commitTransaction(context, session, { last, alone, deadline, transactionId })

@@ -1,27 +1,31 @@
 import * as v from 'valibot'
 import {
   abortSignal,
-  count,
   durationMs,
   type EntriesOf,
   flag,
   oneOf,
   resolveOptions,
 } from '../../core/validation/option-schemas.ts'
+import { type RetryOptions, retryOption } from '../../core/validation/retry-option.ts'
 import type { TransactionOptions } from '../store.ts'
 
 interface TransactionLimits {
   readonly timeoutMs: number
-  readonly retries: number
+  readonly retry: RetryOptions
   readonly signal?: AbortSignal | undefined
 }
 
 /** The most common options. `resolveTransactionOptions` skips validation for these objects. */
 export const DEFAULTS: TransactionOptions = {}
 export const READ_ONLY: TransactionOptions = { readOnly: true }
-const DEFAULT_LIMITS: TransactionLimits = { timeoutMs: 30_000, retries: 10 }
+const DEFAULT_LIMITS: TransactionLimits = {
+  timeoutMs: 30_000,
+  retry: { maxAttempts: 11, initialDelayMs: 4, maxDelayMs: 250 },
+}
+export const transactionRetry = retryOption({ defaults: DEFAULT_LIMITS.retry, attemptsLimit: 1_000 })
 /** The options for short, high-priority statements, such as releasing a lock. */
-export const URGENT = { urgent: true, timeoutMs: 10_000, retries: DEFAULT_LIMITS.retries } as const
+export const URGENT = { urgent: true, timeoutMs: 10_000, retry: DEFAULT_LIMITS.retry } as const
 
 const ISOLATION_LEVELS = ['read-committed', 'repeatable-read', 'serializable'] as const
 export const isolation = oneOf(...ISOLATION_LEVELS)
@@ -31,14 +35,14 @@ const Options = v.pipe(
     isolation: v.optional(isolation),
     readOnly: v.optional(flag),
     timeoutMs: v.optional(durationMs(), DEFAULT_LIMITS.timeoutMs),
-    retries: v.optional(count(0, 1000), DEFAULT_LIMITS.retries),
+    retry: transactionRetry,
     signal: v.optional(abortSignal),
-    witness: v.optional(flag),
+    commitMarker: v.optional(flag),
     urgent: v.optional(flag),
   } satisfies EntriesOf<TransactionOptions>),
   v.check(
-    ({ readOnly, witness }) => !(readOnly && witness),
-    'the option witness needs a transaction that can write, but readOnly is set',
+    ({ readOnly, commitMarker }) => !(readOnly && commitMarker),
+    'the option commitMarker needs a transaction that can write, but readOnly is set',
   ),
 )
 

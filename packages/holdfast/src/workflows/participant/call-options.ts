@@ -35,5 +35,5 @@ export const remoteCallEntries = {
   schema: v.optional(standardSchemaOption),
   signal: v.optional(abortSignal),
   timeoutMs: v.optional(durationMs(), 30_000),
-  limitBytes: v.optional(count(1, 1_000_000_000), 2_000_000),
+  maxPayloadBytes: v.optional(count(1, 1_000_000_000), 2_000_000),
 }

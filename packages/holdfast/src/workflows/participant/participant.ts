@@ -54,12 +54,12 @@ export interface ParticipantOptions {
    * duplicate call runs again and a compensation has no effect. Choose a value above the duration of your
    * longest saga, including delays.
    */
-  readonly windowMs?: number
+  readonly retentionMs?: number
 }
 
 const Options = v.object({
   name: v.optional(storedName(150), 'default'),
-  windowMs: v.optional(
+  retentionMs: v.optional(
     valueThat<number>('at least 1000 milliseconds', (ms) => Number.isFinite(ms) && Number(ms) >= 1_000),
     30 * 86_400_000,
   ),
@@ -91,7 +91,7 @@ export interface StepContext extends StepCall {
 export interface Participant {
   readonly store: Store
   readonly name: string
-  readonly windowMs: number
+  readonly retentionMs: number
 
   /**
    * Runs `work` in your open transaction, unless the call was already handled.
@@ -130,14 +130,14 @@ export interface Participant {
    */
   advance(tx: AnyTransaction, call: StepCall): Promise<void>
 
-  /** Deletes rows older than `windowMs` in batches. Returns the number of deleted rows. */
+  /** Deletes rows older than `retentionMs` in batches. Returns the number of deleted rows. */
   prune(options?: { readonly signal?: AbortSignal }): Promise<number>
 }
 
 /** @throws CONFIG_INVALID */
 export function createParticipant(store: Store, options: ParticipantOptions = {}): Participant {
   checkArguments('createParticipant', isStore(store))
-  const { name, windowMs } = resolveOptions('createParticipant', Options, options)
+  const { name, retentionMs } = resolveOptions('createParticipant', Options, options)
   const scope = `participant/${name}`
 
   function advance(tx: AnyTransaction, call: StepCall): Promise<void> {
@@ -261,13 +261,13 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
   return {
     store,
     name,
-    windowMs,
+    retentionMs,
     run,
     transaction,
     advance,
     async prune(options = {}) {
       const { signal } = resolveOptions('participant.prune', PruneStepsOptions, options)
-      return pruneEffects(store, { scope, olderThanMs: windowMs, ...(signal && { signal }) })
+      return pruneEffects(store, { scope, olderThanMs: retentionMs, ...(signal && { signal }) })
     },
   }
 }

@@ -61,7 +61,7 @@ export interface StartOptions {
   /** Sagas with a higher priority begin first if several wait. From 0 (the default) to 1,000. */
   readonly priority?: number
   /** Delays the start. Signals that arrive in the meantime do not shorten the delay. */
-  readonly afterMs?: number
+  readonly delayMs?: number
   /** Overrides the `timeoutMs` of the saga's definition. */
   readonly timeoutMs?: number
 }

@@ -33,7 +33,7 @@ import { runnersOf } from './local-runners.ts'
 const Options = v.object({
   id: v.optional(storedName(SAGA_ID_LENGTH_MAX)),
   priority: v.optional(count(0, 1_000), 0),
-  afterMs: v.optional(ageMs, 0),
+  delayMs: v.optional(ageMs, 0),
   timeoutMs: v.optional(ageMs),
 } satisfies EntriesOf<StartOptions>)
 
@@ -46,12 +46,12 @@ export function newSaga(
     readonly parentId?: string
     readonly parentIncarnation?: number
     readonly priority?: number
-    readonly afterMs?: number
+    readonly delayMs?: number
     readonly timeoutMs?: number | undefined
     readonly key?: string | undefined
   },
 ): NewSaga {
-  const { parentId = null, parentIncarnation = null, priority = 0, afterMs = 0, key } = about
+  const { parentId = null, parentIncarnation = null, priority = 0, delayMs = 0, key } = about
   const { timeoutMs = saga.options.timeoutMs } = about
   return {
     id,
@@ -61,7 +61,7 @@ export function newSaga(
     heldEpoch: null,
     priority,
     startedAtMs: null,
-    afterMs: Math.floor(afterMs),
+    delayMs: Math.floor(delayMs),
     timeoutMs: timeoutMs === undefined ? null : Math.floor(timeoutMs),
     parentId,
     parentIncarnation,
@@ -84,14 +84,14 @@ export function prepareStart<Input>(
   const {
     id = randomUUID(),
     priority,
-    afterMs,
+    delayMs,
     timeoutMs,
   } = resolveOptions(`start of saga "${saga.name}"`, Options, options)
   const { schema, key } = saga.options
   const make = (input: Input): NewSaga =>
     newSaga(saga as Saga<never, unknown>, id, encodeSagaValue(`input of saga "${saga.name}"`, input), {
       priority,
-      afterMs,
+      delayMs,
       timeoutMs,
       key: key?.(input as never),
     })
@@ -184,9 +184,9 @@ async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<b
     } catch (error) {
       cause = error
     }
-    await clock.sleep(backoffMs(polls, { baseMs: 20, capMs: 500 }, clock))
+    await clock.sleep(backoffMs(polls, { initialDelayMs: 20, maxDelayMs: 500 }, clock))
   }
-  const details = { transactionId: randomUUID(), witnessed: false, atMs: clock.now() }
+  const details = { transactionId: randomUUID(), hasCommitMarker: false, atMs: clock.now() }
   throw new HoldfastError('COMMIT_UNKNOWN', details, { cause })
 }
 

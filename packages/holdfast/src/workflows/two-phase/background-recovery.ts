@@ -20,8 +20,8 @@ export interface Recovery extends Background {
 }
 
 const Options = v.object({
-  everyMs: v.optional(durationMs(), 5_000),
-  inDoubtMs: v.optional(ageMs, IN_DOUBT_MS),
+  intervalMs: v.optional(durationMs(), 5_000),
+  inDoubtTimeoutMs: v.optional(ageMs, IN_DOUBT_MS),
   timeoutMs: v.optional(durationMs(), 5_000),
   autostart: v.optional(flag, true),
   signal: v.optional(abortSignal),
@@ -34,20 +34,20 @@ export function startRecovery(
   given: RecoveryOptions,
   recoverOnce: (options: RecoverOptions) => Promise<RecoveryReport>,
 ): Recovery {
-  const { everyMs, signal, autostart, ...limits } = resolveOptions('recovery', Options, given)
+  const { intervalMs, signal, autostart, ...limits } = resolveOptions('recovery', Options, given)
   let last: RecoveryReport | undefined
   const options = {
     name: 'two-phase recovery',
     fields: { twoPhase: name },
     clock: store.clock,
     log,
-    drainMs: 5_000,
+    drainTimeoutMs: 5_000,
     autostart,
     signal,
   }
   const worker = background(options, (life) => {
     const finishing = life.activity('finish all two-phase transactions')
-    return every(life, { name: 'recover two-phase transactions', everyMs }, async () => {
+    return every(life, { name: 'recover two-phase transactions', intervalMs }, async () => {
       last = await recoverOnce({ ...limits, signal: life.aborting })
       life.started()
       const absent = last.unreachable[0] ?? last.pending[0]?.participant

@@ -166,7 +166,7 @@ class TwoPhaseAttempt {
         await this.#allPrepared.promise
         await this.#decideCommit(tx)
       },
-      { ...this.#limits, retries: 0 },
+      { ...this.#limits, retry: { maxAttempts: 1 } },
     )
   }
 
@@ -285,7 +285,7 @@ class TwoPhaseAttempt {
         return (await decideAbort(logStore, this.#row(), { timeoutMs: LOOKUP_TIMEOUT_MS })).decision
       } catch (error) {
         if (attempt >= LOOKUP_ATTEMPTS) throw error
-        await clock.sleep(backoffMs(attempt, { baseMs: 100, capMs: 2_000 }, clock))
+        await clock.sleep(backoffMs(attempt, { initialDelayMs: 100, maxDelayMs: 2_000 }, clock))
       }
     }
   }
@@ -319,7 +319,7 @@ class TwoPhaseAttempt {
     if (hook?.status === 'rejected') throw hook.reason
   }
 
-  /** Rolls back all prepared branches. If a rollback fails, recovery repeats it after `inDoubtMs`. */
+  /** Rolls back all prepared branches. If a rollback fails, recovery repeats it after `inDoubtTimeoutMs`. */
   async #rollBackBranches(branches: readonly PreparedWork<void>[]): Promise<void> {
     await branchFailpoint(branches, 'two-phase.giving-up')
     const ends = await Promise.allSettled(branches.map((branch) => branch.rollback()))

@@ -9,7 +9,7 @@ const AFTER_MS = 1_000
 
 /**
  * Deletes the decisions of fully committed transactions in batches. If the process exits first, recovery
- * marks the decisions as finished and prunes them after `windowMs`.
+ * marks the decisions as finished and prunes them after `retentionMs`.
  */
 export class DecisionDeleter {
   readonly #store: Store

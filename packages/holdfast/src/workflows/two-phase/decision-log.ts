@@ -194,20 +194,20 @@ export async function deleteDecisions(store: Store, ids: readonly string[]): Pro
 }
 
 /**
- * Deletes finished decisions older than `windowMs`. This is safe, because the deadline for inserting a commit
- * decision has passed by then.
+ * Deletes finished decisions older than `retentionMs`. This is safe, because the deadline for inserting a
+ * commit decision has passed by then.
  */
 export async function pruneDecisions(
   store: Store,
   log: string,
-  windowMs: number,
+  retentionMs: number,
   limits: LogRequestLimits = {},
 ): Promise<number> {
   return store.transaction(
     (tx) =>
       tx.execute(
         sql`delete from ${store.table('two_phase')} where log = ${log} and finished_at_ms is not null
-      and decided_at_ms < ${store.dialect.nowMs} - ${Math.floor(windowMs)}`,
+      and decided_at_ms < ${store.dialect.nowMs} - ${Math.floor(retentionMs)}`,
       ),
     definedLimits(limits),
   )

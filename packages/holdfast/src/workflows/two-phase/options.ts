@@ -14,8 +14,9 @@ import {
   storedName,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
+import type { RetryOptions } from '../../core/validation/retry-option.ts'
 import type { Store } from '../../store/index.ts'
-import { isolation } from '../../store/transaction/transaction-options.ts'
+import { isolation, transactionRetry } from '../../store/transaction/transaction-options.ts'
 import type { DecisionFilter } from './decision-log.ts'
 import { PARTICIPANT_NAME } from './gid.ts'
 
@@ -37,7 +38,7 @@ export interface TwoPhaseOptions<
    * A coordinator deletes its own finished decisions without this delay. The default is 7 days, and the
    * minimum is one hour.
    */
-  readonly windowMs?: number
+  readonly retentionMs?: number
   readonly log?: Logger
 }
 
@@ -45,8 +46,11 @@ export interface RunOptions {
   readonly isolation?: 'read-committed' | 'repeatable-read' | 'serializable'
   /** The time limit for reaching a decision, across all attempts. Default 30,000. */
   readonly timeoutMs?: number
-  /** The maximum number of retries after retriable database errors, such as deadlocks. Default 10. */
-  readonly retries?: number
+  /**
+   * Retries after retriable database errors, such as deadlocks. Default: 11 attempts, with random delays
+   * that grow from about 4 ms to 250 ms.
+   */
+  readonly retry?: Partial<RetryOptions> | undefined
   /**
    * Identifies the operation across its attempts, so that `takeOver` can find them. 1 to 1,000 characters.
    */
@@ -69,7 +73,7 @@ export interface RecoverOptions {
    * Recovery aborts a prepared transaction that still has no decision after this time. A small value is safe,
    * but slow coordinators then fail with TWO_PHASE_ABORTED. Default 15,000.
    */
-  readonly inDoubtMs?: number
+  readonly inDoubtTimeoutMs?: number
   /** The time limit for each request to a store. Default 5,000. */
   readonly timeoutMs?: number
   readonly signal?: AbortSignal
@@ -77,7 +81,7 @@ export interface RecoverOptions {
 
 export interface RecoveryOptions extends Omit<RecoverOptions, 'signal' | 'ids'> {
   /** The interval between recovery passes, with jitter. Default 5,000. */
-  readonly everyMs?: number | undefined
+  readonly intervalMs?: number | undefined
   readonly autostart?: boolean | undefined
   readonly signal?: AbortSignal | undefined
 }
@@ -85,7 +89,7 @@ export interface RecoveryOptions extends Omit<RecoverOptions, 'signal' | 'ids'> 
 export interface ResolvedTwoPhase {
   readonly name: string
   readonly owner: string
-  readonly windowMs: number
+  readonly retentionMs: number
   readonly log: Log
 }
 
@@ -98,7 +102,7 @@ const ids = valueThat<readonly string[]>('an array of strings', (value) => v.is(
 export const twoPhaseRunSchema = v.object({
   isolation: v.optional(isolation),
   timeoutMs: v.optional(durationMs(), 30_000),
-  retries: v.optional(count(0, 1_000), 10),
+  retry: transactionRetry,
   attemptOf: v.optional(attemptOf),
   signal: v.optional(abortSignal),
 } satisfies EntriesOf<RunOptions>)
@@ -111,7 +115,7 @@ export const takeOverSchema = v.object({
 } satisfies EntriesOf<TakeOverOptions>)
 
 export const recoverSchema = v.object({
-  inDoubtMs: v.optional(ageMs, IN_DOUBT_MS),
+  inDoubtTimeoutMs: v.optional(ageMs, IN_DOUBT_MS),
   timeoutMs: v.optional(durationMs(), 5_000),
   signal: v.optional(abortSignal),
   ids: v.optional(ids),
@@ -127,7 +131,7 @@ const Options = v.object({
   participants: v.unknown(),
   name: v.optional(storedName(100), 'default'),
   owner: v.optional(storedName(), () => randomUUID()),
-  windowMs: v.optional(
+  retentionMs: v.optional(
     valueThat<number>(`at least an hour (${HOUR_MS})`, (ms) => Number.isFinite(ms) && Number(ms) >= HOUR_MS),
     7 * 24 * HOUR_MS,
   ),
@@ -135,7 +139,7 @@ const Options = v.object({
 } satisfies EntriesOf<TwoPhaseOptions>)
 
 export function resolveTwoPhase(options: TwoPhaseOptions, logStore: Store): ResolvedTwoPhase {
-  const { name, owner, windowMs, log } = resolveOptions('createTwoPhase', Options, options)
+  const { name, owner, retentionMs, log } = resolveOptions('createTwoPhase', Options, options)
   const { participants } = options
   const names = Object.keys(participants)
   const malformed = names.filter((n) => !PARTICIPANT_NAME.test(n))
@@ -150,5 +154,5 @@ export function resolveTwoPhase(options: TwoPhaseOptions, logStore: Store): Reso
     unable.length === 0 ||
       `${unable.join(', ')} cannot prepare a transaction; such a store can take part only as the decision log (the first argument)`,
   )
-  return Object.freeze({ name, owner, windowMs, log })
+  return Object.freeze({ name, owner, retentionMs, log })
 }

@@ -3,7 +3,7 @@
  *
  * 1. Read the unfinished decisions from the log.
  * 2. List the prepared branches of each participant.
- * 3. For each undecided transaction older than `inDoubtMs`, try to insert an abort decision.
+ * 3. For each undecided transaction older than `inDoubtTimeoutMs`, try to insert an abort decision.
  * 4. Commit or roll back each branch according to the stored decision.
  * 5. Mark a decision as finished if all its participants responded and no branch remains.
  *
@@ -46,7 +46,7 @@ export interface RecoverContext {
   readonly logId: string
   readonly participants: Readonly<Record<string, Store>>
   readonly options: ResolvedTwoPhase
-  readonly inDoubtMs: number
+  readonly inDoubtTimeoutMs: number
   readonly timeoutMs: number
   /** If set, only transactions with this `attemptOf` are recovered. */
   readonly attemptOf: string | undefined
@@ -94,7 +94,7 @@ export async function listPreparedBranches(context: RecoverContext): Promise<Bra
 }
 
 export async function recover(context: RecoverContext): Promise<RecoveryReport> {
-  const { logStore, logId, options, inDoubtMs, ids } = context
+  const { logStore, logId, options, inDoubtTimeoutMs, ids } = context
   const unfinished =
     context.attemptOf === undefined
       ? await listDecisions(logStore, logId, { ...(ids && { ids }) }, context)
@@ -141,13 +141,13 @@ export async function recover(context: RecoverContext): Promise<RecoveryReport> 
 
   /**
    * Commits or rolls back all branches of one transaction, according to its decision. If there is no decision
-   * after `inDoubtMs`, tries to store an abort decision.
+   * after `inDoubtTimeoutMs`, tries to store an abort decision.
    */
   async function recoverTransaction(id: string, own: readonly PreparedBranch[]): Promise<void> {
     let decision = decisions.get(id)?.decision
     let first = false
     if (decision === undefined) {
-      if (mayStillDecide(own, inDoubtMs)) {
+      if (mayStillDecide(own, inDoubtTimeoutMs)) {
         counts.waiting += own.length
         return
       }
@@ -195,8 +195,8 @@ export async function recover(context: RecoverContext): Promise<RecoveryReport> 
 }
 
 /** True if the transaction is too recent to abort, because its coordinator might still decide. */
-export function mayStillDecide(branches: readonly PreparedBranch[], inDoubtMs: number): boolean {
-  return branches.every((branch) => branch.ageMs < inDoubtMs)
+export function mayStillDecide(branches: readonly PreparedBranch[], inDoubtTimeoutMs: number): boolean {
+  return branches.every((branch) => branch.ageMs < inDoubtTimeoutMs)
 }
 
 function isFinished(

@@ -5,7 +5,6 @@ import { checkArguments, isFunction, isList, isObject } from '../../core/validat
 import { resolveOptions } from '../../core/validation/option-schemas.ts'
 import { isStore } from '../../store/arguments.ts'
 import type { OwnTransaction, Store } from '../../store/index.ts'
-import { TRANSACTION_BACKOFF } from '../../store/transaction/run-transaction.ts'
 import { type Recovery, startRecovery } from './background-recovery.ts'
 import { canRetryTwoPhase, isLateDecision, type NamedStore, runTwoPhase } from './coordinator.ts'
 import { DecisionDeleter } from './decision-deleter.ts'
@@ -54,7 +53,7 @@ export interface TwoPhase extends AsyncDisposable {
    * `work` is rethrown after the rollback.
    *
    * The commits are not simultaneous: a reader can see the changes in one store before those in another.
-   * `work` receives the transactions in the order of `stores`, and runs at most `1 + retries` times.
+   * `work` receives the transactions in the order of `stores`, and runs at most `retry.maxAttempts` times.
    * @throws TWO_PHASE_SETUP before any transaction starts
    * @throws TWO_PHASE_ABORTED if the commit decision was not stored, for example because recovery had already
    * aborted the transaction
@@ -155,7 +154,7 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
     given: RunOptions = {},
   ): Promise<Result> {
     checkArguments('twoPhase', isList('stores', stores), isFunction('the work', work))
-    const { isolation, timeoutMs, retries, attemptOf, signal } = resolveOptions(
+    const { isolation, timeoutMs, retry, attemptOf, signal } = resolveOptions(
       'twoPhase',
       twoPhaseRunSchema,
       given,
@@ -184,8 +183,9 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
       } catch (error) {
         // A clock may have jumped, so measure the clock difference again.
         if (isLateDecision(error)) opening = undefined
-        if (attempt > retries || !canRetryTwoPhase(error) || clock.monotonic() >= untilMs) throw error
-        await clock.sleep(backoffMs(attempt, TRANSACTION_BACKOFF, clock), signal)
+        if (attempt >= retry.maxAttempts || !canRetryTwoPhase(error) || clock.monotonic() >= untilMs)
+          throw error
+        await clock.sleep(backoffMs(attempt, retry, clock), signal)
       }
     }
   }
@@ -208,13 +208,13 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
   }
 
   async function context(given: RecoverOptions, logId?: string): Promise<RecoverContext> {
-    const { inDoubtMs, timeoutMs } = resolveOptions('recover', recoverSchema, given)
+    const { inDoubtTimeoutMs, timeoutMs } = resolveOptions('recover', recoverSchema, given)
     return {
       logStore: log,
       logId: logId ?? (await identity()).id,
       participants,
       options,
-      inDoubtMs,
+      inDoubtTimeoutMs,
       timeoutMs,
       attemptOf: undefined,
       ids: given.ids,
@@ -228,7 +228,7 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
     // Skip the store of the decision log, which never prepares a transaction.
     const members = nameStores(stores).filter(({ store }) => store !== log)
     const own = Object.fromEntries(members.map(({ name, store }) => [name, store]))
-    return recover({ ...(await context({ ...limits, inDoubtMs: 0 })), participants: own, attemptOf })
+    return recover({ ...(await context({ ...limits, inDoubtTimeoutMs: 0 })), participants: own, attemptOf })
   }
 
   async function recoverOnce(given: RecoverOptions = {}): Promise<RecoveryReport> {
@@ -237,7 +237,7 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
     const nowMs = log.clock.monotonic()
     if (nowMs - prunedAtMs >= PRUNE_EVERY_MS) {
       prunedAtMs = nowMs
-      await pruneDecisions(log, own.logId, options.windowMs, own)
+      await pruneDecisions(log, own.logId, options.retentionMs, own)
     }
     return report
   }

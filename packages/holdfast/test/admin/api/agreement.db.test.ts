@@ -16,7 +16,7 @@ import { fill, fillDeadLetters } from './scene.ts'
 const order = saga('order', async (s) => {
   if (s.sagaId === 'running') await s.receive('paid')
   const fail = () => Promise.reject(new Error('the gate is closed'))
-  const once = { retry: { attemptsMax: 1 } }
+  const once = { retry: { maxAttempts: 1 } }
   if (s.sagaId === 'failed') await s.step('ship', fail, once)
   if (s.sagaId === 'stuck') await (await s.pivot('pay', () => 7)).step('ship', fail, once)
 })
@@ -43,7 +43,7 @@ describe.each(storeKinds)('the command line, the studio and the Thrift server on
     using ends = await frontEnds(db)
     await using server = await serve(db.store, { sagas: [order] })
     const client = await clientOf(server)
-    await using _runner = await startRunner(db.store, [order], { parkAfterMs: 1 })
+    await using _runner = await startRunner(db.store, [order], { parkDelayMs: 1 })
     for (const id of ['running', 'stuck', 'failed', 'completed']) {
       await order.start(db.store, undefined, { id })
       await expect
@@ -86,7 +86,7 @@ describe.each(storeKinds)('the command line, the studio and the Thrift server on
     const { success } = await (await clientOf(server)).call(acquireLock, {
       name: 'a',
       ttlMs: 600_000,
-      waitMs: 0,
+      waitTimeoutMs: 0,
     })
     const locks = [{ name: 'a', holders: [{ token: String(success?.token) }] }]
     expect(await ends.json('locks list')).toMatchObject({ locks })

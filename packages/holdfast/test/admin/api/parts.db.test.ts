@@ -2,7 +2,7 @@ import { createInbox } from 'holdfast/inbox'
 import { createLocks } from 'holdfast/lock'
 import { createOutbox } from 'holdfast/outbox'
 import { redisLocks } from 'holdfast/redis'
-import { collection, createReplica } from 'holdfast/replica'
+import { createReplica, defineCollection } from 'holdfast/replica'
 import { storeQueue } from 'holdfast/store-queue'
 import { failpoints } from 'holdfast/testing'
 import { Redis } from 'ioredis'
@@ -44,7 +44,11 @@ describe.each(storeKinds)('operations on %s', (kind) => {
       .mockImplementation(async (batch) =>
         batch.map((_, i) => ({ kind: i === 0 ? 'refused' : 'unknown', error: new Error('no access') })),
       )
-    await using _relay = outbox.relay({ broker, log, retry: { attemptsMax: 1_000, baseMs: 100, capMs: 100 } })
+    await using _relay = outbox.relay({
+      broker,
+      log,
+      retry: { maxAttempts: 1_000, initialDelayMs: 100, maxDelayMs: 100 },
+    })
     await shows(/^blocked: The broker refused.*no access/, /^blocked: .*behind/)
     refusing.mockRestore()
     await using consumer = createInbox(store).consumer({
@@ -52,13 +56,13 @@ describe.each(storeKinds)('operations on %s', (kind) => {
       topic: 'paid',
       group: 'kitchen',
       log,
-      retry: { baseMs: 600_000, capMs: 600_000 },
+      retry: { initialDelayMs: 600_000, maxDelayMs: 600_000 },
       handler: () => Promise.reject(new Error('no soup')),
     })
     await shows(/^parked: The handler failed.*no soup/, /^parked: .*behind/)
     await consumer.stop()
     await publish()
-    await store.transaction((tx) => outbox.publish(tx, { ...message, deliverAfterMs: 600_000 }))
+    await store.transaction((tx) => outbox.publish(tx, { ...message, delayMs: 600_000 }))
     await shows(/^parked: No consumer/, /^parked/, /^queued: No consumer/, /^delayed: .*delay/)
     expect(await operations.now()).toMatchObject({
       parked: [{ messages: exactly(2) }],
@@ -165,7 +169,7 @@ describe.each(storeKinds)('operations on %s', (kind) => {
     await using there = await freshStore('sqlite')
     const shared = {
       members: ['berlin', 'paris'],
-      collections: { cart: collection<{ card: string }>({ merge: 'last-writer-wins' }) },
+      collections: { cart: defineCollection<{ card: string }>({ merge: 'last-writer-wins' }) },
     }
     const berlin = createReplica(here.store, { id: 'berlin', ...shared })
     const paris = createReplica(there.store, { id: 'paris', ...shared })

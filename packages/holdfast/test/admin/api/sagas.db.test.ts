@@ -26,13 +26,15 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       if (s.sagaId === 'child') await s.child('part', child, undefined)
       const pauseMs = s.sagaId === 'retry' ? 20 : HOUR_MS
       if (s.sagaId.startsWith('retry'))
-        await s.step('ship', fail, { retry: { attemptsMax: 1_000, baseMs: pauseMs, capMs: pauseMs } })
+        await s.step('ship', fail, {
+          retry: { maxAttempts: 1_000, initialDelayMs: pauseMs, maxDelayMs: pauseMs },
+        })
       return s.receive('paid')
     })
     for (const id of ['timer', 'signal', 'child', 'retry', 'retry-later'])
       await order.start(store, SECRET, { id })
     expect((await operations.now()).warnings).toMatchObject([{ kind: 'saga' }])
-    await using _runner = await startRunner(store, [order, child], { parkAfterMs: 50 })
+    await using _runner = await startRunner(store, [order, child], { parkDelayMs: 50 })
     const groups = async () =>
       (await operations.sagaGroups())?.groups.map((g) => `${g.name} ${g.waitsFor} ${g.count.value}`)
     await expect
@@ -85,7 +87,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       await s.receive('paid')
       for (let i = 0; i < 501; i++) await s.sleep(`pause ${i}`, 0)
     })
-    await using _runner = await startRunner(store, [order], { parkAfterMs: 50 })
+    await using _runner = await startRunner(store, [order], { parkDelayMs: 50 })
     const handle = await order.start(store, undefined, { id: 'o' })
     await expect
       .poll(() => operations.saga('o'), { timeout: 20_000 })
@@ -110,7 +112,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     })
     const broken = new Set(['dishes', 'answers'])
     await using broker = storeQueue(store)
-    const options = { broker, group: 'shop', retry: { attemptsMax: 1 }, log: { warn() {}, error() {} } }
+    const options = { broker, group: 'shop', retry: { maxAttempts: 1 }, log: { warn() {}, error() {} } }
     await using _kitchen = inbox.consumer({
       ...options,
       topic: 'dishes',
@@ -123,7 +125,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       handler: (tx, message) => (broken.has('answers') ? fail() : deliverReply(tx, message)),
     })
     await using _relay = outbox.relay({ broker })
-    await using _runner = await startRunner(store, [order], { parkAfterMs: 50 })
+    await using _runner = await startRunner(store, [order], { parkDelayMs: 50 })
     const handle = await order.start(store, undefined, { id })
     // This dead letter and that of "notify" have the saga's key, but the saga does not wait for them.
     await addDeadLetter(store, id)
@@ -165,7 +167,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     const order = saga('order', async (s) => {
       await s.receive('go')
       const paid = await s.pivot('pay', () => 7)
-      for (const step of ['pack', 'ship']) await paid.step(step, fail, { retry: { attemptsMax: 1 } })
+      for (const step of ['pack', 'ship']) await paid.step(step, fail, { retry: { maxAttempts: 1 } })
     })
     await using _runner = await startRunner(store, [order])
     const stuck = (id: string, step: string) =>
@@ -197,11 +199,11 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     const { store } = opened
     const order = saga('order', async () => {})
     for (const id of ['a', 'b', 'c']) await order.start(store, undefined, { id })
-    const cancel = (itemsMax: number) =>
+    const cancel = (maxItems: number) =>
       actOnAll(
         store,
         { action: 'sagas.cancel', filter: { all: true } },
-        { ...ANN, dryRun: false, itemsMax },
+        { ...ANN, dryRun: false, maxItems },
       ).next()
     await expect(cancel(2)).rejects.toThrow('more than 2 items match')
     expect(await store.read('select id from holdfast_saga where cancel <> 0')).toEqual([])

@@ -216,7 +216,7 @@ describe('views', () => {
     expect(await page.evaluate('calls')).toBe(3)
   })
 
-  it('shows loading, an error, and figures that are out of date', async () => {
+  it('shows loading, an error, and stats that are out of date', async () => {
     const cut = deferred<void>()
     const disconnect = () => page.route(/read=now/, (route) => cut.promise.then(() => route.abort()))
     await disconnect()

@@ -33,7 +33,7 @@ it.each([
 it('limits the number of running reads and of waiting reads', async () => {
   const slow = deferred<StudioReply>()
   const read = vi.fn(() => slow.promise)
-  const admitted = Array.from({ length: READ_LIMITS.concurrency + READ_LIMITS.waitingMax }, (_, key) =>
+  const admitted = Array.from({ length: READ_LIMITS.concurrency + READ_LIMITS.maxWaiting }, (_, key) =>
     reads.get(`${key}`, read),
   )
   await expect(reads.get('more', read)).rejects.toMatchObject({ status: 503 })
@@ -45,8 +45,8 @@ it('limits the number of running reads and of waiting reads', async () => {
 })
 
 it.each([
-  [READ_LIMITS.entriesMax + 1, 1],
-  [2, READ_LIMITS.sizeMax / 2],
+  [READ_LIMITS.maxEntries + 1, 1],
+  [2, READ_LIMITS.maxSize / 2],
 ])('drops the oldest of %d results of size %d', async (count, size) => {
   for (let key = 0; key < count; key++)
     await reads.get(`${key}`, async () => jsonReply(200, 'x'.repeat(size)))

@@ -59,7 +59,7 @@ describe.each(stores)('on $name', ({ open }) => {
 
   it('elects one leader at a time, and each new leader has a higher token', async () => {
     const locks = createLocks(store)
-    const vote = election(locks, 'reports', { lookEveryMs: 20 })
+    const vote = election(locks, 'reports', { pollIntervalMs: 20 })
     const terms: string[] = []
     const campaign = (who: string) =>
       vote.run(
@@ -68,7 +68,7 @@ describe.each(stores)('on $name', ({ open }) => {
           await untilAborted(term)
           terms.push(`${who} ends`)
         },
-        { pauseMs: 60_000 },
+        { campaignDelayMs: 60_000 },
       )
     await using a = campaign('a')
     await until(() => a.term)
@@ -107,7 +107,7 @@ describe.each(stores)('on $name', ({ open }) => {
   it('ends a term if the lock is released by force or the work throws', async () => {
     const locks = createLocks(store)
     const vote = election(locks, 'e', { ttlMs: 300 })
-    await using a = vote.run(untilAborted, { pauseMs: 1 })
+    await using a = vote.run(untilAborted, { campaignDelayMs: 1 })
     const first = await until(() => a.term)
     await locks.forceRelease('election/e')
     await until(() => first.signal.aborted)
@@ -119,7 +119,7 @@ describe.each(stores)('on $name', ({ open }) => {
         runs += 1
         throw new Error('work failed')
       },
-      { pauseMs: 1 },
+      { campaignDelayMs: 1 },
     )
     await until(() => runs >= 2)
     await b.stop()

@@ -61,7 +61,7 @@ describe.each(storeKinds)('locks after %s is restored from a backup', (kind) => 
         terms.push(term)
         await aborted(term.signal)
       },
-      { pauseMs: 0 },
+      { campaignDelayMs: 0 },
     )
     const former = await until(() => terms[0])
     await present(elsewhere.store, former)

@@ -107,7 +107,7 @@ function opened(locks: Locks, direct: Locks, proxy: TcpProxy) {
   return { locks, direct, proxy }
 }
 
-const bounds = { ttlMs: TTL_MS, waitMs: 20_000 }
+const bounds = { ttlMs: TTL_MS, waitTimeoutMs: 20_000 }
 
 function describeLostReplies(
   name: string,
@@ -147,9 +147,9 @@ function describeLostReplies(
       const lockName = `lost ${randomUUID()}`
       await (await locks.acquire(lockName, bounds)).release()
       proxy.blackHole('down')
-      const acquiring = locks.acquire(lockName, { ttlMs: TTL_MS, waitMs: 500 })
+      const acquiring = locks.acquire(lockName, { ttlMs: TTL_MS, waitTimeoutMs: 500 })
       await expect(acquiring).rejects.toMatchObject({ code: 'LOCK_ENGINE_UNAVAILABLE', outcome: 'unknown' })
-      const next = await direct.acquire(lockName, { ttlMs: TTL_MS, waitMs: 3 * TTL_MS + 5_000 })
+      const next = await direct.acquire(lockName, { ttlMs: TTL_MS, waitTimeoutMs: 3 * TTL_MS + 5_000 })
       await next.release()
     })
 
@@ -185,7 +185,7 @@ function describeLostReplies(
         outcome: 'unknown',
       })
       expect(lock.signal.aborted).toBe(true)
-      const next = await direct.acquire(lockName, { ttlMs: TTL_MS, waitMs: 3 * TTL_MS + 5_000 })
+      const next = await direct.acquire(lockName, { ttlMs: TTL_MS, waitTimeoutMs: 3 * TTL_MS + 5_000 })
       expect(next.token > lock.token).toBe(true)
       await next.release()
     })

@@ -30,7 +30,7 @@ async function expectNoRetry(
 ): Promise<void> {
   await using locks = createLocks(engine)
   const enqueue = vi.spyOn(engine, 'enqueue')
-  await expect(locks.acquire('job', { waitMs: 5_000 })).rejects.toMatchObject({
+  await expect(locks.acquire('job', { waitTimeoutMs: 5_000 })).rejects.toMatchObject({
     code,
     message: expect.stringMatching(message),
   })

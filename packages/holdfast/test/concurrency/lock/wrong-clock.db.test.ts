@@ -128,7 +128,12 @@ describe.each(storeKinds)('after the clock of %s was wrong', (kind) => {
     await acquireLease(store, { scope: 's', name: 'a', owner: 'killed', ttlMs })
     await acquireLease(store, { scope: 's/members', name: 'killed', owner: 'killed', ttlMs })
     await fixture.wasAhead()
-    await using keeper = keepLeases(store, { scope: 's', names: ['a', 'b'], lookEveryMs: 50, onGained() {} })
+    await using keeper = keepLeases(store, {
+      scope: 's',
+      names: ['a', 'b'],
+      pollIntervalMs: 50,
+      onGained() {},
+    })
     await until(() => keeper.held.length === 2, SOON)
   })
 })

@@ -40,7 +40,9 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
     for (let round = 0; round < 3; round++) {
       cutNext = true
       await until(async () => {
-        const lock = await locks.acquire('after', { ttlMs: 60_000, waitMs: 2_000 }).catch(() => undefined)
+        const lock = await locks
+          .acquire('after', { ttlMs: 60_000, waitTimeoutMs: 2_000 })
+          .catch(() => undefined)
         await lock?.release().catch(() => {})
         return lock !== undefined && !cutNext
       })
@@ -66,7 +68,9 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
       handshake = () => near.write(bytes)
     })
     const locks = createLocks(zookeeperLocks(proxy.open))
-    const asking = locks.acquire('never', { ttlMs: 60_000, waitMs: 500 }).catch((error: unknown) => error)
+    const asking = locks
+      .acquire('never', { ttlMs: 60_000, waitTimeoutMs: 500 })
+      .catch((error: unknown) => error)
     await until(async () => handshake !== undefined, { what: 'the handshake' })
     const closed = locks.close()
     handshake?.()

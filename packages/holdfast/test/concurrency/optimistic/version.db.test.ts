@@ -157,7 +157,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     await Promise.all(
       Array.from({ length: 10 }, () =>
         mergeVersioned<{ price: number }>(store, 'dish', key, (row) => ({ price: row.price + 1 }), {
-          attemptsMax: 100,
+          retry: { maxAttempts: 100 },
         }),
       ),
     )
@@ -180,7 +180,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     await expect(again).rejects.toMatchObject({ code: 'MERGE_CONFLICT', details: { columns: ['name'] } })
   })
 
-  it('rereads the row for each attempt, and throws the conflict after attemptsMax', async () => {
+  it('rereads the row for each attempt, and throws the conflict after maxAttempts', async () => {
     const seen: number[] = []
     // The competing write uses the same transaction, because SQLite's file lock would block a second one.
     const failed = store.transaction((tx) =>
@@ -193,7 +193,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
           await tx.execute('update dish set price = price + 1, version = version + 1')
           return { price: 0 }
         },
-        { attemptsMax: 3 },
+        { retry: { maxAttempts: 3 } },
       ),
     )
     await expect(failed).rejects.toMatchObject({

@@ -51,7 +51,7 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
     await using relay = outbox.relay({
       broker: directBroker({ handle }),
       manual: true,
-      retry: { baseMs: 600_000, capMs: 600_000 },
+      retry: { initialDelayMs: 600_000, maxDelayMs: 600_000 },
       log: silentLog,
     })
     await relay.drainOnce()
@@ -79,7 +79,7 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
     )
     await misdate('queue_message', 'appended_at_ms', "message_id in ('a', 'c')")
     await store.execute("update holdfast_queue_message set appended_at_ms = 1 where message_id = 'b'")
-    for (let i = 0; i < 2; i++) await sweep(store, { retentionMs: HOUR_MS, retentionMaxMs: HOUR_MS }, signal)
+    for (let i = 0; i < 2; i++) await sweep(store, { retentionMs: HOUR_MS, maxRetentionMs: HOUR_MS }, signal)
     expect(await store.read('select message_id as id from holdfast_queue_message order by 1')).toEqual([
       { id: 'c' },
       { id: 'd' },
@@ -118,7 +118,7 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
   it('a runner retries a step when it sees the clock go back', async () => {
     const work = vi.fn().mockRejectedValueOnce(new Error('once'))
     const retried = saga('retried', (s: SagaContext) =>
-      s.step('work', work, { retry: { baseMs: 600_000, capMs: 600_000 } }),
+      s.step('work', work, { retry: { initialDelayMs: 600_000, maxDelayMs: 600_000 } }),
     )
     // Use leases that are longer than the clock jump. Otherwise a takeover could wake the saga.
     await using _runner = await startRunner(store, [retried], { ttlMs: HOUR_MS })
@@ -172,7 +172,7 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
       return outcome.json().findings.filter(({ check }: { check: string }) => check === 'future-rows')
     }
     await store.transaction((tx) =>
-      createOutbox(store).publish(tx, { id: 'm1', topic: 't', payload: 1, deliverAfterMs: HOUR_MS }),
+      createOutbox(store).publish(tx, { id: 'm1', topic: 't', payload: 1, delayMs: HOUR_MS }),
     )
     await acquireLease(store, { scope: 'jobs', name: 'nightly', owner: 'a', ttlMs: HOUR_MS / 2 })
     expect(await findings()).toMatchObject([{ level: 'ok' }])
@@ -208,7 +208,7 @@ it('a coordinator that started while its clock was ahead commits after the corre
       async (txs) => {
         for (const tx of txs) await tx.execute("insert into moved (id) values ('b')")
       },
-      { retries: 0 },
+      { retry: { maxAttempts: 1 } },
     )
   await expect(withoutRetry()).rejects.toMatchObject({ outcome: 'not-applied' })
   await withoutRetry()

@@ -152,7 +152,7 @@ it('starts after all providers, and finishes its handlers before a provider is d
   await closed
   expect(events).toEqual(['handled', 'provider destroyed', 'onShutdown', 'pool closed'])
   expect(await invoices()).toEqual([{ id: 1 }])
-  expect(await outbox.figures()).toMatchObject({ backlog: 1 })
+  expect(await outbox.stats()).toMatchObject({ backlog: 1 })
 })
 
 it('starts without its tables, and is live but not working', async () => {

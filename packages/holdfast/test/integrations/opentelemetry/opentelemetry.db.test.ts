@@ -102,7 +102,7 @@ it('traces application work but not polling, even if a request started the backg
         broker,
         topic: 't',
         group: 'g',
-        retry: { baseMs: 1 },
+        retry: { initialDelayMs: 1 },
         async handler(tx, _message, { attempt }) {
           if (attempt === 1) throw new RangeError('first attempt')
           await tx.query('select 1')

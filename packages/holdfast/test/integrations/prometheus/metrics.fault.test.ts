@@ -10,7 +10,7 @@ import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 
-const FRESH = { cacheMs: 0, timeoutMs: 120_000 }
+const FRESH = { refreshIntervalMs: 0, timeoutMs: 120_000 }
 
 function parse(text: string): Record<string, number> {
   return Object.fromEntries(
@@ -46,7 +46,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
       broker,
       topic: 't',
       group: 'g',
-      retry: { attemptsMax: 2, baseMs: 1 },
+      retry: { maxAttempts: 2, initialDelayMs: 1 },
       async handler(_tx, { payload }) {
         if (payload === 'bad') throw new Error('bad')
       },
@@ -74,7 +74,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
 
   it('limits series, escapes labels, and skips tables that do not exist', async () => {
     await using db = await freshStore(kind, { tables: [outboxTables] })
-    using metrics = createMetrics(db.store, { ...FRESH, seriesMax: 1 })
+    using metrics = createMetrics(db.store, { ...FRESH, maxSeries: 1 })
     for (const name of ['a"\\\n', 'b', 'c']) {
       await db.store.transaction((tx) =>
         createOutbox(db.store, { name }).publish(tx, { topic: 't', payload: 1 }),
@@ -88,9 +88,9 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
     })
   })
 
-  it('reports a stuck saga even if running sagas reach rowsMax and another query fails', async () => {
+  it('reports a stuck saga even if running sagas reach maxRows and another query fails', async () => {
     await using db = await freshStore(kind)
-    using metrics = createMetrics(db.store, { ...FRESH, rowsMax: 2 })
+    using metrics = createMetrics(db.store, { ...FRESH, maxRows: 2 })
     for (const id of 'abcd') await saga('s', async () => {}).start(db.store, undefined, { id })
     await db.store.execute("update holdfast_saga set state = 'stuck' where id = 'd'")
     await db.store.execute('drop table holdfast_outbox')
@@ -105,7 +105,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
 
 it('reads the store once for several scrapes', async () => {
   await using db = await freshStore('sqlite', { tables: [] })
-  using metrics = createMetrics(db.store, { cacheMs: 600_000 })
+  using metrics = createMetrics(db.store, { refreshIntervalMs: 600_000 })
   const transaction = vi.spyOn(db.store, 'transaction')
   await Promise.all([metrics(), metrics()])
   await metrics()
@@ -119,7 +119,11 @@ it('returns counters but no stale gauges while the database is unresponsive or d
   url.host = `${proxy.host}:${proxy.port}`
   await using behind = openStoreAt(url.href)
   const warn = vi.fn()
-  using metrics = createMetrics(behind.store, { cacheMs: 0, timeoutMs: 1_000, log: { ...silentLog, warn } })
+  using metrics = createMetrics(behind.store, {
+    refreshIntervalMs: 0,
+    timeoutMs: 1_000,
+    log: { ...silentLog, warn },
+  })
   await using locks = createLocks(db.store)
   await locks.acquire('a')
   await saga('s', async () => {}).start(db.store, undefined)

@@ -20,7 +20,7 @@ import { acquireLock, releaseLock, renewLock } from '../../../src/primitives/thr
 import { clientOf, serve } from './served.ts'
 
 async function acquire(client: ClientConnection, name: string, ttlMs = 600_000) {
-  const reply = await client.call(acquireLock, { name, ttlMs, waitMs: 60_000 })
+  const reply = await client.call(acquireLock, { name, ttlMs, waitTimeoutMs: 60_000 })
   if (reply.success === undefined) throw new Error(JSON.stringify(reply))
   return reply.success
 }
@@ -104,11 +104,11 @@ it('does not let a client release a lock without its secret', async () => {
 
 it('removes a waiter if its client leaves or the server stops, and limits the number of locks', async () => {
   await using db = await freshStore('sqlite')
-  await using server = await serve(db.store, { locksMax: 3 })
+  await using server = await serve(db.store, { maxLocks: 3 })
   const waiters = async () => (await storeLocks(db.store).show('a'))?.waiters.length
   const [holder, leaving, staying] = await Promise.all([clientOf(server), clientOf(server), clientOf(server)])
   await acquire(holder, 'a')
-  const request = { name: 'a', ttlMs: 600_000, waitMs: 600_000 }
+  const request = { name: 'a', ttlMs: 600_000, waitTimeoutMs: 600_000 }
   leaving.call(acquireLock, request).catch(() => {})
   const waiting = staying.call(acquireLock, request)
   await until(async () => (await waiters()) === 2)
@@ -120,9 +120,9 @@ it('removes a waiter if its client leaves or the server stops, and limits the nu
   expect(await waiters()).toBe(0)
 })
 
-it('stops counting failed requests and locks released at another server toward locksMax', async () => {
+it('stops counting failed requests and locks released at another server toward maxLocks', async () => {
   await using db = await freshStore('sqlite', { tables: [] })
-  await using first = await serve(db.store, { locksMax: 1 })
+  await using first = await serve(db.store, { maxLocks: 1 })
   await using second = await serve(db.store)
   const client = await clientOf(first)
   const attempt = async () => (await client.call(acquireLock, { name: 'a', ttlMs: 3_600_000 })).success

@@ -102,7 +102,7 @@ it.each([true, false])('stops with a call in flight (it ends in time: %s)', asyn
   const idle = await rawSocket(server)
   const reply = (await clientOf(server)).call(nextIds, { count: 1 }).catch(() => 'closed')
   await began.promise
-  const stopped = server.stop({ drainMs: endsInTime ? NEVER_MS : 50 })
+  const stopped = server.stop({ drainTimeoutMs: endsInTime ? NEVER_MS : 50 })
   await idle.closed
   await expect(clientOf(server)).rejects.toThrow('ECONNREFUSED')
   if (endsInTime) end.resolve()
@@ -113,13 +113,13 @@ it.each([true, false])('stops with a call in flight (it ends in time: %s)', asyn
 
 it('reports a call that hangs as unknown', async () => {
   await using db = await freshStore('sqlite')
-  await using server = await serve(db.store, { callMs: 50, ids: idsBy(() => new Promise(() => {})) })
+  await using server = await serve(db.store, { callTimeoutMs: 50, ids: idsBy(() => new Promise(() => {})) })
   expect((await (await clientOf(server)).call(nextIds, { count: 1 })).unavailable?.outcome).toBe('unknown')
 })
 
 it('closes idle connections', async () => {
   await using db = await freshStore('sqlite')
-  await using server = await serve(db.store, { idleMs: 100, transferMs: NEVER_MS })
+  await using server = await serve(db.store, { idleMs: 100, transferTimeoutMs: NEVER_MS })
   await (await rawSocket(server, LOGIN)).closed
 })
 
@@ -129,7 +129,7 @@ it.each([
   ['does not read its replies', [LOGIN], frameOf({ ...health, name: 'x'.repeat(500_000) }, {})],
 ])('closes the connection of a client that %s', async (_, first, repeated) => {
   await using db = await freshStore('sqlite')
-  await using server = await serve(db.store, { idleMs: NEVER_MS, transferMs: 300 })
+  await using server = await serve(db.store, { idleMs: NEVER_MS, transferTimeoutMs: 300 })
   const { socket } = await rawSocket(server, ...first)
   socket.pause()
   await until(() => {
@@ -147,9 +147,9 @@ it('rejects an oversized frame, with a lower limit before authentication', async
   )
 })
 
-it('evicts only unauthenticated connections at connectionsMax', async () => {
+it('evicts only unauthenticated connections at maxConnections', async () => {
   await using db = await freshStore('sqlite')
-  await using server = await serve(db.store, { connectionsMax: 2, transferMs: NEVER_MS })
+  await using server = await serve(db.store, { maxConnections: 2, transferTimeoutMs: NEVER_MS })
   const first = await clientOf(server)
   for (let i = 0; i < 10; i++) await rawSocket(server)
   const second = await clientOf(server)

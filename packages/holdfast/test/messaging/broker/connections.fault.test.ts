@@ -96,7 +96,7 @@ for (const { name, server } of servers) {
           await tx.execute(apply(id, `${key} ${id}`))
         },
       })
-      await until(() => consumer.figures().partitions === 8, { deadlineMs: 30_000 })
+      await until(() => consumer.stats().partitions === 8, { deadlineMs: 30_000 })
       const batch = Array.from({ length: 400 }, (_, i) => message(topic, `m${i}`, `k${i % 20}`))
       // A server on a busy machine may confirm too late, so publish until all messages are stored, as a relay
       // does.
@@ -106,11 +106,11 @@ for (const { name, server } of servers) {
       })
       start()
       for (const part of [20, 80, 140]) {
-        await until(() => consumer.figures().handled >= part, { deadlineMs: 30_000, everyMs: 1 })
-        expect(consumer.figures().handled).toBeLessThan(400)
+        await until(() => consumer.stats().handled >= part, { deadlineMs: 30_000, intervalMs: 1 })
+        expect(consumer.stats().handled).toBeLessThan(400)
         proxy.cut()
       }
-      await until(() => consumer.figures().handled >= 400, { deadlineMs: 30_000 })
+      await until(() => consumer.stats().handled >= 400, { deadlineMs: 30_000 })
       const notes = await applied(opened.store)
       for (let k = 0; k < 20; k++) {
         const expected = batch.filter(({ key }) => key === `k${k}`).map(({ id }) => `k${k} ${id}`)
@@ -137,15 +137,15 @@ for (const { name, server } of servers) {
         Array.from({ length: 60 }, (_, i) => message(topic, `m${i}`)),
       )
       for (let round = 0; round < 3; round++) {
-        await until(() => consumer.figures().inFlight >= 20)
-        expect(consumer.figures().inFlight).toBe(20)
+        await until(() => consumer.stats().inFlight >= 20)
+        expect(consumer.stats().inFlight).toBe(20)
         proxy.cut()
-        await until(() => consumer.figures().inFlight === 0)
+        await until(() => consumer.stats().inFlight === 0)
         slow.resolve()
         slow = deferred()
       }
       slow.resolve()
-      await until(() => consumer.figures().handled === 60)
+      await until(() => consumer.stats().handled === 60)
     })
 
     it('limits the bytes of unsettled messages, keeps the order, and restores the prefetch', async () => {
@@ -159,7 +159,7 @@ for (const { name, server } of servers) {
       const ids = new Set<string>()
       const settleUpTo = async (count: number, heldMax: number): Promise<void> => {
         while (ids.size < count) {
-          await until(() => held.length > 0, { everyMs: 1 })
+          await until(() => held.length > 0, { intervalMs: 1 })
           expect(held.length).toBeLessThanOrEqual(heldMax)
           const delivery = held.shift() as Delivery
           ids.add(delivery.message.id)

@@ -16,7 +16,7 @@ describe('publishInKeyOrder', () => {
           },
         ),
         fc.integer({ min: 1, max: 5 }),
-        async (plan, inFlightMax) => {
+        async (plan, maxInFlight) => {
           const batch = plan.map(({ key }, i) => message(i, key))
           const sent: number[] = []
           let inFlight = 0
@@ -25,12 +25,12 @@ describe('publishInKeyOrder', () => {
             async (m) => {
               const i = Number(m.id)
               sent.push(i)
-              expect(++inFlight).toBeLessThanOrEqual(inFlightMax)
+              expect(++inFlight).toBeLessThanOrEqual(maxInFlight)
               for (let t = 0; t < (plan[i]?.turns ?? 0); t++) await Promise.resolve()
               inFlight--
               return resultOf(plan[i]?.kind ?? 0)
             },
-            { inFlightMax, signal },
+            { maxInFlight, signal },
           )
           for (const key of ['a', 'b', 'c']) {
             const own = batch.flatMap((m, i) => (m.key === key ? [i] : []))
@@ -59,7 +59,7 @@ describe('publishInKeyOrder', () => {
         stop.abort(new Error('stop'))
         return { kind: 'stored' }
       },
-      { inFlightMax: 4, signal: stop.signal },
+      { maxInFlight: 4, signal: stop.signal },
     )
     expect([sent, results.map((r) => r.kind)]).toEqual([1, ['stored', 'unknown']])
   })

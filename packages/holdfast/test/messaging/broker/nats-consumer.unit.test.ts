@@ -166,7 +166,7 @@ async function open(server: ReturnType<typeof fakeServer>) {
       prepare: async () => server.manager,
       names: natsNames('holdfast'),
       partitions: 8,
-      ackWaitMs: 1_000,
+      ackTimeoutMs: 1_000,
     },
   )
   await consumer.open({

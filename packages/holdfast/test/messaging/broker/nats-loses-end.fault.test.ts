@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { jetstream } from '@nats-io/jetstream'
 import { connect as connectDriver, headers } from '@nats-io/transport-node'
 import { silentLog, systemClock } from 'holdfast'
-import { nats } from 'holdfast/nats'
+import { natsBroker } from 'holdfast/nats'
 import { testMessage } from 'holdfast/testing'
 import { expect, it, onTestFinished } from 'vitest'
 import { describeWith, type OwnServer, ownNats } from '../../../../../test/support/servers.ts'
@@ -28,7 +28,7 @@ describeWith(own ?? { missing: 'it is not installed' }, 'a truncated NATS stream
     const client = Object.assign(jetstream(driver), { getConnection: undefined })
     let skippedMs = 0
     const clock = { ...systemClock, monotonic: () => systemClock.monotonic() + skippedMs }
-    const broker = nats({ jetstream: client, headers }, { partitions: 1, clock, log: silentLog })
+    const broker = natsBroker({ jetstream: client, headers }, { partitions: 1, clock, log: silentLog })
     onTestFinished(() => broker.close().then(() => driver.close()))
     const pause = async () => {
       await until(() => driver.rtt().then(() => true))

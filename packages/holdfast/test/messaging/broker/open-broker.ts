@@ -17,30 +17,33 @@ export async function openBroker(
 ): Promise<OpenBroker> {
   const given = { publishTimeoutMs: 3_000, ...options }
   if (url.startsWith('amqp:')) {
-    const [{ Connection }, { rabbitmq }] = await Promise.all([
+    const [{ Connection }, { rabbitmqBroker }] = await Promise.all([
       import('rabbitmq-client'),
       import('../../../src/messaging/broker/rabbitmq/index.ts'),
     ])
     const connection = new Connection({ url, retryLow: 50, retryHigh: 500, heartbeat: 10 })
-    const broker = rabbitmq(connection, given)
+    const broker = rabbitmqBroker(connection, given)
     return { broker, close: () => connection.close() }
   }
   if (url.startsWith('nats:')) {
-    const [{ connect, headers }, { jetstream }, { nats }] = await Promise.all([
+    const [{ connect, headers }, { jetstream }, { natsBroker }] = await Promise.all([
       import('@nats-io/transport-node'),
       import('@nats-io/jetstream'),
       import('../../../src/messaging/broker/nats/index.ts'),
     ])
     const connection = await connect({ servers: url, maxReconnectAttempts: -1, reconnectTimeWait: 50 })
-    const broker = nats({ jetstream: jetstream(connection), headers }, given)
+    const broker = natsBroker({ jetstream: jetstream(connection), headers }, given)
     return { broker, close: () => connection.close() }
   }
   if (url.startsWith('kafka:')) {
-    const [driver, { kafka }] = await Promise.all([
+    const [driver, { kafkaBroker }] = await Promise.all([
       import('@platformatic/kafka'),
       import('../../../src/messaging/broker/kafka/index.ts'),
     ])
-    const broker = kafka(driver, { ...options, bootstrapBrokers: url.slice('kafka://'.length).split(',') })
+    const broker = kafkaBroker(driver, {
+      ...options,
+      bootstrapBrokers: url.slice('kafka://'.length).split(','),
+    })
     return { broker, close: () => broker.close() }
   }
   const { store, close } = openStore(url)

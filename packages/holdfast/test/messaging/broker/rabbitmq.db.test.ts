@@ -33,7 +33,7 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
     expect(await publish(broker, [message(topic)])).toMatchObject([{ kind: 'refused' }])
   })
 
-  it('refuses a payload above payloadBytesMax and stores the other messages', async () => {
+  it('refuses a payload above maxPayloadBytes and stores the other messages', async () => {
     const broker = await open()
     const topic = randomUUID()
     await broker.declare({ topic, group: 'g' })

@@ -83,7 +83,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
     const goBack = await keepState(url)
     const lost = await publish(publisher, 'lost', 30)
     await until(() => lost.every((id) => seen.has(id)))
-    await until(async () => (await publisher.figures()).groups[0]?.backlog === 0)
+    await until(async () => (await publisher.stats()).groups[0]?.backlog === 0)
     await goBack()
     const fresh = await publish(publisher, 'fresh', count)
     await until(() => fresh.every((id) => seen.has(id)), { what: 'the new messages' })
@@ -91,7 +91,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
   })
 
   it('does not store a cursor for messages that it has lost', async () => {
-    const [publisher, consumer] = [open(), open({ ackEveryMs: 2_000 })]
+    const [publisher, consumer] = [open(), open({ ackIntervalMs: 2_000 })]
     await publish(publisher, 'first', 1)
     await publisher.declare({ topic: 't', group: 'g' })
     const goBack = await keepState(url)
@@ -108,7 +108,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
   })
 
   it('rereads a log that has grown past the old position of the subscription', async () => {
-    const [publisher, consumer] = [open(), open({ ackEveryMs: 600_000 })]
+    const [publisher, consumer] = [open(), open({ ackIntervalMs: 600_000 })]
     await publisher.declare({ topic: 't', group: 'g' })
     const goBack = await keepState(url)
     // These messages reach the consumer's prefetch limit, so the consumer stops reading.
@@ -123,7 +123,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
   })
 
   it('does not move the cursor of a group that was registered after the restore', async () => {
-    const [publisher, consumer] = [open(), open({ ackEveryMs: 600_000 })]
+    const [publisher, consumer] = [open(), open({ ackIntervalMs: 600_000 })]
     await publish(publisher, 'first', 1)
     const goBack = await keepState(url)
     const held: Delivery[] = []
@@ -135,7 +135,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
     await until(() => publisher.declare({ topic: 't', group: 'other' }).then(() => true))
     delivery.ack()
     await subscription.close()
-    expect((await publisher.figures()).groups).toMatchObject([{ group: 'other', backlog: 1 }])
+    expect((await publisher.stats()).groups).toMatchObject([{ group: 'other', backlog: 1 }])
   })
 
   it('does not delete new messages at the offsets of old ones', async () => {
@@ -147,7 +147,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
       { topic: 't', group: 'g', partition: 0, prefetch: 5 },
       (d) => d.ack(),
     )
-    await until(async () => (await publisher.figures()).groups[0]?.backlog === 0)
+    await until(async () => (await publisher.stats()).groups[0]?.backlog === 0)
     await subscription.close()
     let fresh: string[] = []
     const sweeper = open({ retentionMs: 0 }, (store) => {

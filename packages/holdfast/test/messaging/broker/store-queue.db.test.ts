@@ -163,8 +163,8 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
     expect(Math.max(...(await cursors()).map(Number))).toBe(4)
   })
 
-  it('deletes acknowledged messages after retentionMs, and all messages after retentionMaxMs', async () => {
-    const queue = open({ partitions: 1, retentionMs: 60_000, retentionMaxMs: 120_000 })
+  it('deletes acknowledged messages after retentionMs, and all messages after maxRetentionMs', async () => {
+    const queue = open({ partitions: 1, retentionMs: 60_000, maxRetentionMs: 120_000 })
     await queue.publish(
       Array.from({ length: 10 }, (_, i) => message(String(i))),
       { signal },
@@ -185,12 +185,12 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
     await age(90_000)
     expect(await queue.sweep()).toEqual({ removed: 4 })
     expect(await storedIds()).toEqual(['4', '5', '6', '7', '8', '9'])
-    expect((await queue.figures()).groups).toMatchObject([
+    expect((await queue.stats()).groups).toMatchObject([
       { topic: 't', group: 'fast', backlog: 0, oldestAgeMs: 0 },
       { topic: 't', group: 'slow', backlog: 6 },
     ])
     await age(60_000)
-    expect(await queue.sweep()).toEqual({ removed: 6 }) // past retentionMaxMs
+    expect(await queue.sweep()).toEqual({ removed: 6 }) // past maxRetentionMs
     await queue.publish([message('after')], { signal })
     const received: string[] = []
     await queue.subscribe({ topic: 't', group: 'slow', partition: 0, prefetch: 5 }, (d) => {
@@ -209,7 +209,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
   })
 
   it('limits how far a group reads beyond an unsettled message', async () => {
-    const queue = open({ partitions: 1, aheadMax: 20 })
+    const queue = open({ partitions: 1, maxReadAhead: 20 })
     await queue.publish(
       Array.from({ length: 100 }, (_, i) => message(String(i))),
       { signal },
@@ -239,7 +239,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
           return work(tx, attempt)
         }, options),
     }
-    const queue = storeQueue(counted, { partitions: 16, pollMinMs: 10, pollMaxMs: 10 })
+    const queue = storeQueue(counted, { partitions: 16, minPollIntervalMs: 10, maxPollIntervalMs: 10 })
     cleanups.unshift(() => queue.close())
     for (const topic of ['a', 'b'])
       for (let partition = 0; partition < 16; partition++)
@@ -263,7 +263,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
       },
     }
     let publishing = false
-    const queue = storeQueue(late, { partitions: 1, pollMinMs: 1 })
+    const queue = storeQueue(late, { partitions: 1, minPollIntervalMs: 1 })
     cleanups.unshift(() => queue.close())
     await queue.subscribe({ topic: 't', group: 'g', partition: 0, prefetch: 5 }, (delivery) => {
       seen.push(delivery)

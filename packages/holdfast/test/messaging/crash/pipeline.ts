@@ -30,7 +30,7 @@ const {
  * process, the test expires the leases itself.
  */
 const LEASE_MS = 5_000
-const retry = { baseMs: 2, capMs: 20, attemptsMax: 4 }
+const retry = { initialDelayMs: 2, maxDelayMs: 20, maxAttempts: 4 }
 
 failpoints.record()
 armFailpointsFromEnv(process.env.HOLDFAST_FAILPOINTS)
@@ -42,14 +42,19 @@ const queueStore = open('queue')
 for (const store of [shop, pay, queueStore]) await migrate(store, allTables)
 
 // The intervals are short, so that even a short run prunes messages and stores acknowledgments.
-const queue = storeQueue(queueStore, { partitions: 2, retentionMs: 0, ackEveryMs: 2, pollMaxMs: 10 })
+const queue = storeQueue(queueStore, {
+  partitions: 2,
+  retentionMs: 0,
+  ackIntervalMs: 2,
+  maxPollIntervalMs: 10,
+})
 await queue.declare({ topic: 'order.placed', group: 'payments' })
 await queue.declare({ topic: 'payment.done', group: 'shop' })
 const broker = refusingOnce(queue)
 
 const shopOutbox = createOutbox(shop)
 const payOutbox = createOutbox(pay)
-const relayOptions = { broker, ttlMs: LEASE_MS, pollMaxMs: 20, retry: { ...retry, attemptsMax: 20 } }
+const relayOptions = { broker, ttlMs: LEASE_MS, maxPollIntervalMs: 20, retry: { ...retry, maxAttempts: 20 } }
 const parts = [
   shopOutbox.relay(relayOptions),
   payOutbox.relay(relayOptions),
@@ -64,7 +69,7 @@ const parts = [
     group: 'payments',
     ttlMs: LEASE_MS,
     retry,
-    deadLetterPollMs: 10,
+    deadLetterPollIntervalMs: 10,
     handler: (tx, { payload }, { attempt }) => payFor(tx, (payload as { order: string }).order, attempt),
   }),
   createInbox(shop).consumer({
@@ -73,7 +78,7 @@ const parts = [
     group: 'shop',
     ttlMs: LEASE_MS,
     retry,
-    deadLetterPollMs: 10,
+    deadLetterPollIntervalMs: 10,
     handler: (tx, { payload }) =>
       tx.execute(sql`insert into settled (order_id) values (${(payload as { order: string }).order})`),
   }),
@@ -90,7 +95,7 @@ await until(
 ).catch(async () => {
   settledEverything = false
   process.stderr.write(
-    `${JSON.stringify([...parts.map((part) => part.figures()), (await queue.figures()).groups], null, 1)}\n`,
+    `${JSON.stringify([...parts.map((part) => part.stats()), (await queue.stats()).groups], null, 1)}\n`,
   )
 })
 await queue.sweep()
@@ -121,7 +126,7 @@ async function placeOrder(order: string, n: number): Promise<void> {
       topic: 'order.placed',
       key: `key-${n >> 1}`,
       payload: { order },
-      ...(n === 4 && { deliverAfterMs: 20 }),
+      ...(n === 4 && { delayMs: 20 }),
     })
   })
 }
@@ -169,11 +174,11 @@ async function isDone(): Promise<boolean> {
   )
   if (Number(row?.open) > 0) return false
   for (const outbox of [shopOutbox, payOutbox]) {
-    const { backlog, later } = await outbox.figures()
+    const { backlog, later } = await outbox.stats()
     if (backlog + later > 0) return false
   }
   for (const store of [shop, pay]) if ((await deadLetters(store).list()).length > 0) return false
-  return (await queue.figures()).groups.every((group) => group.backlog === 0)
+  return (await queue.stats()).groups.every((group) => group.backlog === 0)
 }
 
 /** Refuses order 5 of each run at its first attempt in this process. */
@@ -210,7 +215,7 @@ function withEarlyAck(broker: Broker): Broker {
   return withDeliveries(broker, async (delivery, deliver) => {
     delivery.ack()
     await until(async () =>
-      (await queue.figures()).groups.every((group) => group.topic !== 'order.placed' || group.backlog === 0),
+      (await queue.stats()).groups.every((group) => group.topic !== 'order.placed' || group.backlog === 0),
     )
     deliver({ ...delivery, ack: () => {} })
   })

@@ -21,8 +21,8 @@ import { applied, apply, stores } from './stores.ts'
 
 const topic = randomUUID()
 const base = { topic, group: 'g', prefetch: 20, log: silentLog }
-const RARELY = { baseMs: 600_000, capMs: 600_000 }
-const OFTEN = { baseMs: 5, capMs: 200, attemptsMax: 1_000 }
+const RARELY = { initialDelayMs: 600_000, maxDelayMs: 600_000 }
+const OFTEN = { initialDelayMs: 5, maxDelayMs: 200, maxAttempts: 1_000 }
 const LARGE = JSON.stringify('x'.repeat(900 * 1024))
 
 describe.each(stores)('a consumer on $name', ({ name, open }) => {
@@ -43,22 +43,22 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
     await using consumer = createInbox(opened.store).consumer({
       ...base,
       broker,
-      retry: { baseMs: 1, capMs: 5, attemptsMax: 2 },
+      retry: { initialDelayMs: 1, maxDelayMs: 5, maxAttempts: 2 },
       handler: async (_tx, { key }) => {
         if (key === 'bad') throw new HoldfastError('STORE_UNAVAILABLE', { reason: 'it is down' })
       },
     })
-    await until(() => consumer.figures().handled === 1)
-    expect(consumer.figures().deadLetters).toBe(0)
+    await until(() => consumer.stats().handled === 1)
+    expect(consumer.stats().deadLetters).toBe(0)
   })
 
   it.each([1, 7])(
     'keeps the order with random failures and abrupt stops, in batches of %i',
-    async (sizeMax) => {
+    async (maxSize) => {
       await using opened = await open()
       const { store } = opened
       await using broker = storeQueue(store, { partitions: 2 })
-      const random = seededRandom(sizeMax)
+      const random = seededRandom(maxSize)
       const all = messages('m', 400, (i) => `k${i % 5}`)
       await store.execute('create table lists (name text primary key, ids text not null)')
       for (let round = 0; round < 8; round++) {
@@ -66,7 +66,7 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
           ...base,
           broker,
           retry: OFTEN,
-          batch: { sizeMax },
+          batch: { maxSize },
           batchHandler: async (tx, batch) => {
             for (const { id, key } of batch)
               await tx.execute(
@@ -80,7 +80,7 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
         await until(
           async () => (await count(store, 'idempotency_record')) >= (round === 7 ? 400 : round * 50 + 20),
         )
-        await consumer.stop({ drainMs: 0 })
+        await consumer.stop({ drainTimeoutMs: 0 })
       }
       expect(await store.query('select ids from lists order by name')).toEqual(
         [0, 1, 2, 3, 4].map((k) => ({ ids: idsOf(all, `k${k}`).join(' ') })),
@@ -117,7 +117,7 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
     const { store } = opened
     await using broker = memoryBroker({ partitions: 1 })
     await publishAll(broker, messages('bad', 3))
-    const retry = { baseMs: 1_600, capMs: 1_600 }
+    const retry = { initialDelayMs: 1_600, maxDelayMs: 1_600 }
     const times: number[] = []
     for (const attempt of [1, 2, 3]) {
       await using _consumer = consume(store, { broker, retry }, () => times.push(performance.now()) > 0)
@@ -167,15 +167,15 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 2 })
-    await using a = consume(store, { broker, deadLetterPollMs: 500 })
-    await using b = consume(store, { broker, deadLetterPollMs: 500 })
-    await until(() => a.figures().partitions === 1 && b.figures().partitions === 1)
+    await using a = consume(store, { broker, deadLetterPollIntervalMs: 500 })
+    await using b = consume(store, { broker, deadLetterPollIntervalMs: 500 })
+    await until(() => a.stats().partitions === 1 && b.stats().partitions === 1)
     await requestRetries(
       store,
       messages('m', 500, (i) => `k${i}`),
       ({ id, key }) => (id.endsWith('0') ? null : partitionOf(key as string, 2)),
     )
-    await until(() => a.figures().handled + b.figures().handled === 500)
+    await until(() => a.stats().handled + b.stats().handled === 500)
     expect(await count(store, 'dead_letter')).toBe(0)
   })
 })
@@ -206,8 +206,8 @@ it.each([2, 4, 10])('handlers of two consumers can use the store, with a pool of
     createInbox(store).consumer({ ...base, group, broker, handler: () => store.query('select 1') })
   await using a = start('a')
   await using b = start('b')
-  await until(() => [a, b].every(({ figures }) => figures().handled === 60 || figures().retries > 0))
-  expect([a.figures().retries, b.figures().retries]).toEqual([0, 0])
+  await until(() => [a, b].every(({ stats }) => stats().handled === 60 || stats().retries > 0))
+  expect([a.stats().retries, b.stats().retries]).toEqual([0, 0])
 })
 
 async function parkAndTakeOver(
@@ -220,9 +220,9 @@ async function parkAndTakeOver(
   await first.ready
   await publishAll(broker, bad.slice(0, 250))
   await publishAll(broker, messages('good', 5))
-  await until(() => first.figures().handled === 5)
+  await until(() => first.stats().handled === 5)
   await until(async () => (await count(store, 'inbox_parked')) === 250)
-  expect(first.figures()).toMatchObject({ inFlight: 0, deadLetters: 0 })
+  expect(first.stats()).toMatchObject({ inFlight: 0, deadLetters: 0 })
   await first.stop()
   const status = await readStatus(store)
   expect(status.parked).toMatchObject([{ scope: 'inbox/g', topic, messages: 250 }])
@@ -231,7 +231,7 @@ async function parkAndTakeOver(
   await publishAll(broker, bad.slice(250))
   const seen: string[] = []
   await using second = consume(store, { broker, retry: OFTEN }, (id) => void seen.push(id))
-  await until(() => second.figures().handled === 300)
+  await until(() => second.stats().handled === 300)
   await second.drainUntilIdle({ idleMs: 0 })
   for (const each of new Set(bad.flatMap((message) => message.key ?? []))) {
     const ids = idsOf(bad, each)

@@ -16,7 +16,7 @@ const ledger = {
   topic: 'paid',
   group: 'ledger',
   ttlMs: 10_000, // no test waits for a lease to expire
-  retry: { baseMs: 5, capMs: 20, attemptsMax: 3 },
+  retry: { initialDelayMs: 5, maxDelayMs: 20, maxAttempts: 3 },
   log: silentLog,
 } as const
 
@@ -52,7 +52,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       expect(order).toEqual([...order].sort((a, b) => a - b))
     }
     expect(broker.unsettled('paid', 'ledger')).toBe(0)
-    expect(consumer.figures()).toMatchObject({
+    expect(consumer.stats()).toMatchObject({
       handled: 200,
       duplicates: 0,
       inFlight: 0,
@@ -98,7 +98,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
         handler: (_tx, _message, { signal }) =>
           new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason))),
         handlerTimeoutMs: 300,
-        retry: { attemptsMax: 50 },
+        retry: { maxAttempts: 50 },
       },
       { idleMs: 20, deadlineMs: 100 },
     )
@@ -136,7 +136,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       },
     })
     await consumer.drainUntilIdle({ idleMs: 50 })
-    expect(consumer.figures().handled).toBe(24)
+    expect(consumer.stats().handled).toBe(24)
     expect(most).toBe(store.dialect.singleWriter ? 1 : 4) // on SQLite, the idempotency record locks the whole file
     expect(mostOfKey).toBe(1)
   })
@@ -202,7 +202,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     ])
     expect(broker.unsettled('paid', 'ledger')).toBe(0)
     expect(await store.query('select 1 from holdfast_inbox_attempt')).toEqual([])
-    expect(consumer.figures()).toMatchObject({ handled: 3, deadLetters: 1, retries: 2 })
+    expect(consumer.stats()).toMatchObject({ handled: 3, deadLetters: 1, retries: 2 })
   })
 
   it('with `skip`, later messages of the key overtake a message that waits for its retry', async () => {
@@ -217,7 +217,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     await using consumer = createInbox(store, { topics: { paid: { onFailure: 'skip' } } }).consumer({
       broker,
       ...ledger,
-      retry: { baseMs: 200, capMs: 200, attemptsMax: 3 },
+      retry: { initialDelayMs: 200, maxDelayMs: 200, maxAttempts: 3 },
       handler: async (tx, { id }, { attempt }) => {
         seen.push(id)
         if (id === 'm1' && attempt === 1) throw new Error('not yet')
@@ -276,8 +276,8 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     await using consumer = createInbox(store).consumer({
       broker,
       ...ledger,
-      deadLetterPollMs: 20,
-      retry: { attemptsMax: 1 },
+      deadLetterPollIntervalMs: 20,
+      retry: { maxAttempts: 1 },
       handler: async (tx, { id }) => {
         if (broken) throw new Error('broken')
         await tx.execute(apply(id, 'fixed'))
@@ -316,7 +316,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       broker,
       ...ledger,
       concurrency: 1,
-      batch: { sizeMax: 20 },
+      batch: { maxSize: 20 },
       batchHandler: async (tx, messages) => {
         sizes.push(messages.length)
         for (const { id, key } of messages) await tx.execute(apply(id, `${key}:${id.slice(1)}`))
@@ -375,7 +375,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     await using first = start('first')
     await first.drainUntilIdle({ idleMs: 20 })
     await using second = start('second')
-    await until(() => first.figures().partitions === 2 && second.figures().partitions === 2)
+    await until(() => first.stats().partitions === 2 && second.stats().partitions === 2)
     await send(
       broker,
       numbered(100, (i) => `k${i}`),
@@ -385,7 +385,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     expect(notes).toHaveLength(100)
     expect(new Set(notes).size).toBe(2)
     await first.stop()
-    await until(() => second.figures().partitions === 4)
+    await until(() => second.stats().partitions === 4)
   })
 
   it('is not idle while it resubscribes after a lost subscription', async () => {
@@ -419,12 +419,12 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       ...ledger,
       handler: (tx, { id }) => tx.execute(apply(id, id)),
     })
-    await until(() => consumer.figures().partitions === 1)
+    await until(() => consumer.stats().partitions === 1)
     reads = 0
     const idle = consumer.drainUntilIdle({ idleMs: 200 })
     await until(() => reads > 0, { what: 'drainUntilIdle to check the leases' })
     lose()
-    await until(() => consumer.figures().partitions === 0)
+    await until(() => consumer.stats().partitions === 0)
     await send(
       memory,
       numbered(1, () => null),
@@ -433,11 +433,11 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     expect(await applied(store)).toEqual(['m0'])
   })
 
-  it('prunes idempotency records that are older than windowMs', async () => {
+  it('prunes idempotency records that are older than retentionMs', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 1 })
-    await using consumer = createInbox(store, { windowMs: 1 }).consumer({
+    await using consumer = createInbox(store, { retentionMs: 1 }).consumer({
       broker,
       ...ledger,
       handler: async () => {},
@@ -446,7 +446,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       broker,
       numbered(5, () => null),
     )
-    await until(() => consumer.figures().handled === 5)
+    await until(() => consumer.stats().handled === 5)
     await until(async () => (await store.query('select 1 from holdfast_idempotency_record')).length === 0)
   })
 
@@ -464,7 +464,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     for (let i = 0; i < 20; i++) {
       await store.transaction((tx) => outbox.publish(tx, { topic: 'paid', key: 'k', payload: { i } }))
     }
-    await until(() => relay.figures().relayed === 20)
+    await until(() => relay.stats().relayed === 20)
     await consumer.drainUntilIdle()
     expect(await applied(store)).toEqual(Array.from({ length: 20 }, (_, i) => String(i)))
   })

@@ -10,14 +10,14 @@ import { until } from '../../../../../test/support/wait.ts'
 
 const { kind, at } = JSON.parse(process.argv[2] as string) as { kind: 'sqlite' | 'postgres'; at: string }
 const { store } = openStoreAt(at)
-const queue = storeQueue(store, { partitions: 1, pollMaxMs: 10 })
+const queue = storeQueue(store, { partitions: 1, maxPollIntervalMs: 10 })
 const started = new Set<string>()
 createInbox(store).consumer({
   broker: queue,
   topic: 'paid',
   group: 'ledger',
   ttlMs: 1_000,
-  retry: { attemptsMax: 3 },
+  retry: { maxAttempts: 3 },
   handler: async (tx, { id }) => {
     started.add(id)
     // Wait for m5, so that harmless messages are in flight during the crash. This is impossible on SQLite,
@@ -30,7 +30,7 @@ createInbox(store).consumer({
   },
 })
 await until(async () => {
-  const { groups } = await queue.figures()
+  const { groups } = await queue.stats()
   return groups.every((group) => group.backlog === 0)
 })
 process.stdout.write(`${JSON.stringify({ done: true })}\n`)

@@ -134,7 +134,7 @@ describe.each(stores)('inbox.handle on $name', ({ open }) => {
   it('rejects a payload that is not JSON or is too long', async () => {
     await using opened = await open()
     const { store } = opened
-    const inbox = createInbox(store, { payloadLimitBytes: 100 })
+    const inbox = createInbox(store, { maxPayloadBytes: 100 })
     const handle = (payload: string) =>
       store.transaction((tx) =>
         inbox.handle(tx, { ...testMessage({ topic: 'paid' }), payload }, async () => {}, { group: 'ledger' }),
@@ -180,8 +180,8 @@ describe.each(stores)('inbox.handle on $name', ({ open }) => {
 
 describe('createInbox', () => {
   it.each([
-    [{ windowMs: -1 }, 'windowMs'],
-    [{ payloadLimitBytes: 0 }, 'payloadLimitBytes'],
+    [{ retentionMs: -1 }, 'retentionMs'],
+    [{ maxPayloadBytes: 0 }, 'maxPayloadBytes'],
     [{ topics: { t: { onFailure: 'wait' } } }, 'onFailure'],
     [{ topics: { t: { schema: {} } } }, 'schema'],
     [{ topics: { t: { colour: 1 } } }, 'colour'],

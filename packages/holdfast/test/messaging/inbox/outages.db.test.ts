@@ -127,7 +127,7 @@ describe('a running consumer', () => {
     const database = new URL(at).pathname.slice(1)
     await using broker = memoryBroker({ partitions: 2 })
     const { log, problems } = memoryLog()
-    await using consumer = consume(store, broker, { log, ttlMs: 1_000, retry: { capMs: 500 } })
+    await using consumer = consume(store, broker, { log, ttlMs: 1_000, retry: { maxDelayMs: 500 } })
     await consumer.ready
     const admin = new pg.Client({ connectionString: at })
     await admin.connect()
@@ -180,7 +180,7 @@ describe('a running consumer', () => {
     })
     isDown = false
     await consumer.ready
-    expect(consumer.figures().partitions).toBe(8)
+    expect(consumer.stats().partitions).toBe(8)
     expect(problems()).toHaveLength(1)
     expect(lines.at(-1)).toMatchObject({ level: 'info', message: expect.stringContaining('recovered') })
 
@@ -235,11 +235,11 @@ describe.each(stores)('the log of a consumer on $name', ({ open }) => {
     await send(broker, 'm1')
     await using consumer = consume(opened.store, broker, {
       log,
-      retry: { attemptsMax: 2, baseMs: 5 },
+      retry: { maxAttempts: 2, initialDelayMs: 5 },
       handler: undefined,
       ...handlers,
     })
-    await until(() => consumer.figures().deadLetters === 1)
+    await until(() => consumer.stats().deadLetters === 1)
     await until(() => problems().length === 2)
     expect(problems()).toEqual(
       ['warn', 'error'].map((level) =>
@@ -269,7 +269,7 @@ describe('a pino logger', () => {
       signal: AbortSignal.timeout(5_000),
     })
     await using consumer = consume(opened.store, broker, { log: pino({ level: 'warn' }, sink) })
-    await until(() => consumer.figures().deadLetters === 1)
+    await until(() => consumer.stats().deadLetters === 1)
     await until(() => text.includes('\n'))
     expect(JSON.parse(text.split('\n')[0] as string)).toMatchObject({
       msg: expect.stringContaining('dead letter'),

@@ -14,12 +14,12 @@ const pauseMs = mode === 'broken' ? 600_000 : 10
 
 armFailpointsFromEnv(process.env.HOLDFAST_FAILPOINTS)
 createInbox(store).consumer({
-  broker: storeQueue(store, { partitions: 1, ackEveryMs: 5, pollMaxMs: 10 }),
+  broker: storeQueue(store, { partitions: 1, ackIntervalMs: 5, maxPollIntervalMs: 10 }),
   topic: 'paid',
   group: 'ledger',
   prefetch: 10,
   ttlMs: 1_000,
-  retry: { baseMs: pauseMs, capMs: pauseMs },
+  retry: { initialDelayMs: pauseMs, maxDelayMs: pauseMs },
   log: silentLog,
   async handler(tx, { id, key }) {
     if (mode === 'broken') throw new Error('not now')

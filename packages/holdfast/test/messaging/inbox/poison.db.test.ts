@@ -12,7 +12,7 @@ const quick = {
   topic: 'paid',
   group: 'ledger',
   ttlMs: 10_000, // no test waits for a lease to expire
-  retry: { baseMs: 5, capMs: 20, attemptsMax: 2 },
+  retry: { initialDelayMs: 5, maxDelayMs: 20, maxAttempts: 2 },
   log: silentLog,
 }
 

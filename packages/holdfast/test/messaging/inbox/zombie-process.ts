@@ -15,7 +15,7 @@ const { kind, at, name, stopAt } = JSON.parse(process.argv[2] as string) as {
 
 // The timeout limits how long a suspended process keeps its locks.
 const { store } = openStoreAt(at, { idle_in_transaction_session_timeout: 700 })
-const queue = storeQueue(store, { partitions: 1, ackEveryMs: 5, pollMaxMs: 10 })
+const queue = storeQueue(store, { partitions: 1, ackIntervalMs: 5, maxPollIntervalMs: 10 })
 if (stopAt !== undefined) failpoints.arm(stopAt, stopWhileNobodyWrites, { times: 1 })
 
 const print = (line: object): void => void process.stdout.write(`${JSON.stringify({ name, ...line })}\n`)
@@ -38,7 +38,7 @@ const consumer = createInbox(store).consumer({
 })
 
 process.stdin.once('data', async () => {
-  const { handled, duplicates } = consumer.figures()
+  const { handled, duplicates } = consumer.stats()
   await consumer.stop()
   await queue.close()
   await store.close()

@@ -40,7 +40,7 @@ describe('a consumer that is suspended during a message until its lease expires'
     })
 
     const zombie = startFixture<Line>(FILE, { args: [JSON.stringify({ kind, at, name: 'zombie', stopAt })] })
-    await until(() => isStopped(zombie.pid), { everyMs: 50, what: 'the zombie to stop' })
+    await until(() => isStopped(zombie.pid), { intervalMs: 50, what: 'the zombie to stop' })
     expect(await applied(store)).toEqual([])
 
     const successor = startFixture<Line>(FILE, { args: [JSON.stringify({ kind, at, name: 'successor' })] })
@@ -63,7 +63,7 @@ describe('a consumer that is suspended during a message until its lease expires'
 
 describe('a message that kills its process', () => {
   it.each(['sqlite', 'postgres'] as const)(
-    'on %s, becomes the only dead letter after attemptsMax attempts',
+    'on %s, becomes the only dead letter after maxAttempts attempts',
     async (kind) => {
       const { open } = stores.find((store) => store.name === kind) as (typeof stores)[number]
       await using opened = await open()
@@ -87,7 +87,7 @@ describe('a message that kills its process', () => {
         crashes += 1
         expect(crashes).toBeLessThan(10)
       }
-      // The first crash does not count as an attempt. Three counted attempts follow (attemptsMax = 3).
+      // The first crash does not count as an attempt. Three counted attempts follow (maxAttempts = 3).
       expect(crashes).toBe(4)
       expect(await store.query('select message_id, attempts from holdfast_dead_letter')).toEqual([
         { message_id: 'm5', attempts: 3 },

@@ -59,12 +59,12 @@ describe.each(storeKinds)('an outbox on %s that is restored to an earlier state'
         await goBack()
         await publish('new', 6)
         // The new messages are parked too, with the same sequence numbers as the lost messages.
-        if (isNewRefused) await until(async () => (await outbox.figures()).parked === 6)
+        if (isNewRefused) await until(async () => (await outbox.stats()).parked === 6)
         isNewRefused = false
         wentBack.resolve()
-        await until(async () => (await outbox.figures()).backlog === 0)
+        await until(async () => (await outbox.stats()).backlog === 0)
         expect(seen).toEqual([0, 1, 2, 3, 4, 5])
-        expect((await outbox.figures()).deadLetters).toBe(0)
+        expect((await outbox.stats()).deadLetters).toBe(0)
       },
     )
   })
@@ -107,7 +107,7 @@ it.each([1, 2])(
     })
     await publish('first')
     await using _relay = outbox.relay({ broker, ttlMs: 120_000, log: silentLog })
-    await until(async () => (await outbox.figures()).backlog === 0)
+    await until(async () => (await outbox.stats()).backlog === 0)
     expect(queue).toEqual(['first', 'second'])
   },
 )
@@ -132,7 +132,7 @@ it.each([0, 1])(
     const before = others === 0 ? [] : ['before']
     for (const id of [...before, 'lost', 'after']) {
       await store.transaction((tx) => outbox.publish(tx, { topic: 't', key: 'k', id, payload: 1 }))
-      await until(async () => (await outbox.figures()).backlog === 0)
+      await until(async () => (await outbox.stats()).backlog === 0)
     }
     const rows = await store.read<{ id: string }>(
       'select message_id as id from holdfast_queue_message order by log_offset',

@@ -10,10 +10,10 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { resolveOutboxOptions } from '../../../src/messaging/outbox/outbox-options.ts'
-import { createOutboxTotals } from '../../../src/messaging/outbox/relay/figures.ts'
 import { RelayPartition } from '../../../src/messaging/outbox/relay/partition.ts'
 import { OutboxRelay } from '../../../src/messaging/outbox/relay/relay.ts'
 import { readReady } from '../../../src/messaging/outbox/relay/relay-statements.ts'
+import { createOutboxTotals } from '../../../src/messaging/outbox/relay/stats.ts'
 import { neighbor, openStore } from './stores.ts'
 
 let opened: StoreAt

@@ -8,7 +8,7 @@ import { until } from '../../../../../test/support/wait.ts'
 import { openStore } from './stores.ts'
 
 /** The poll interval is so long that a message can only arrive through a notification. */
-const NO_POLL = { pollMinMs: 120_000, pollMaxMs: 120_000 }
+const NO_POLL = { minPollIntervalMs: 120_000, maxPollIntervalMs: 120_000 }
 
 describe('with notify and listen', () => {
   let opened: StoreAt
@@ -60,15 +60,15 @@ describe('with notify and listen', () => {
 
   it('a commit of another process arrives without a poll', async () => {
     const relay = await start()
-    const { reads } = relay.figures()
+    const { reads } = relay.stats()
     await publish(1)
     await until(() => seen.length === 1)
-    expect(relay.figures().reads).toBeGreaterThan(reads)
-    await until(() => relay.figures().inFlight === 0)
+    expect(relay.stats().reads).toBeGreaterThan(reads)
+    await until(() => relay.stats().inFlight === 0)
   })
 
   it('a poll finds the message if the publisher does not notify', async () => {
-    await start({ pollMinMs: 2, pollMaxMs: 50 })
+    await start({ minPollIntervalMs: 2, maxPollIntervalMs: 50 })
     await publish(1, {})
     await until(() => seen.length === 1)
   })
@@ -87,11 +87,11 @@ describe('with notify and listen', () => {
     await publish('before')
     await until(() => seen.length === 1)
     mayOpen = false
-    const { reads } = relay.figures()
+    const { reads } = relay.stats()
     const [pid] = await listeners()
     await opened.store.query(sql`select pg_terminate_backend(${pid ?? 0})`)
     await until(() => refused > 0)
-    await until(() => relay.figures().reads > reads, { what: 'the poll after the connection was lost' })
+    await until(() => relay.stats().reads > reads, { what: 'the poll after the connection was lost' })
     await publish('deaf')
     mayOpen = true
     await until(() => seen.length === 2)
@@ -102,7 +102,11 @@ describe('with notify and listen', () => {
   })
 
   it('polls find new messages while the listening connection is down', async () => {
-    await start({ pollMinMs: 2, pollMaxMs: 50, listen: () => Promise.reject(new Error('never')) })
+    await start({
+      minPollIntervalMs: 2,
+      maxPollIntervalMs: 50,
+      listen: () => Promise.reject(new Error('never')),
+    })
     await publish(1)
     await until(() => seen.length === 1)
   })

@@ -57,11 +57,11 @@ describe.each(storeKinds)('publish on %s', (kind) => {
     const outbox = newOutbox()
     const failing = store.transaction(async (tx) => {
       await outbox.publish(tx, { topic: 'a', payload: 1 })
-      await outbox.publish(tx, { topic: 'a', payload: 2, deliverAfterMs: 1_000 })
+      await outbox.publish(tx, { topic: 'a', payload: 2, delayMs: 1_000 })
       throw new Error('no')
     })
     await expect(failing).rejects.toThrow('no')
-    expect(await outbox.figures()).toMatchObject({ backlog: 0, later: 0, published: 0 })
+    expect(await outbox.stats()).toMatchObject({ backlog: 0, later: 0, published: 0 })
   })
 
   it('discards the messages of a nested transaction that rolls back', async () => {
@@ -114,8 +114,8 @@ describe.each(storeKinds)('publish on %s', (kind) => {
     ['an empty key', { key: '' }, 'CONFIG_INVALID', /key must be a non-empty string/],
     ['a numeric key', { key: 5 }, 'CONFIG_INVALID', /key must be a non-empty string/],
     ['an unknown field', { delay: 5 }, 'CONFIG_INVALID', /unknown field "delay"/],
-    ['a negative time', { deliverAfterMs: -1 }, 'CONFIG_INVALID', /deliverAfterMs must be/],
-    ['a delay of NaN', { deliverAfterMs: Number.NaN }, 'CONFIG_INVALID', /deliverAfterMs must be/],
+    ['a negative time', { delayMs: -1 }, 'CONFIG_INVALID', /delayMs must be/],
+    ['a delay of NaN', { delayMs: Number.NaN }, 'CONFIG_INVALID', /delayMs must be/],
     ['a header that is not a string', { headers: { a: 1 } }, 'PAYLOAD_INVALID', /must be a string/],
     ['a NUL in a header', { headers: { 'a\0': 'b' } }, 'PAYLOAD_INVALID', /NUL/],
     ['an unpaired surrogate in the key', { key: '\ud800' }, 'CONFIG_INVALID', /unpaired surrogate/],
@@ -200,7 +200,7 @@ describe.each(storeKinds)('publish on %s', (kind) => {
       let fail = true
       await using relay = outbox.relay({
         manual: true,
-        retry: { baseMs: 1, capMs: 1 },
+        retry: { initialDelayMs: 1, maxDelayMs: 1 },
         broker: directBroker({
           handle: ({ payload }) => {
             if (payload === '5' && fail) {
@@ -276,8 +276,8 @@ it('publishSync inserts in the user’s own synchronous transaction, and committ
   })
   const seen: string[] = []
   await using relay = outbox.relay({
-    pollMinMs: 60_000,
-    pollMaxMs: 60_000,
+    minPollIntervalMs: 60_000,
+    maxPollIntervalMs: 60_000,
     broker: directBroker({ handle: (message) => seen.push(message.payload) }),
   })
   await relay.drainOnce()

@@ -47,7 +47,7 @@ describe.each(storeKinds)('leases after %s is restored from a backup', (kind) =>
         scope,
         names: ['a'],
         ttlMs,
-        lookEveryMs: 50,
+        pollIntervalMs: 50,
         log: silentLog,
         onGained: (held) => void gained.push(held),
       })

@@ -155,7 +155,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     })
     const draining: HeldLease[] = []
     const a = keep({
-      drainMs: 20_000,
+      drainTimeoutMs: 20_000,
       onDrain: (held) => {
         draining.push(held)
         return done
@@ -183,12 +183,12 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     }
   })
 
-  it('stops waiting for onDrain after drainMs', async () => {
-    const a = keep({ drainMs: 50, onDrain: () => new Promise(() => {}) })
+  it('stops waiting for onDrain after drainTimeoutMs', async () => {
+    const a = keep({ drainTimeoutMs: 50, onDrain: () => new Promise(() => {}) })
     await holds(a, 8)
     const b = keep()
     await holds(b, 4)
-    await a.stop({ drainMs: 100 })
+    await a.stop({ drainTimeoutMs: 100 })
     await a.done
   })
 

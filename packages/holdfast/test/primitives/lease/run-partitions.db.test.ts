@@ -33,14 +33,14 @@ function work(
   more: Partial<RunPartitionsOptions> = {},
   log: Log = silentLog,
 ) {
-  const part = background({ name: 'test part', clock: systemClock, log, drainMs: 2_000 }, (life) =>
+  const part = background({ name: 'test part', clock: systemClock, log, drainTimeoutMs: 2_000 }, (life) =>
     runPartitions(life, store, {
       scope: 'partitions',
       names,
       owner,
       ttlMs: 2_000,
-      lookEveryMs: 50,
-      drainMs: 1_000,
+      pollIntervalMs: 50,
+      drainTimeoutMs: 1_000,
       open(lease) {
         const one = { lease, drains: 0 }
         worked.push(one)
@@ -91,7 +91,7 @@ describe('runPartitions', () => {
       },
     })
     await until(() => running === 4, { what: 'all partitions' })
-    await part.stop({ drainMs: 0 })
+    await part.stop({ drainTimeoutMs: 0 })
     expect(running).toBe(0)
     expect((await listLeases(store, { scope: 'partitions' })).filter((lease) => lease.running)).toEqual([])
   })
@@ -101,17 +101,19 @@ describe('runTogether', () => {
   it('ends all tasks if one fails, and throws its error after the others have ended', async () => {
     const error = new HoldfastError('CONFIG_INVALID', { subject: 'test', problems: ['cannot work'] })
     let ended = false
-    const part = background({ name: 'test part', clock: systemClock, log: silentLog, drainMs: 0 }, (life) =>
-      runTogether(
-        life,
-        async ({ stopping, clock }) => {
-          await clock.sleep(60_000, stopping).catch(() => {})
-          ended = true
-        },
-        async () => {
-          throw error
-        },
-      ),
+    const part = background(
+      { name: 'test part', clock: systemClock, log: silentLog, drainTimeoutMs: 0 },
+      (life) =>
+        runTogether(
+          life,
+          async ({ stopping, clock }) => {
+            await clock.sleep(60_000, stopping).catch(() => {})
+            ended = true
+          },
+          async () => {
+            throw error
+          },
+        ),
     )
     await expect(part.done).rejects.toBe(error)
     expect(ended).toBe(true)

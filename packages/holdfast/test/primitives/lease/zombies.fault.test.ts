@@ -40,7 +40,7 @@ const stores: Record<string, () => Promise<{ store: Store; address: string }>> =
   sqlite: async () => {
     const folder = tempFolder('zombie')
     const address = folder.file('db.sqlite')
-    const store = sqlite({ open: () => openSqlite(address) as never, busyWaitMs: 300 })
+    const store = sqlite({ open: () => openSqlite(address) as never, busyTimeoutMs: 300 })
     onTestFinished(async () => {
       await store.close()
       folder.remove()
@@ -195,7 +195,7 @@ it('on SQLite, a holder paused in a transaction blocks all writers until it is k
   await zombie.line((line) => line.inside === true)
   await freeze(zombie)
   const blocked = store.transaction((tx) => tx.execute('insert into written (epoch) values (7)'), {
-    retries: 0,
+    retry: { maxAttempts: 1 },
   })
   await expect(blocked).rejects.toMatchObject({ code: 'STORE_BUSY', outcome: 'not-applied' })
   expect(await written()).toEqual([]) // reads still work

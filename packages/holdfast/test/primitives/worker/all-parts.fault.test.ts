@@ -49,11 +49,11 @@ const PARTS: Record<string, Create> = {
       signal.throwIfAborted()
     }, shared),
   'two-phase recovery': (store, { log, ...shared }) =>
-    createTwoPhase(store, { participants: { store }, log }).recovery({ everyMs: 200, ...shared }),
+    createTwoPhase(store, { participants: { store }, log }).recovery({ intervalMs: 200, ...shared }),
   replica: (store, shared) =>
     createReplica(store, { id: 'oslo', members: MEMBERS, collections: COLLECTIONS }).start({
       broker: memoryBroker({ partitions: 2 }),
-      pruneEveryMs: 3_600_000,
+      pruneIntervalMs: 3_600_000,
       ...shared,
     }),
 }

@@ -22,7 +22,10 @@ const log = Object.fromEntries(
 const UNAVAILABLE = new HoldfastError('STORE_UNAVAILABLE', { reason: 'PostgreSQL could not be reached' })
 
 function start(run: (life: Life) => Promise<void>, more: object = {}): Background {
-  return background({ name: 'relay', fields: { outbox: 'a' }, clock, log, drainMs: 5_000, ...more }, run)
+  return background(
+    { name: 'relay', fields: { outbox: 'a' }, clock, log, drainTimeoutMs: 5_000, ...more },
+    run,
+  )
 }
 const untilStopped = (life: Life): Promise<void> =>
   new Promise((resolve) => life.stopping.addEventListener('abort', () => resolve()))
@@ -128,7 +131,7 @@ describe('a background part', () => {
     await part.stop()
   })
 
-  it('waits for the work in flight, and aborts it after drainMs', async () => {
+  it('waits for the work in flight, and aborts it after drainTimeoutMs', async () => {
     const events: string[] = []
     const part = start(async (life) => {
       await untilStopped(life)
@@ -136,7 +139,7 @@ describe('a background part', () => {
       await new Promise<void>((resolve) => life.aborting.addEventListener('abort', () => resolve()))
       events.push('aborting')
     })
-    const stopped = part.stop({ drainMs: 1_000 })
+    const stopped = part.stop({ drainTimeoutMs: 1_000 })
     await clock.pass(999)
     expect(events).toEqual(['stopping'])
     await clock.pass(1)
@@ -212,7 +215,7 @@ describe('a background part', () => {
   it('limits the log lines of intermittent failures', async () => {
     let calls = 0
     const part = start((life) =>
-      every(life, { name: 'read the outbox', everyMs: 100 }, async () => {
+      every(life, { name: 'read the outbox', intervalMs: 100 }, async () => {
         if (++calls % 2 === 1) throw UNAVAILABLE
       }),
     )
@@ -226,15 +229,17 @@ describe('a background part', () => {
     ['in a group', (part: Background) => backgroundGroup({ part })],
   ])('shortens its drain if stop is called again (%s)', async (_how, wrap) => {
     const part = wrap(start((life) => aborted(life.aborting)))
-    const first = part.stop({ drainMs: 60_000 })
-    void part.stop({ drainMs: 100 })
+    const first = part.stop({ drainTimeoutMs: 60_000 })
+    void part.stop({ drainTimeoutMs: 100 })
     await clock.pass(100)
     expect(await isSettled(first)).toBe(true)
   })
 
-  it('rejects a negative drainMs', () => {
+  it('rejects a negative drainTimeoutMs', () => {
     const part = start(untilStopped)
-    expect(() => part.stop({ drainMs: -1 })).toThrow(/relay.stop: drainMs must be a number of milliseconds/)
+    expect(() => part.stop({ drainTimeoutMs: -1 })).toThrow(
+      /relay.stop: drainTimeoutMs must be a number of milliseconds/,
+    )
     return part.stop()
   })
 })
@@ -243,7 +248,7 @@ describe('periodic work', () => {
   it('runs again immediately while work remains, then waits for its interval', async () => {
     const calls: number[] = []
     const part = start((life) =>
-      every(life, { name: 'delete old rows', everyMs: 1_000 }, async () => {
+      every(life, { name: 'delete old rows', intervalMs: 1_000 }, async () => {
         calls.push(clock.monotonic())
         return calls.length % 3 === 0 ? undefined : 'more'
       }),
@@ -256,7 +261,7 @@ describe('periodic work', () => {
   it('recovers within seconds after a long outage, even with a long interval', async () => {
     const part = start((life) => {
       life.started()
-      return every(life, { name: 'delete old rows', everyMs: 600_000 }, async () => {
+      return every(life, { name: 'delete old rows', intervalMs: 600_000 }, async () => {
         if (clock.monotonic() < 900_000) throw UNAVAILABLE
       })
     })
@@ -268,7 +273,7 @@ describe('periodic work', () => {
   it('retries sooner than its interval after a failure', async () => {
     let calls = 0
     const part = start((life) =>
-      every(life, { name: 'delete old rows', everyMs: 60_000 }, async () => {
+      every(life, { name: 'delete old rows', intervalMs: 60_000 }, async () => {
         if (++calls < 3) throw UNAVAILABLE
       }),
     )
@@ -308,7 +313,7 @@ describe('a group', () => {
 
   it('can be stopped after a stop with wrong options', async () => {
     const group = backgroundGroup({ relay: start(untilStopped) })
-    await expect(group.stop({ drainMs: -1 })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+    await expect(group.stop({ drainTimeoutMs: -1 })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
     await group.stop()
     expect(group.health().state).toBe('stopped')
   })

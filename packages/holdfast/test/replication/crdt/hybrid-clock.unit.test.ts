@@ -2,16 +2,16 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { nextStamp } from '../../../src/replication/crdt/hybrid-clock.ts'
 import {
-  compareStamps,
-  decodeStamp,
-  encodeStamp,
-  hybridClock,
+  compareHlcTimestamps,
+  createHybridClock,
+  decodeHlcTimestamp,
+  encodeHlcTimestamp,
+  type HlcTimestamp,
   lastWriterWins,
-  type Stamp,
 } from '../../../src/replication/crdt/index.ts'
 import { manualClock } from '../../../src/testing/index.ts'
 
-const stamps: fc.Arbitrary<Stamp> = fc.record({
+const stamps: fc.Arbitrary<HlcTimestamp> = fc.record({
   wallMs: fc.oneof(
     fc.integer({ min: 0, max: 3 }),
     fc.maxSafeNat().map((n) => n % 2 ** 48),
@@ -31,9 +31,9 @@ describe('hybrid clocks', () => {
     fc.assert(
       fc.property(fc.array(events), (list) => {
         let nowMs = 1000
-        const clock = hybridClock({
+        const clock = createHybridClock({
           replica: 'a',
-          driftMaxMs: 5000,
+          maxDriftMs: 5000,
           clock: { ...manualClock(), now: () => nowMs },
         })
         let last = clock.tick()
@@ -43,22 +43,22 @@ describe('hybrid clocks', () => {
           else {
             const remote = { ...event.see, replica: 'b' }
             clock.observe(remote)
-            if (compareStamps(remote, above) > 0) above = remote
+            if (compareHlcTimestamps(remote, above) > 0) above = remote
           }
           const next = clock.tick()
-          expect(compareStamps(next, above)).toBe(1)
-          expect(compareStamps(next, last)).toBe(1)
+          expect(compareHlcTimestamps(next, above)).toBe(1)
+          expect(compareHlcTimestamps(next, last)).toBe(1)
           last = next
         }
       }),
     )
   })
 
-  it('accept a remote stamp only if it is at most driftMaxMs ahead', () => {
+  it('accept a remote stamp only if it is at most maxDriftMs ahead', () => {
     let nowMs = 10_000
-    const clock = hybridClock({
+    const clock = createHybridClock({
       replica: 'a',
-      driftMaxMs: 500,
+      maxDriftMs: 500,
       clock: { ...manualClock(), now: () => nowMs },
     })
     clock.observe({ wallMs: 10_500, logical: 3, replica: 'b' })
@@ -68,7 +68,7 @@ describe('hybrid clocks', () => {
       expect.objectContaining({
         code: 'CLOCK_DRIFT',
         outcome: 'not-applied',
-        details: { replica: 'b', aheadMs: 501, driftMaxMs: 500 },
+        details: { replica: 'b', aheadMs: 501, maxDriftMs: 500 },
       }),
     )
     expect(clock.last).toBe(before)
@@ -78,7 +78,7 @@ describe('hybrid clocks', () => {
 
   it('continue after the stored stamp if the system clock was set back', () => {
     const last = { wallMs: 5000, logical: 7, replica: 'a' }
-    const clock = hybridClock({ replica: 'a', last, clock: { ...manualClock(), now: () => 10 } })
+    const clock = createHybridClock({ replica: 'a', last, clock: { ...manualClock(), now: () => 10 } })
     expect(clock.tick()).toEqual({ wallMs: 5000, logical: 8, replica: 'a' })
   })
 
@@ -91,8 +91,8 @@ describe('hybrid clocks', () => {
   })
 
   it('refuse unknown options, a bad name and a negative drift', () => {
-    expect(() => hybridClock({ replica: '', driftMaxMs: -1, drift: 3 } as never)).toThrow(
-      /unknown option "drift".*replica must be.*driftMaxMs must be/,
+    expect(() => createHybridClock({ replica: '', maxDriftMs: -1, drift: 3 } as never)).toThrow(
+      /unknown option "drift".*replica must be.*maxDriftMs must be/,
     )
   })
 })
@@ -108,16 +108,16 @@ describe('a malformed stamp', () => {
     [{ logical: 65_536 }],
     [{ replica: '' }],
     [{ replica: undefined }],
-  ])('is refused by clocks, encodeStamp and registers: %j', (change) => {
-    const bad = { wallMs: 7, logical: 0, replica: 'b', ...change } as Stamp
+  ])('is refused by clocks, encodeHlcTimestamp and registers: %j', (change) => {
+    const bad = { wallMs: 7, logical: 0, replica: 'b', ...change } as HlcTimestamp
     const refused = expect.objectContaining({ code: 'PAYLOAD_INVALID' })
-    const clock = hybridClock({ replica: 'a', driftMaxMs: 2 ** 30 })
+    const clock = createHybridClock({ replica: 'a', maxDriftMs: 2 ** 30 })
     const before = clock.last
     const status = lastWriterWins<string>()
     expect(() => clock.observe(bad)).toThrow(refused)
     expect(clock.last).toEqual(before)
-    expect(() => hybridClock({ replica: 'a', last: bad })).toThrow(refused)
-    expect(() => encodeStamp(bad)).toThrow(refused)
+    expect(() => createHybridClock({ replica: 'a', last: bad })).toThrow(refused)
+    expect(() => encodeHlcTimestamp(bad)).toThrow(refused)
     expect(() => status.write(status.empty, bad, 'x')).toThrow(refused)
   })
 })
@@ -126,9 +126,9 @@ describe('stamps', () => {
   it('keep their order when they are encoded', () => {
     fc.assert(
       fc.property(stamps, stamps, (a, b) => {
-        const [x, y] = [encodeStamp(a), encodeStamp(b)]
-        expect(x < y ? -1 : x > y ? 1 : 0).toBe(compareStamps(a, b))
-        expect(decodeStamp(x)).toEqual(a)
+        const [x, y] = [encodeHlcTimestamp(a), encodeHlcTimestamp(b)]
+        expect(x < y ? -1 : x > y ? 1 : 0).toBe(compareHlcTimestamps(a, b))
+        expect(decodeHlcTimestamp(x)).toEqual(a)
       }),
     )
   })
@@ -143,6 +143,6 @@ describe('stamps', () => {
     '000000000001-00010-a',
     '000000000001-0001-\0',
   ])('cannot be decoded from %j', (text) => {
-    expect(() => decodeStamp(text)).toThrow(expect.objectContaining({ code: 'PAYLOAD_INVALID' }))
+    expect(() => decodeHlcTimestamp(text)).toThrow(expect.objectContaining({ code: 'PAYLOAD_INVALID' }))
   })
 })

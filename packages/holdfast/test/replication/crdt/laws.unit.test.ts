@@ -3,14 +3,14 @@ import { describe, expect, it } from 'vitest'
 import { casesOf, SEED } from '../../../../../test/support/random-cases.ts'
 import {
   compareVectors,
-  growCounter,
+  gCounter,
   lastWriterWins,
   type Mergeable,
   mergeable,
   multiValue,
   observedRemoveMap,
   observedRemoveSet,
-  upDownCounter,
+  pnCounter,
 } from '../../../src/replication/crdt/index.ts'
 import { assertMergeLaws, brokenMergeLaw } from './merge-laws.ts'
 
@@ -32,20 +32,20 @@ const stamps = fc.record({
 const register = lastWriterWins<string>()
 const siblings = multiValue<string>()
 const set = observedRemoveSet<string>()
-const counters = observedRemoveMap(upDownCounter)
+const counters = observedRemoveMap(pnCounter)
 const nested = observedRemoveMap(observedRemoveMap(register))
 const largest = mergeable<number>({ kind: 'largest', empty: 0, merge: Math.max })
 
 const cases = {
   'grow counter': define({
-    kind: growCounter,
+    kind: gCounter,
     operations: fc.integer({ min: 1, max: 3 }),
-    apply: growCounter.increment,
+    apply: gCounter.increment,
   }),
   'up-down counter': define({
-    kind: upDownCounter,
+    kind: pnCounter,
     operations: fc.constantFrom(-2, -1, 1, 2),
-    apply: upDownCounter.add,
+    apply: pnCounter.add,
   }),
   'last writer wins': define({
     kind: register,
@@ -71,7 +71,7 @@ const cases = {
     apply: (state, replica, [by, key]) =>
       by === 0
         ? counters.remove(state, replica, key)
-        : counters.update(state, replica, key, (value) => upDownCounter.add(value, replica, by)),
+        : counters.update(state, replica, key, (value) => pnCounter.add(value, replica, by)),
   }),
   'observed-remove map of maps of registers': define({
     kind: nested,
@@ -153,7 +153,7 @@ describe('the merge law checker finds', () => {
     [
       'an encoding that drops a part',
       broken(cases['up-down counter'], {
-        decode: (json) => ({ ...upDownCounter.decode(json), downs: new Map() }),
+        decode: (json) => ({ ...pnCounter.decode(json), downs: new Map() }),
       }) as never,
       /law "(encoding|idempotent)/,
     ],

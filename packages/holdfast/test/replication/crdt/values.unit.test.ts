@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest'
 import {
-  growCounter,
+  gCounter,
   lastWriterWins,
   mergeable,
   multiValue,
   observedRemoveMap,
   observedRemoveSet,
+  pnCounter,
   sameState,
-  upDownCounter,
 } from '../../../src/replication/crdt/index.ts'
 
 const bytes = (json: unknown) => Buffer.byteLength(JSON.stringify(json))
@@ -76,12 +76,12 @@ describe('the observed-remove set', () => {
 })
 
 describe('the observed-remove map', () => {
-  const map = observedRemoveMap(upDownCounter)
+  const map = observedRemoveMap(pnCounter)
   const count = (state: typeof map.empty, replica: string, by: number) =>
-    map.update(state, replica, 'votes', (value) => upDownCounter.add(value, replica, by))
+    map.update(state, replica, 'votes', (value) => pnCounter.add(value, replica, by))
   const votes = (state: typeof map.empty) => {
     const value = map.get(state, 'votes')
-    return value && upDownCounter.total(value)
+    return value && pnCounter.total(value)
   }
 
   it('adds up concurrent increments', () => {
@@ -103,7 +103,7 @@ describe('the observed-remove map', () => {
   })
 
   it('accepts the key __proto__', () => {
-    const state = map.update(map.empty, 'a', '__proto__', (value) => upDownCounter.add(value, 'a', 1))
+    const state = map.update(map.empty, 'a', '__proto__', (value) => pnCounter.add(value, 'a', 1))
     const copy = map.decode(JSON.parse(JSON.stringify(map.encode(state))))
     expect(map.keys(copy)).toEqual(['__proto__'])
   })
@@ -118,17 +118,17 @@ describe('the observed-remove map', () => {
 describe('counters', () => {
   it('allow a total above 2^53, but not the count of a single replica', () => {
     const most = Number.MAX_SAFE_INTEGER
-    const state = growCounter.increment(growCounter.increment(growCounter.empty, 'a', most), 'b', most)
-    expect(growCounter.total(state)).toBe(2n * BigInt(most))
-    expect(() => growCounter.increment(state, 'a')).toThrow(/would exceed 2\^53 - 1/)
+    const state = gCounter.increment(gCounter.increment(gCounter.empty, 'a', most), 'b', most)
+    expect(gCounter.total(state)).toBe(2n * BigInt(most))
+    expect(() => gCounter.increment(state, 'a')).toThrow(/would exceed 2\^53 - 1/)
   })
 
   it.each([0, -1, 1.5, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 53])('refuse to grow by %d', (by) => {
-    expect(() => growCounter.increment(growCounter.empty, 'a', by)).toThrow(/whole number/)
+    expect(() => gCounter.increment(gCounter.empty, 'a', by)).toThrow(/whole number/)
   })
 
   it.each([0, 0.5, Number.NaN, Number.NEGATIVE_INFINITY])('refuse to add %d', (by) => {
-    expect(() => upDownCounter.add(upDownCounter.empty, 'a', by)).toThrow(/whole number/)
+    expect(() => pnCounter.add(pnCounter.empty, 'a', by)).toThrow(/whole number/)
   })
 })
 
@@ -162,8 +162,8 @@ describe('decode refuses', () => {
     ['a duplicate key', set, { context: [['a', 1]], entries: [['"x"', [['a', 1, 'x']]], ['"x"', [['a', 1, 'x']]]] }], // biome-ignore format: a row
     ['a key without a dot', set, { context: [], entries: [['"x"', []]] }],
     ['an element with a wrong key', set, { context: [['a', 1]], entries: [['"x"', [['a', 1, 'y']]]] }],
-    ['a count of 0', growCounter, [['a', 0]]],
-    ['a counter without its decrements', upDownCounter, { ups: [] }],
+    ['a count of 0', gCounter, [['a', 0]]],
+    ['a counter without its decrements', pnCounter, { ups: [] }],
     ['a malformed stamp', lastWriterWins(), { stamp: 'now', value: 1 }],
   ])('%s', (_, kind, json) => {
     expect(() => (kind as typeof register).decode(json)).toThrow(

@@ -1,7 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
-  bumpVector,
   compareVectors,
   compareVersions,
   decodeVector,
@@ -9,6 +8,7 @@ import {
   emptyVector,
   encodeVector,
   includesDot,
+  incrementVector,
   mergeVectors,
   nextDot,
 } from '../../../src/replication/crdt/index.ts'
@@ -48,14 +48,14 @@ describe('version vectors', () => {
 
   it('are not changed by bump and merge', () => {
     const before = vector({ a: 1 })
-    expect(encodeVector(bumpVector(before, 'a'))).toEqual([['a', 2]])
+    expect(encodeVector(incrementVector(before, 'a'))).toEqual([['a', 2]])
     mergeVectors(before, vector({ b: 1 }))
     expect(encodeVector(before)).toEqual([['a', 1]])
   })
 
   it('have one entry per replica, regardless of the number of writes', () => {
     let written = emptyVector
-    for (let i = 0; i < 1000; i++) written = bumpVector(written, `replica ${i % 8}`)
+    for (let i = 0; i < 1000; i++) written = incrementVector(written, `replica ${i % 8}`)
     expect(written.size).toBe(8)
   })
 
@@ -90,7 +90,9 @@ describe('version vectors', () => {
   })
 
   it('refuse an invalid name and a count above 2^53 - 1', () => {
-    expect(() => bumpVector(emptyVector, '')).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }))
+    expect(() => incrementVector(emptyVector, '')).toThrow(
+      expect.objectContaining({ code: 'CONFIG_INVALID' }),
+    )
     expect(() => nextDot(vector({ a: Number.MAX_SAFE_INTEGER }), 'a')).toThrow(/2\^53 - 1/)
   })
 })

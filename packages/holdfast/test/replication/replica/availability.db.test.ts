@@ -29,8 +29,8 @@ describe.each(KINDS)('three replicas on %s', (kind) => {
           peers: Object.fromEntries(
             sites.filter((site) => site.id !== id).map((site) => [site.id, linkTo(site)]),
           ),
-          pullEveryMs: 100,
-          pulseEveryMs: 200,
+          pullIntervalMs: 100,
+          heartbeatIntervalMs: 200,
           ttlMs: 20_000,
         })
       const running = new Map(sites.map((site) => [site.id, start(site)]))
@@ -48,7 +48,7 @@ describe.each(KINDS)('three replicas on %s', (kind) => {
         await Promise.all(Array.from({ length: 12 }, (_, i) => write(i, sites)))
         // Simulate the loss of the process and its disk: the victim never responds again.
         gone.add(victim)
-        await running.get(victim)?.stop({ drainMs: 0 })
+        await running.get(victim)?.stop({ drainTimeoutMs: 0 })
         const left = sites.filter((site) => site.id !== victim)
         const before = Date.now()
         await Promise.all(Array.from({ length: 12 }, (_, i) => write(100 + i, left)))
@@ -79,8 +79,8 @@ it('a disconnected replica catches up after it reconnects', async () => {
     await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', `k${i + 10}`, [`w${i + 10}`]))
   }
   // No broker delivers these changes, so each replica must pull from the other.
-  await using fromBerlin = paris.replica.start({ peers: { berlin: berlin.link }, pullEveryMs: 2_000_000 })
-  await using fromParis = berlin.replica.start({ peers: { paris: paris.link }, pullEveryMs: 2_000_000 })
+  await using fromBerlin = paris.replica.start({ peers: { berlin: berlin.link }, pullIntervalMs: 2_000_000 })
+  await using fromParis = berlin.replica.start({ peers: { paris: paris.link }, pullIntervalMs: 2_000_000 })
   await fromBerlin.pull('berlin')
   await fromParis.pull('paris')
   for (const { store, replica } of [berlin, paris]) {

@@ -1,4 +1,4 @@
-import { upDownCounter } from 'holdfast/causality'
+import { pnCounter } from 'holdfast/causality'
 import { seededRandom } from 'holdfast/testing'
 import { expectedReading, type Known, Model, type Op, type Policy } from './model.ts'
 import { Network } from './network.ts'
@@ -122,7 +122,7 @@ class Campaign {
     }).catch((error: { code?: string }) => {
       const isDeleted = this.#model.siblings(site.id, record).every((op) => op.deleted)
       if (error.code === 'REPLICA_STALE_CONTEXT' && stale !== undefined && isDeleted) return
-      // Reaching `siblingsMax` is expected. Any other error fails the test.
+      // Reaching `maxSiblings` is expected. Any other error fails the test.
       if (error.code !== 'REPLICA_SIBLINGS') throw error
     })
     const [payload] = (await site.sent()) as [{ at: string } | undefined]
@@ -168,7 +168,7 @@ class Campaign {
           return replica.put(tx, policy, key, id, options)
         case 'stock':
           return replica.update(tx, policy, key, (state) =>
-            upDownCounter.add(state ?? upDownCounter.empty, replica.id, amount),
+            pnCounter.add(state ?? pnCounter.empty, replica.id, amount),
           )
       }
     })
@@ -235,7 +235,7 @@ class Campaign {
 async function reading({ store, replica }: Site, policy: Policy, key: string): Promise<string> {
   switch (policy) {
     case 'stock':
-      return String(upDownCounter.total((await replica.get(store, policy, key)).value ?? upDownCounter.empty))
+      return String(pnCounter.total((await replica.get(store, policy, key)).value ?? pnCounter.empty))
     case 'customer':
       return (await replica.get(store, policy, key)).value?.name ?? ''
     case 'cart':

@@ -59,7 +59,7 @@ describe.each(storeKinds)('a replica after %s is restored from a backup', (kind)
     const goBack = await keepStore(opened)
     const change = await put(berlin, 'k', 'lost')
     await goBack()
-    await using _pulling = paris.replica.start({ peers: { berlin: berlin.link }, pullEveryMs: 50 })
+    await using _pulling = paris.replica.start({ peers: { berlin: berlin.link }, pullIntervalMs: 50 })
     await expect(berlin.replica.confirmed(change, { writtenBy: 2, timeoutMs: 1_500 })).rejects.toMatchObject({
       code: 'REPLICA_NOT_CONFIRMED',
     })
@@ -73,7 +73,7 @@ describe.each(storeKinds)('a replica after %s is restored from a backup', (kind)
     await using _berlin = berlin.replica.start({
       broker,
       peers: { paris: paris.link },
-      pullEveryMs: 200,
+      pullIntervalMs: 200,
       log: silentLog,
     })
     await using _paris = paris.replica.start({ broker })

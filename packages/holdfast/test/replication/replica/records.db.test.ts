@@ -1,4 +1,4 @@
-import { upDownCounter } from 'holdfast/causality'
+import { pnCounter } from 'holdfast/causality'
 import { createReplica } from 'holdfast/replica'
 import { describe, expect, it } from 'vitest'
 import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
@@ -10,7 +10,7 @@ const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
 /** Waits until the clock advances, so that the next write has a later stamp. */
 async function nextMillisecond(): Promise<void> {
   const ms = Date.now()
-  await until(() => Date.now() > ms, { everyMs: 1 })
+  await until(() => Date.now() > ms, { intervalMs: 1 })
 }
 
 /** Delivers the committed changes of each site to the other sites, in the order of the arguments. */
@@ -115,18 +115,14 @@ describe.each(KINDS)('a replica on %s', (kind) => {
     await using paris = await open('paris')
     const add = ({ store, replica }: Site, by: number) =>
       store.transaction((tx) =>
-        replica.update(tx, 'stock', 's', (state) =>
-          upDownCounter.add(state ?? upDownCounter.empty, replica.id, by),
-        ),
+        replica.update(tx, 'stock', 's', (state) => pnCounter.add(state ?? pnCounter.empty, replica.id, by)),
       )
     await add(berlin, 5)
     await add(paris, -2)
     await add(berlin, 1)
     await exchange(berlin, paris)
     for (const { replica, store } of [berlin, paris]) {
-      expect(upDownCounter.total((await replica.get(store, 'stock', 's')).value ?? upDownCounter.empty)).toBe(
-        4n,
-      )
+      expect(pnCounter.total((await replica.get(store, 'stock', 's')).value ?? pnCounter.empty)).toBe(4n)
       expect(await replica.conflicts()).toEqual([])
     }
   })
@@ -205,7 +201,7 @@ describe.each(KINDS)('a replica on %s', (kind) => {
     await expect(
       paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['plum'], { context })),
     ).rejects.toMatchObject(behind)
-    const waiting = paris.replica.get(paris.store, 'cart', 'k', { atLeast: context, waitMs: 120_000 })
+    const waiting = paris.replica.get(paris.store, 'cart', 'k', { atLeast: context, waitTimeoutMs: 120_000 })
     await exchange(berlin, paris)
     expect((await waiting).value).toEqual(['pear'])
     await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['plum'], { context }))
@@ -218,14 +214,12 @@ describe.each(KINDS)('a replica on %s', (kind) => {
     await Promise.all(
       Array.from({ length: 12 }, () =>
         store.transaction((tx) =>
-          replica.update(tx, 'stock', 's', (state) =>
-            upDownCounter.add(state ?? upDownCounter.empty, 'berlin', 1),
-          ),
+          replica.update(tx, 'stock', 's', (state) => pnCounter.add(state ?? pnCounter.empty, 'berlin', 1)),
         ),
       ),
     )
     const { value, versions } = await replica.get(store, 'stock', 's')
-    expect(upDownCounter.total(value ?? upDownCounter.empty)).toBe(12n)
+    expect(pnCounter.total(value ?? pnCounter.empty)).toBe(12n)
     expect(versions).toMatchObject([{ replica: 'berlin' }])
   })
 
@@ -277,12 +271,12 @@ describe('createReplica', () => {
         id: '',
         members: ['a', 'a'],
         collections: { x: { merge: 'newest', onStale: 'ask', size: 1 } as never },
-        valueLimitBytes: -1,
-        driftMaxMs: Number.NaN,
+        maxPayloadBytes: -1,
+        maxDriftMs: Number.NaN,
         sett: 'x',
       } as never)
     expect(make).toThrow(
-      /x\.size.*sett.*id must.*twice.*must name all.*merge must.*onStale.*valueLimitBytes.*driftMaxMs/,
+      /x\.size.*sett.*id must.*twice.*must name all.*merge must.*onStale.*maxPayloadBytes.*maxDriftMs/,
     )
   })
 

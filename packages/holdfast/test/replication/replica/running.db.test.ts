@@ -17,7 +17,13 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     await using paris = await openSite('paris', kind)
     await using broker = memoryBroker()
     const start = ({ replica }: Site, ...peers: Site[]) =>
-      replica.start({ broker, peers: links(...peers), pulseEveryMs: 100, pullEveryMs: 60_000, ttlMs: 20_000 })
+      replica.start({
+        broker,
+        peers: links(...peers),
+        heartbeatIntervalMs: 100,
+        pullIntervalMs: 60_000,
+        ttlMs: 20_000,
+      })
     await using _berlin = start(berlin, oslo, paris)
     await using _oslo = start(oslo, berlin, paris)
     await using _paris = start(paris, berlin, oslo)
@@ -53,8 +59,8 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
         return berlin.link.ask(question, options)
       },
     }
-    await using running = paris.replica.start({ peers: { berlin: link }, pullEveryMs: 2_000_000 })
-    await until(() => running.figures().pulls === 1)
+    await using running = paris.replica.start({ peers: { berlin: link }, pullIntervalMs: 2_000_000 })
+    await until(() => running.stats().pulls === 1)
     // A pull does not copy the tombstone of a record that this store does not have.
     expect(await paris.replica.status()).toMatchObject({ records: 29, tombstones: 0 })
     asked.length = 0
@@ -86,10 +92,10 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
   it('reports a failing peer and keeps working', async () => {
     await using berlin = await openSite('berlin', kind)
     const link = { ask: async () => ({ replica: 'paris', atMs: 1, sums: ['?'] }) }
-    await using running = berlin.replica.start({ peers: { paris: link }, pullEveryMs: 2_000_000 })
+    await using running = berlin.replica.start({ peers: { paris: link }, pullIntervalMs: 2_000_000 })
     await expect(running.pull('paris')).rejects.toMatchObject({ code: 'PAYLOAD_INVALID' })
     const down = { ask: () => Promise.reject(new Error('down')) }
-    await using other = berlin.replica.start({ peers: { paris: down }, pullEveryMs: 2_000_000 })
+    await using other = berlin.replica.start({ peers: { paris: down }, pullIntervalMs: 2_000_000 })
     await expect(other.pull('paris')).rejects.toMatchObject({ code: 'REPLICA_PEER_UNAVAILABLE' })
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['still']))
     expect((await berlin.replica.get(berlin.store, 'cart', 'k')).value).toEqual(['still'])
@@ -116,7 +122,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     await berlin.store.execute(
       `insert into holdfast_replica_ack values ${rows}, ('c0', 'oslo', ${Date.now()})`,
     )
-    await using _running = berlin.replica.start({ peers: links(paris), pruneEveryMs: 2_000_000 })
+    await using _running = berlin.replica.start({ peers: links(paris), pruneIntervalMs: 2_000_000 })
     await expect
       .poll(() => berlin.store.read('select replica from holdfast_replica_ack'))
       .toEqual([{ replica: 'oslo' }])
@@ -176,11 +182,11 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     // Pretend that the record was deleted two days ago.
     await berlin.store.execute('update holdfast_replica_record set changed_at_ms = changed_at_ms - 172800000')
     const start = ({ replica }: Site, peer: Site) =>
-      replica.start({ peers: links(peer), pullEveryMs: 2_000_000 })
+      replica.start({ peers: links(peer), pullIntervalMs: 2_000_000 })
     await using pruning = berlin.replica.start({
       peers: links(oslo),
-      pullEveryMs: 2_000_000,
-      pruneEveryMs: 20,
+      pullIntervalMs: 2_000_000,
+      pruneIntervalMs: 20,
     })
     await using fromOslo = start(oslo, berlin)
     await fromOslo.pull('berlin')
@@ -188,7 +194,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     await using fromParis = start(paris, berlin)
     await fromParis.pull('berlin')
     await until(async () => (await berlin.replica.status()).tombstones === 0)
-    expect(pruning.figures().pullsFailed).toBe(0)
+    expect(pruning.stats().pullsFailed).toBe(0)
 
     const late = {
       ...(old as object),
@@ -197,7 +203,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     const receive = (payload: unknown) =>
       berlin.store.transaction(async (tx) => {
         const given = { ...(payload as object), from: 'paris' }
-        return (await berlin.replica.receive(tx, given, { messageAgeMaxMs: 86_400_000 }))?.kind
+        return (await berlin.replica.receive(tx, given, { maxMessageAgeMs: 86_400_000 }))?.kind
       })
     expect(await receive(late)).toBe('too-old')
     expect((await berlin.replica.get(berlin.store, 'cart', 'k')).exists).toBe(false)
@@ -238,6 +244,6 @@ describe('pruneBefore', () => {
       -995 - PRUNE_MARGIN_MS,
     ],
   ])('for peers %j returns %s', (peers, before) => {
-    expect(pruneBefore(peers, { members, id: 'a', messageAgeMaxMs: 1_000 })).toBe(before)
+    expect(pruneBefore(peers, { members, id: 'a', maxMessageAgeMs: 1_000 })).toBe(before)
   })
 })

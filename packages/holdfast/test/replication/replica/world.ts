@@ -1,15 +1,15 @@
 import type { Store } from 'holdfast'
-import { upDownCounter } from 'holdfast/causality'
-import { collection, createReplica, type PeerLink, type Replica } from 'holdfast/replica'
+import { pnCounter } from 'holdfast/causality'
+import { createReplica, defineCollection, type PeerLink, type Replica } from 'holdfast/replica'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
 
 export const COLLECTIONS = {
-  customer: collection<{ name: string }>({ merge: 'last-writer-wins' }),
-  cart: collection<string[]>({ merge: 'multi-value' }),
-  stock: { merge: upDownCounter },
+  customer: defineCollection<{ name: string }>({ merge: 'last-writer-wins' }),
+  cart: defineCollection<string[]>({ merge: 'multi-value' }),
+  stock: { merge: pnCounter },
   /** This merge is not commutative: its result shows the order in which it received the versions. */
-  note: collection<string>({ merge: (versions) => versions.map(({ value }) => value).join(' then ') }),
+  note: defineCollection<string>({ merge: (versions) => versions.map(({ value }) => value).join(' then ') }),
 }
 
 export const MEMBERS = ['berlin', 'oslo', 'paris'] as const

@@ -98,7 +98,7 @@ describe('join on PostgreSQL', () => {
         await store.join(handle, async (tx) => {
           expect(tx.joined).toBe(true)
           expect(await tx.query(sql`select id from mine where id = ${1}`)).toEqual([{ id: 1 }])
-          expect(await tx.lockRows('mine', { id: 1 }, { wait: { waitMs: 100 } })).toEqual([{ id: 1 }])
+          expect(await tx.lockRows('mine', { id: 1 }, { wait: { waitTimeoutMs: 100 } })).toEqual([{ id: 1 }])
           expect(await tx.execute(sql`update mine set id = ${1}`)).toBe(1)
         })
       })

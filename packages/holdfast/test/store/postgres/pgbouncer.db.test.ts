@@ -61,16 +61,16 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer in transaction mode', (p
         await store.transaction((tx) =>
           outbox.publish(tx, { topic: 'order', key: `k${i % 3}`, payload: { i } }),
         )
-      const figures = await createInbox(connect()).drainOnce({
+      const stats = await createInbox(connect()).drainOnce({
         broker,
         topic: 'order',
         group: 'payments',
         handler: async (tx, { id }) => {
-          await using _lock = await locks.acquire('till', { waitMs: 20_000 })
+          await using _lock = await locks.acquire('till', { waitTimeoutMs: 20_000 })
           await tx.execute(sql`insert into paid (id, seen) values (${id}, 1)`)
         },
       })
-      expect(figures).toMatchObject({ handled: 30, duplicates: 0, deadLetters: 0 })
+      expect(stats).toMatchObject({ handled: 30, duplicates: 0, deadLetters: 0 })
       expect(await store.query(sql`select count(*)::int as n from paid`)).toEqual([{ n: 30 }])
       await relay.stop()
       await locks.close()

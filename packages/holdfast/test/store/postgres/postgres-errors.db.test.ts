@@ -26,7 +26,7 @@ type Case = readonly [
   provoke: () => Promise<unknown>,
   expected: Readonly<Record<string, unknown>>,
 ]
-const once = { retries: 0 } as const
+const once = { retry: { maxAttempts: 1 } } as const
 const failed = (provoke: () => Promise<unknown>): Promise<Record<string, unknown>> =>
   provoke().then(
     () => expect.unreachable('expected an error'),
@@ -90,7 +90,7 @@ const CASES: readonly Case[] = [
         client.release()
       })
     },
-    { code: 'LOCK_TIMEOUT', details: { waitMs: undefined } },
+    { code: 'LOCK_TIMEOUT', details: { waitTimeoutMs: undefined } },
   ],
   [
     '57014',

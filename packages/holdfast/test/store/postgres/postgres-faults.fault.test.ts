@@ -88,12 +88,12 @@ describe('a connection failure around COMMIT', () => {
 
   const attempt = (options: TransactionOptions = {}): Promise<HoldfastError<'COMMIT_UNKNOWN'>> =>
     store
-      .transaction((tx) => put(tx, 1), { witness: true, ...options })
+      .transaction((tx) => put(tx, 1), { commitMarker: true, ...options })
       .then(
         () => expect.unreachable('the commit went through'),
         (error) => error,
       )
-  const UNKNOWN = { code: 'COMMIT_UNKNOWN', outcome: 'unknown', details: { witnessed: true } }
+  const UNKNOWN = { code: 'COMMIT_UNKNOWN', outcome: 'unknown', details: { hasCommitMarker: true } }
 
   it('resolves to not-applied if COMMIT did not reach the server', async () => {
     onCommit = () => 'cut'
@@ -160,7 +160,7 @@ describe('a connection failure around COMMIT', () => {
     const lost = await database.pool.connect()
     const error = new HoldfastError(
       'COMMIT_UNKNOWN',
-      { transactionId: 'slow', witnessed: true, atMs: Date.now() },
+      { transactionId: 'slow', hasCommitMarker: true, atMs: Date.now() },
       { cause: undefined },
     )
     await lost.query('begin')
@@ -272,7 +272,7 @@ describe('cancelling a statement on the server', () => {
       const stopped = store
         .transaction((tx) => tx.execute('update item set n = 1 where id = 1'), { signal: abort.signal })
         .catch((error) => error)
-      if (i % 3 === 0) await until(async () => (await lockWaits()) === 1, { everyMs: 1 })
+      if (i % 3 === 0) await until(async () => (await lockWaits()) === 1, { intervalMs: 1 })
       else for (let turn = 0; turn < i % 7; turn++) await new Promise(setImmediate)
       abort.abort(new Error('stop'))
       expect((await stopped).message).toBe('stop')

@@ -42,14 +42,14 @@ async function race(
     if (++arrived === 2) open()
     await gate
   }
-  const first = store.transaction((tx) => work(tx, 0, bothRead), { isolation, retries: 0 })
+  const first = store.transaction((tx) => work(tx, 0, bothRead), { isolation, retry: { maxAttempts: 1 } })
   const second = store.transaction(
     (tx) =>
       work(tx, 1, async () => {
         await bothRead()
         await first
       }),
-    { isolation, retries: 0 },
+    { isolation, retry: { maxAttempts: 1 } },
   )
   return Promise.allSettled([first, second])
 }
@@ -108,7 +108,7 @@ describe('isolation levels of PostgreSQL', () => {
       Array.from({ length: 4 }, () =>
         store.transaction((tx) => withdraw(tx, async () => {}), {
           isolation: 'repeatable-read',
-          retries: 50,
+          retry: { maxAttempts: 51 },
         }),
       ),
     )

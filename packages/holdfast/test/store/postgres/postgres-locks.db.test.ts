@@ -80,10 +80,14 @@ describe('row locks of PostgreSQL', () => {
         expect(skip).toHaveLength(free ? 1 : 0)
 
         const bounded = store.transaction((tx) =>
-          tx.lockRows('job', { id: 1 }, { strength: wanted, wait: { waitMs: 30 } }),
+          tx.lockRows('job', { id: 1 }, { strength: wanted, wait: { waitTimeoutMs: 30 } }),
         )
         if (free) expect(await bounded).toHaveLength(1)
-        else await expect(bounded).rejects.toMatchObject({ code: 'LOCK_TIMEOUT', details: { waitMs: 30 } })
+        else
+          await expect(bounded).rejects.toMatchObject({
+            code: 'LOCK_TIMEOUT',
+            details: { waitTimeoutMs: 30 },
+          })
 
         const block = store.transaction((tx) => tx.lockRows('job', { id: 1 }, { strength: wanted }))
         if (!free) {
@@ -97,11 +101,11 @@ describe('row locks of PostgreSQL', () => {
     },
   )
 
-  it('applies waitMs to the whole statement, not to each row', async () => {
+  it('applies waitTimeoutMs to the whole statement, not to each row', async () => {
     const release = await Promise.all([1, 2, 3, 4].map((id) => hold({ id })))
-    // Release the rows one by one, so that the wait for each row is shorter than waitMs.
+    // Release the rows one by one, so that the wait for each row is shorter than waitTimeoutMs.
     const failed = store.transaction((tx) =>
-      tx.lockRows('job', sql`id <= ${4}`, { orderBy: ['id'], wait: { waitMs: 400 } }),
+      tx.lockRows('job', sql`id <= ${4}`, { orderBy: ['id'], wait: { waitTimeoutMs: 400 } }),
     )
     const outcome = failed.then(
       () => 'locked',
@@ -119,10 +123,10 @@ describe('row locks of PostgreSQL', () => {
     await leaving
   })
 
-  it('restores statement_timeout after a lock with waitMs', async () => {
+  it('restores statement_timeout after a lock with waitTimeoutMs', async () => {
     await store.transaction(async (tx) => {
       await tx.query("set local statement_timeout = '7s'")
-      await tx.lockRows('job', { id: 1 }, { wait: { waitMs: 50 } })
+      await tx.lockRows('job', { id: 1 }, { wait: { waitTimeoutMs: 50 } })
       expect(await tx.query('show statement_timeout')).toEqual([{ statement_timeout: '7s' }])
     })
     expect(await store.query('show statement_timeout')).toEqual([{ statement_timeout: '0' }])
@@ -131,7 +135,9 @@ describe('row locks of PostgreSQL', () => {
   it('keeps the outer transaction usable after a lock times out in a nested transaction', async () => {
     const release = await hold({ id: 1 })
     await store.transaction(async (tx) => {
-      const refused = tx.transaction((inner) => inner.lockRows('job', { id: 1 }, { wait: { waitMs: 20 } }))
+      const refused = tx.transaction((inner) =>
+        inner.lockRows('job', { id: 1 }, { wait: { waitTimeoutMs: 20 } }),
+      )
       await expect(refused).rejects.toMatchObject({ code: 'LOCK_TIMEOUT' })
       expect(await tx.query('show statement_timeout')).toEqual([{ statement_timeout: '0' }])
       await tx.execute(`update job set state = 'done' where id = 2`)
@@ -192,11 +198,11 @@ describe('row locks of PostgreSQL', () => {
     await release()
   })
 
-  it('does not apply waitMs to a concurrent statement, and keeps the call order', async () => {
+  it('does not apply waitTimeoutMs to a concurrent statement, and keeps the call order', async () => {
     const order = await store.transaction(async (tx) => {
       const done: string[] = []
       await Promise.all([
-        tx.lockRows('job', { id: 1 }, { wait: { waitMs: 50 } }).then(() => done.push('lock')),
+        tx.lockRows('job', { id: 1 }, { wait: { waitTimeoutMs: 50 } }).then(() => done.push('lock')),
         tx.query('select pg_sleep(0.3)').then(() => done.push('sleep')),
       ])
       return done
@@ -232,7 +238,7 @@ describe('row locks of PostgreSQL', () => {
     ).rejects.toMatchObject({ code: 'ROW_LOCKED' })
     await child.kill('SIGKILL')
     expect(
-      await store.transaction((tx) => tx.lockRows('job', { id: 1 }, { wait: { waitMs: 120_000 } })),
+      await store.transaction((tx) => tx.lockRows('job', { id: 1 }, { wait: { waitTimeoutMs: 120_000 } })),
     ).toHaveLength(1)
   })
 })

@@ -147,7 +147,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     expect(await ids()).toBe('ab')
   })
 
-  it('readers beyond readersMax wait for their turn, and connections are reused', async () => {
+  it('readers beyond maxReaders wait for their turn, and connections are reused', async () => {
     let now = 0
     let most = 0
     await Promise.all(
@@ -249,16 +249,16 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
         await tx.lockRows('item', sql`1 = 1`)
         await within()
       })
-    const lock = (tx: OwnTransaction, wait: 'nowait' | { waitMs: number }) =>
+    const lock = (tx: OwnTransaction, wait: 'nowait' | { waitTimeoutMs: number }) =>
       tx.lockRows('item', { id: 'a' }, { wait })
 
-    it('applies nowait and waitMs within one store and between two stores', async () => {
+    it('applies nowait and waitTimeoutMs within one store and between two stores', async () => {
       const other = make()
       await whileHeld(async () => {
         for (const at of [store, other]) {
           expect(await codeOf(at.transaction((tx) => lock(tx, 'nowait')))).toBe('ROW_LOCKED')
           const startMs = performance.now()
-          expect(await codeOf(at.transaction((tx) => lock(tx, { waitMs: 60 })))).toBe('LOCK_TIMEOUT')
+          expect(await codeOf(at.transaction((tx) => lock(tx, { waitTimeoutMs: 60 })))).toBe('LOCK_TIMEOUT')
           expect(performance.now() - startMs).toBeGreaterThanOrEqual(55)
         }
       })
@@ -280,24 +280,26 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
       await other.close()
     })
 
-    it('applies waitMs within one process even if it exceeds busyWaitMs', async () => {
+    it('applies waitTimeoutMs within one process even if it exceeds busyTimeoutMs', async () => {
       await store.close()
-      store = make({ busyWaitMs: 20 })
+      store = make({ busyTimeoutMs: 20 })
       await whileHeld(async () => {
-        expect(await codeOf(store.transaction((tx) => lock(tx, { waitMs: 60 }), { retries: 0 }))).toBe(
-          'LOCK_TIMEOUT',
-        )
+        expect(
+          await codeOf(
+            store.transaction((tx) => lock(tx, { waitTimeoutMs: 60 }), { retry: { maxAttempts: 1 } }),
+          ),
+        ).toBe('LOCK_TIMEOUT')
       })
     })
 
-    it('does not count the wait for writers of this process against busyWaitMs', async () => {
+    it('does not count the wait for writers of this process against busyTimeoutMs', async () => {
       await store.close()
-      store = make({ busyWaitMs: 200 })
+      store = make({ busyTimeoutMs: 200 })
       const other = make()
       let inner: Promise<unknown> | undefined
       await store.transaction(async (tx) => {
         await put(tx, 'a')
-        inner = codeOf(store.transaction((t) => put(t, 'b'), { retries: 0 }))
+        inner = codeOf(store.transaction((t) => put(t, 'b'), { retry: { maxAttempts: 1 } }))
         await tx.store.clock.sleep(250)
       })
       expect(await inner).toBe('fulfilled')
@@ -305,14 +307,16 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     })
   })
 
-  it('waits for another process for at most busyWaitMs, without blocking the event loop', async () => {
+  it('waits for another process for at most busyTimeoutMs, without blocking the event loop', async () => {
     const holder = startFixture<{ held?: boolean }>(worker, { args: [path(), 'hold', '0', driver] })
     await holder.line((line) => line.held === true)
-    const short = make({ busyWaitMs: 300 })
+    const short = make({ busyTimeoutMs: 300 })
     let turns = 0
     const turning = setInterval(() => turns++, 5)
     const startMs = performance.now()
-    expect(await codeOf(short.transaction((tx) => put(tx, 'a'), { retries: 0 }))).toBe('STORE_BUSY')
+    expect(await codeOf(short.transaction((tx) => put(tx, 'a'), { retry: { maxAttempts: 1 } }))).toBe(
+      'STORE_BUSY',
+    )
     const tookMs = performance.now() - startMs
     clearInterval(turning)
     expect(tookMs).toBeGreaterThanOrEqual(295)
@@ -445,7 +449,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
   it.each(['before', 'after'])('resolves the unknown outcome of a failure %s COMMIT', async (when) => {
     await migrate(store, [storeTables])
     failpoints.arm(`store.commit.${when}`, 'throw', { times: 1 })
-    const error = await store.transaction((tx) => put(tx, 'a'), { witness: true }).catch((e) => e)
+    const error = await store.transaction((tx) => put(tx, 'a'), { commitMarker: true }).catch((e) => e)
     expect(error).toMatchObject({ code: 'COMMIT_UNKNOWN', outcome: 'unknown' })
     expect(await store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe(
       when === 'after' ? 'applied' : 'not-applied',

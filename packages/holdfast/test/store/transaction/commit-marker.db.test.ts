@@ -45,14 +45,14 @@ describe.each(Object.entries(stores))('commit markers on %s', (_, open) => {
   beforeEach(async () => {
     opened = await open()
     clock = manualClock()
-    store = opened.make({ clock, witnessWindowMs: DAY_MS })
+    store = opened.make({ clock, commitMarkerRetentionMs: DAY_MS })
     await migrate(store, [storeTables])
   })
   afterEach(async () => {
     failpoints.reset()
     await opened.close()
   })
-  const write = () => store.transaction((tx) => tx.query(sql`select 1 as one`), { witness: true })
+  const write = () => store.transaction((tx) => tx.query(sql`select 1 as one`), { commitMarker: true })
   const count = async () =>
     Number(
       (await store.query<{ n: number }>(sql`select count(*) as n from ${store.table('commit_marker')}`))[0]
@@ -62,7 +62,7 @@ describe.each(Object.entries(stores))('commit markers on %s', (_, open) => {
   it('logs a warning if old commit markers cannot be deleted', async () => {
     const lines: string[] = []
     const warn = (message: string) => lines.push(message)
-    store = opened.make({ clock, witnessWindowMs: DAY_MS, log: { warn, error: warn } })
+    store = opened.make({ clock, commitMarkerRetentionMs: DAY_MS, log: { warn, error: warn } })
     await write()
     await clock.advance(DAY_MS * 2)
     failpoints.arm('store.commit.before', () => Promise.reject(new Error('disk full')), { skip: 1 })
@@ -115,8 +115,8 @@ describe.each(Object.entries(stores))('commit markers on %s', (_, open) => {
     })
   })
 
-  it('rejects an invalid witnessWindowMs', () => {
-    for (const witnessWindowMs of [0, -1, Number.NaN, '7d' as never])
-      expect(() => opened.make({ witnessWindowMs })).toThrow(/witnessWindowMs/)
+  it('rejects an invalid commitMarkerRetentionMs', () => {
+    for (const commitMarkerRetentionMs of [0, -1, Number.NaN, '7d' as never])
+      expect(() => opened.make({ commitMarkerRetentionMs })).toThrow(/commitMarkerRetentionMs/)
   })
 })

@@ -124,7 +124,7 @@ describe.each(stores)('on $name', ({ open }) => {
         async () => {
           throw new HoldfastError('STEP_REFUSED', { reason: 'sold_out' })
         },
-        { retries: 0 },
+        { retry: { maxAttempts: 1 } },
       )
       .catch((error: unknown) => error)
     expect(outcome).toMatchObject({ code: 'STEP_REFUSED' })
@@ -270,9 +270,9 @@ describe.each(stores)('on $name', ({ open }) => {
     }
   })
 
-  it('prunes a step only after windowMs', async () => {
+  it('prunes a step only after retentionMs', async () => {
     const { store } = opened
-    const p = createParticipant(store, { windowMs: 60_000 })
+    const p = createParticipant(store, { retentionMs: 60_000 })
     await step(p, call('do'))
     expect(await p.prune()).toBe(0)
     await store.execute(sql`update holdfast_idempotency_record set recorded_at_ms = recorded_at_ms - 61000`)
@@ -282,7 +282,7 @@ describe.each(stores)('on $name', ({ open }) => {
 
   it('keeps the gate row of an active saga when it prunes old steps', async () => {
     const { store } = opened
-    const p = createParticipant(store, { windowMs: 86_400_000 })
+    const p = createParticipant(store, { retentionMs: 86_400_000 })
     await step(p, call('do', { epoch: 5n }))
     await store.execute(
       sql`update holdfast_idempotency_record set recorded_at_ms = recorded_at_ms - 90000000`,
@@ -333,7 +333,10 @@ describe('on postgres', () => {
   it.each(['repeatable-read', 'serializable'] as const)('runs duplicates once at %s', async (isolation) => {
     const p = createParticipant(opened.store)
     const copies = Array.from({ length: 6 }, () =>
-      p.transaction(call('do'), (tx) => tx.execute(apply('order-1', 'once')), { isolation, retries: 50 }),
+      p.transaction(call('do'), (tx) => tx.execute(apply('order-1', 'once')), {
+        isolation,
+        retry: { maxAttempts: 51 },
+      }),
     )
     const kinds = (await Promise.all(copies)).map((outcome) => outcome.kind)
     expect(kinds.sort()).toEqual(['done', ...Array(5).fill('repeated')])

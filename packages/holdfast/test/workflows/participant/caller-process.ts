@@ -30,7 +30,7 @@ try {
     const { kind } = await createParticipant(store).transaction(
       call,
       (tx) => tx.execute(sql`insert into applied (message_id, note) values ('order-1', ${name})`),
-      { retries: 0 },
+      { retry: { maxAttempts: 1 } },
     )
     print({ kind })
   } else {

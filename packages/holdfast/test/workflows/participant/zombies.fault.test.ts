@@ -19,7 +19,7 @@ const SERVING = new URL('./serving-process.ts', import.meta.url)
 const [, pgStore] = stores as [unknown, (typeof stores)[number]]
 
 const start = (options: object) => startFixture<Line>(CALLER, { args: [JSON.stringify(options)] })
-const stopped = (pid: number) => until(() => isStopped(pid), { everyMs: 50, what: 'the process to stop' })
+const stopped = (pid: number) => until(() => isStopped(pid), { intervalMs: 50, what: 'the process to stop' })
 
 describe('a saga runner that is suspended until another runner has taken over', () => {
   // If the runner is suspended inside its transaction, the server's idle timeout closes its connection.

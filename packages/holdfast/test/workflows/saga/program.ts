@@ -147,7 +147,7 @@ async function external(stores: ProgramStores, context: AttemptContext, what: st
   })
 }
 
-const quick = { attemptsMax: 50, baseMs: 1, capMs: 5 }
+const quick = { maxAttempts: 50, initialDelayMs: 1, maxDelayMs: 5 }
 
 /**
  * Records an effect in both stores. Also updates one row per saga, so that a leftover prepared transaction
@@ -268,7 +268,7 @@ async function runNode(
             if (fails === 'lost') throw new Error('the reply is lost')
           },
           {
-            retry: fails === 'lost' ? { ...quick, attemptsMax: 2 } : quick,
+            retry: fails === 'lost' ? { ...quick, maxAttempts: 2 } : quick,
             ...(fails === 'late' && { timeoutMs: 30 }),
             undo: (context) => external(stores, context, `undo ${name}`),
             undoRetry: quick,
@@ -299,7 +299,7 @@ async function runNode(
           if (fails === 'lost') throw new Error('the reply is lost')
         },
         {
-          retry: fails === 'lost' ? { ...quick, attemptsMax: 2 } : quick,
+          retry: fails === 'lost' ? { ...quick, maxAttempts: 2 } : quick,
           undo: (tx) => note(tx, id, `undo ${name}`),
           undoRetry: quick,
         },

@@ -113,7 +113,7 @@ async function runWithRestore({ random, programs, at, stores }: Round): Promise<
   const progress = async (): Promise<void> => {
     const events = async () => (await own.read('select 1 from trace')).length
     const wanted = (await events()) + 1 + random() * before.length * 2
-    await until(async () => (await events()) >= wanted || hasEnded(stores), { everyMs: 1 })
+    await until(async () => (await events()) >= wanted || hasEnded(stores), { intervalMs: 1 })
   }
   await progress()
   const goBack = await keepStateAt(at.own)
@@ -121,7 +121,7 @@ async function runWithRestore({ random, programs, at, stores }: Round): Promise<
   await goBack()
   await until(() => own.read('select 1'))
   for (const program of after) await start(program)
-  await until(() => hasEnded(stores), { everyMs: 50, what: 'the programs to end' })
+  await until(() => hasEnded(stores), { intervalMs: 50, what: 'the programs to end' })
   await untilSettled(stores)
   await runner.kill()
   // An attempt that was in flight during the restore has no row in the trace.
@@ -189,7 +189,7 @@ async function runWithKills({ random, programs, at, stores }: Round): Promise<vo
   const last = launch()
   await last.line((line) => line.ready)
   await sendEvents()
-  await until(() => hasEnded(stores), { everyMs: 50, what: 'the programs to end' })
+  await until(() => hasEnded(stores), { intervalMs: 50, what: 'the programs to end' })
   // Resume the paused processes after all sagas have ended. They must not change anything.
   for (const child of frozen) child.thaw()
   if (frozen.length > 0) await lifetime(500)
@@ -210,7 +210,7 @@ async function hasEnded({ own }: ProgramStores): Promise<boolean> {
 async function untilSettled({ twoPhase }: ProgramStores): Promise<void> {
   if (twoPhase === undefined) return
   await until(async () => (await twoPhase.prepared()).branches.length === 0, {
-    everyMs: 50,
+    intervalMs: 50,
     what: 'recovery to resolve the prepared transactions',
   })
 }

@@ -14,16 +14,16 @@ const { own, other, failpoint, version, ttlMs } = JSON.parse(process.argv[2] as 
 
 const stores = openPrograms({ own, other })
 armFailpointsFromEnv(failpoint)
-stores.twoPhase?.recovery({ everyMs: 200, inDoubtMs: 2_000 })
+stores.twoPhase?.recovery({ intervalMs: 200, inDoubtTimeoutMs: 2_000 })
 const runner = sagaRunner(stores.own, {
   sagas: [toSaga(stores, version), toChild(stores)],
   // Two-phase steps need a longer lease: they lock the SQLite file during PREPARE, which delays renewals.
   ttlMs: ttlMs ?? (stores.twoPhase === undefined ? 1_000 : 2_000),
-  pollMs: 25,
-  parkAfterMs: 5,
+  pollIntervalMs: 25,
+  parkDelayMs: 5,
   // This limit is longer than any wait for the database. An `s.step` that is still running after the limit
   // could be compensated twice.
-  abandonMs: 10_000,
+  abandonTimeoutMs: 10_000,
   concurrency: 32,
 })
 await runner.ready

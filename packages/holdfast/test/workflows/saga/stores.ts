@@ -44,13 +44,13 @@ export async function startRunner(
   sagas: readonly AnySaga[],
   options: Partial<SagaRunnerOptions> = {},
 ): Promise<SagaRunner> {
-  const runner = sagaRunner(store, { sagas, pollMs: 20, parkAfterMs: 0, ttlMs: 5_000, ...options })
+  const runner = sagaRunner(store, { sagas, pollIntervalMs: 20, parkDelayMs: 0, ttlMs: 5_000, ...options })
   await runner.ready
   return runner
 }
 
 /** Quick retries, for steps that fail on purpose. */
-export const quick = { baseMs: 1, capMs: 5 }
+export const quick = { initialDelayMs: 1, maxDelayMs: 5 }
 
 export async function effectsOf(store: Store, saga: string): Promise<string[]> {
   const rows = await store.query<{ what: string }>(

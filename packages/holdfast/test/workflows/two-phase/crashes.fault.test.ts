@@ -69,7 +69,7 @@ describe('the coordinator is killed', () => {
     const twoPhase = world.coordinator()
     for (const point of ['listed', 'decided', 'ending']) {
       failpoints.arm(`two-phase.recover.${point}`, 'throw', { times: 1 })
-      await twoPhase.recover({ inDoubtMs: 0 }).catch(() => {})
+      await twoPhase.recover({ inDoubtTimeoutMs: 0 }).catch(() => {})
     }
     failpoints.reset()
     await recoverAll(world)
@@ -82,21 +82,21 @@ describe('the coordinator is killed', () => {
     await start(world, 'crash', POINTS).exited
     await untilRolledBack(world)
     const recoverers = [world.coordinator(), world.coordinator(), world.coordinator()]
-    const reports = await Promise.all(recoverers.map((r) => r.recover({ inDoubtMs: 0 })))
+    const reports = await Promise.all(recoverers.map((r) => r.recover({ inDoubtTimeoutMs: 0 })))
     expect(reports.flatMap((r) => r.pending)).toEqual([])
     expect(await world.audit()).toEqual(decided(POINTS))
   })
 
-  it('recovery does not abort a transaction younger than inDoubtMs', async () => {
+  it('recovery does not abort a transaction younger than inDoubtTimeoutMs', async () => {
     await using world = await openWorld('apart')
     await start(world, 'crash', ['two-phase.prepared', 'two-phase.decided']).exited
     const twoPhase = world.coordinator()
-    expect(await twoPhase.recover({ inDoubtMs: 600_000 })).toMatchObject({
+    expect(await twoPhase.recover({ inDoubtTimeoutMs: 600_000 })).toMatchObject({
       committed: 2,
       rolledBack: 0,
       waiting: 2,
     })
-    expect(await twoPhase.recover({ inDoubtMs: 0 })).toMatchObject({
+    expect(await twoPhase.recover({ inDoubtTimeoutMs: 0 })).toMatchObject({
       committed: 0,
       rolledBack: 2,
       waiting: 0,
@@ -122,7 +122,7 @@ describe('the coordinator is paused while recovery runs', () => {
         )
         await armed.reached
         // The paused coordinator may hold a lock in the log, so use a short timeout.
-        await recoverer.recover({ inDoubtMs: 0, timeoutMs: 300 }).catch(() => {})
+        await recoverer.recover({ inDoubtTimeoutMs: 0, timeoutMs: 300 }).catch(() => {})
         armed.disarm()
         const ended = await moving
         if (ended === 'committed') there.push(point)
@@ -132,7 +132,7 @@ describe('the coordinator is paused while recovery runs', () => {
             outcome: 'not-applied',
             details: { reason: 'recovery' },
           })
-        await recoverer.recover({ inDoubtMs: 0 })
+        await recoverer.recover({ inDoubtTimeoutMs: 0 })
         expect(await world.audit(), point).toEqual(moved(...[...there].sort()))
       }
       // Transactions that were decided before the pause are committed. Recovery has aborted the prepared,
@@ -149,9 +149,9 @@ describe('the coordinator is paused while recovery runs', () => {
   ] as const)('stopped by SIGSTOP at %s', async (point, ended, ids) => {
     await using world = await openWorld('apart')
     const child = start(world, 'stop', [point])
-    await until(() => isStopped(child.pid), { everyMs: 50 })
+    await until(() => isStopped(child.pid), { intervalMs: 50 })
     const twoPhase = world.coordinator()
-    expect(await twoPhase.recover({ inDoubtMs: 0 })).toMatchObject({ pending: [], waiting: 0 })
+    expect(await twoPhase.recover({ inDoubtTimeoutMs: 0 })).toMatchObject({ pending: [], waiting: 0 })
     expect(await world.audit()).toEqual(moved(...ids))
     child.thaw()
     expect(await child.line((line) => line.ended !== undefined)).toEqual({ ended })

@@ -87,7 +87,7 @@ describe.each(['apart', 'orders'] as const)('log: %s', (place) => {
         // Recovery can run during the outage only if the log is reachable.
         const recoverer = open()
         if (victim !== 'log' && !(place === 'orders' && victim === 'orders')) {
-          const report = await recoverer.recover({ inDoubtMs: 0, timeoutMs: 1_000 })
+          const report = await recoverer.recover({ inDoubtTimeoutMs: 0, timeoutMs: 1_000 })
           expect(report.unreachable, phase).toEqual([victim])
           // Recovery has ended the branch of the reachable participant despite the outage.
           expect(await (victim === 'orders' ? payments : orders).prepared(), phase).toBe(0)
@@ -98,13 +98,13 @@ describe.each(['apart', 'orders'] as const)('log: %s', (place) => {
         failpoints.reset()
         await until(
           async () => {
-            await recoverer.recover({ inDoubtMs: 0, timeoutMs: 1_000 })
+            await recoverer.recover({ inDoubtTimeoutMs: 0, timeoutMs: 1_000 })
             return (
               (await orders.prepared()) + (await payments.prepared()) === 0 &&
               (await recoverer.decisions()).length === 0
             )
           },
-          { what: `everything to be settled after ${victim} was down at ${phase}`, everyMs: 50 },
+          { what: `everything to be settled after ${victim} was down at ${phase}`, intervalMs: 50 },
         )
         const after = await orders.ids()
         expect(await payments.ids(), phase).toEqual(after)

@@ -91,7 +91,7 @@ describe('the coordinator is paused at every failpoint while recovery runs', () 
         proxy.refuse()
         proxy.cut()
         // Recovery ends the reachable branches, or fails if the log is unreachable.
-        await recoverer.recover({ inDoubtMs: 0, timeoutMs: 300 }).catch(() => {})
+        await recoverer.recover({ inDoubtTimeoutMs: 0, timeoutMs: 300 }).catch(() => {})
         proxy.heal()
         armed.disarm()
         const end = await moving

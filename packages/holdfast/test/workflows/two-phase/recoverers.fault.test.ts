@@ -19,12 +19,12 @@ it.each(['apart', 'orders'] as const)(
         failpoints.arm(
           'two-phase.recover.decided',
           async () => {
-            await second.recover({ inDoubtMs: 0 })
+            await second.recover({ inDoubtTimeoutMs: 0 })
             recovered += 1
           },
           { times: 1 },
         )
-        await first.recover({ inDoubtMs: 0 })
+        await first.recover({ inDoubtTimeoutMs: 0 })
         recovered += 1
       },
       { times: 1 },
@@ -69,7 +69,7 @@ it('recovery inserts its abort again if the conflicting decision has been delete
       return transaction
     },
   })
-  await coordinatorOf({ ...world, log }).recover({ inDoubtMs: 0 })
+  await coordinatorOf({ ...world, log }).recover({ inDoubtTimeoutMs: 0 })
   expect(deleted).toBe(true)
   expect(await world.audit()).toEqual(NOTHING)
 })

@@ -12,7 +12,7 @@ it('reports a participant that recovery cannot reach', async () => {
   const bank = postgres({ connect: () => (isUp ? other.pool.connect() : Promise.reject(new Error('down'))) })
   const warn = vi.fn()
   const twoPhase = createTwoPhase(opened.store, { participants: { bank }, log: { warn, error: warn } })
-  await using recovery = twoPhase.recovery({ everyMs: 50 })
+  await using recovery = twoPhase.recovery({ intervalMs: 50 })
   await recovery.ready
   expect(recovery.health()).toMatchObject({ state: 'waiting', lastError: expect.stringContaining('bank') })
   expect(warn).toHaveBeenCalledOnce()

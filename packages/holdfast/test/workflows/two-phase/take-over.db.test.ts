@@ -18,7 +18,7 @@ describe.each(places)('log: %s', (place) => {
         await o.execute(`insert into moved (id) values ('${attemptOf}')`)
         await p.execute(`insert into moved (id) values ('${attemptOf}')`)
       },
-      { attemptOf, retries: 0 },
+      { attemptOf, retry: { maxAttempts: 1 } },
     )
   const takeOver = (attemptOf: string) =>
     world.coordinator().takeOver({ stores: [world.orders, world.payments], attemptOf, timeoutMs: 1_000 })

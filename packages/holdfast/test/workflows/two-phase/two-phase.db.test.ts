@@ -184,7 +184,7 @@ describe.each(places)('log: %s', (place) => {
     await using twoPhase = world.coordinator()
     await move(twoPhase, world, 'a')
     const nothing = { committed: 0, rolledBack: 0, waiting: 0, pending: [], unreachable: [] }
-    expect(await twoPhase.recover({ inDoubtMs: 0 })).toEqual(nothing)
+    expect(await twoPhase.recover({ inDoubtTimeoutMs: 0 })).toEqual(nothing)
     expect(await world.audit()).toEqual(moved('a'))
   })
 
@@ -194,7 +194,7 @@ describe.each(places)('log: %s', (place) => {
     await move(twoPhase, world, 'a')
     expect((await world.audit()).prepared).toHaveLength(1)
     expect(await twoPhase.decisions()).toMatchObject([{ decision: 'commit' }])
-    await using recovery = twoPhase.recovery({ everyMs: 20 })
+    await using recovery = twoPhase.recovery({ intervalMs: 20 })
     await until(async () => (await twoPhase.decisions()).length === 0)
     expect(await world.audit()).toEqual(moved('a'))
     await recovery.stop()
@@ -230,7 +230,7 @@ describe('foreign prepared transactions', () => {
     const named = (gid as string).replace(/:[0-9a-f]{24}:\w+$/, `:${'a'.repeat(24)}:payments`)
     await theirs.query(`begin; insert into moved values ('theirs'); prepare transaction '${named}'`)
     try {
-      expect(await twoPhase.recover({ inDoubtMs: 0 })).toMatchObject({
+      expect(await twoPhase.recover({ inDoubtTimeoutMs: 0 })).toMatchObject({
         committed: 2,
         rolledBack: 0,
         pending: [],
@@ -253,24 +253,24 @@ describe('foreign prepared transactions', () => {
     const two = world.coordinator({ name: 'two' })
     failpoints.arm('two-phase.committing', 'throw', { times: 1 })
     await move(one, world, 'a')
-    expect(await two.recover({ inDoubtMs: 0 })).toMatchObject({ committed: 0, rolledBack: 0 })
+    expect(await two.recover({ inDoubtTimeoutMs: 0 })).toMatchObject({ committed: 0, rolledBack: 0 })
     expect((await world.audit()).prepared).toHaveLength(1)
-    expect(await one.recover({ inDoubtMs: 0 })).toMatchObject({ committed: 1 })
+    expect(await one.recover({ inDoubtTimeoutMs: 0 })).toMatchObject({ committed: 1 })
     expect(await world.audit()).toEqual(moved('a'))
   })
 })
 
-it('prunes a finished decision only after windowMs', async () => {
+it('prunes a finished decision only after retentionMs', async () => {
   await using world = await openWorld('orders')
   const armed = failpoints.arm('two-phase.prepared', 'pause', { times: 1 })
   const moving = move(world.coordinator(), world, 'a').catch((error: { code: string }) => error.code)
   await armed.reached
-  await world.coordinator().recover({ inDoubtMs: 0 })
+  await world.coordinator().recover({ inDoubtTimeoutMs: 0 })
   armed.resume()
   expect(await moving).toBe('TWO_PHASE_ABORTED')
   const left = async (agedMs: number) => {
     await world.log.execute(sql`update holdfast_two_phase set decided_at_ms = decided_at_ms - ${agedMs}`)
-    const twoPhase = world.coordinator({ windowMs: 3_600_000 })
+    const twoPhase = world.coordinator({ retentionMs: 3_600_000 })
     await twoPhase.recover()
     return (await twoPhase.decisions({ finished: true })).map(({ decision }) => decision)
   }
@@ -296,7 +296,7 @@ describe('as a retried step', () => {
     failpoints.arm('two-phase.decided', 'throw', { times: 1 })
     await expect(attempt(1n)).rejects.toMatchObject({ code: 'FAILPOINT' })
     const again = attempt(2n)
-    await twoPhase.recover({ inDoubtMs: 0 })
+    await twoPhase.recover({ inDoubtTimeoutMs: 0 })
     expect(await again).toEqual({ kind: 'repeated', result: 'moved' })
     await expect(attempt(1n)).rejects.toMatchObject({ code: 'STALE_EPOCH' })
     expect(await world.audit()).toEqual(moved('a'))
@@ -365,7 +365,7 @@ describe('the decision', () => {
     const armed = failpoints.arm('two-phase.deciding', 'pause', { times: 1 })
     const paused = move(twoPhase, world, 'late').catch((error: unknown) => error)
     await armed.reached
-    await twoPhase.recover({ inDoubtMs: 0 })
+    await twoPhase.recover({ inDoubtTimeoutMs: 0 })
     armed.resume()
     expect(await paused).toMatchObject({ code: 'TWO_PHASE_ABORTED', details: { reason: 'recovery' } })
     failpoints.arm('store.commit.after', 'throw', { times: 1 })

@@ -87,9 +87,9 @@ export async function recoverAll(world: World): Promise<void> {
   const twoPhase = world.coordinator()
   await until(
     async () => {
-      await twoPhase.recover({ inDoubtMs: 0, timeoutMs: 1_000 })
+      await twoPhase.recover({ inDoubtTimeoutMs: 0, timeoutMs: 1_000 })
       return (await world.audit()).prepared.length === 0 && (await twoPhase.decisions()).length === 0
     },
-    { everyMs: 50, what: 'recovery to settle everything' },
+    { intervalMs: 50, what: 'recovery to settle everything' },
   )
 }

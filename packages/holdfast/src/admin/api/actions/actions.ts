@@ -82,27 +82,27 @@ interface CommandOptions {
   readonly actor: string
   readonly dryRun: boolean
   /** Limits memory use by limiting the selection. Does not apply to dead letters. Default 1,000,000. */
-  readonly itemsMax?: number
+  readonly maxItems?: number
 }
 
 /**
  * Runs a whole bulk action for the command line, and yields the changed ids after each batch. A dry run
  * yields the selected ids and writes nothing. If an item fails, its error is thrown after the batch has been
  * recorded in the audit log.
- * @throws CONFIG_INVALID if more than `itemsMax` items match; nothing is changed
+ * @throws CONFIG_INVALID if more than `maxItems` items match; nothing is changed
  */
 export async function* actOnAll(
   store: Store,
   request: ActionRequest,
-  { actor, dryRun, itemsMax = 1_000_000 }: CommandOptions,
+  { actor, dryRun, maxItems = 1_000_000 }: CommandOptions,
 ): AsyncGenerator<string[]> {
   const context = createContext(store, { statementTimeoutMs: 30_000 })
   const targets = targetsOf(context, request)
-  const { selection, isCut } = await select(context, request, targets.canContinue ? COUNT_MAX : itemsMax)
+  const { selection, isCut } = await select(context, request, targets.canContinue ? COUNT_MAX : maxItems)
   checkArguments(
     request.action,
     !isCut ||
-      `more than ${itemsMax.toLocaleString('en')} items match, so nothing was changed; select fewer, for example with --older-than`,
+      `more than ${maxItems.toLocaleString('en')} items match, so nothing was changed; select fewer, for example with --older-than`,
   )
   const id = dryRun ? undefined : await openEntry(store, entryOf(request, actor))
   for (let progress = START; ; ) {

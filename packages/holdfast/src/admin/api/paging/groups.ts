@@ -73,8 +73,8 @@ async function countGroupsUncached<Column extends string>(
   reader: BoundedReader,
   grouping: Grouping<Column>,
 ): Promise<Counted<Column>> {
-  if (reader.countMax > COUNT_MAX || !hasIndex(reader, grouping))
-    return countFirst(reader, grouping, reader.countMax)
+  if (reader.maxCount > COUNT_MAX || !hasIndex(reader, grouping))
+    return countFirst(reader, grouping, reader.maxCount)
   const small = await countFirst(reader, grouping, SMALL_TABLE)
   if (!small.hasMore) return small
   const { keys, hasMore } = await findKeys(reader, grouping)
@@ -150,13 +150,13 @@ export function mergeGroups<Column extends string>(
 }
 
 export function totalOf(
-  { countMax }: BoundedReader,
+  { maxCount }: BoundedReader,
   groups: readonly { readonly count: Count }[],
   hasMore = false,
 ): Count {
   const { value, isCapped } = capped(
     groups.reduce((sum, { count }) => sum + count.value, 0),
-    countMax,
+    maxCount,
   )
   return { value, isCapped: isCapped || hasMore || groups.some(({ count }) => count.isCapped) }
 }
@@ -171,14 +171,14 @@ async function countFirst<Column extends string>(
 ): Promise<Counted<Column>> {
   const { table, columns, partial, includes } = grouping
   const names = sql.names(columns)
-  const rows = await reader.store.read<Record<string, unknown> & { figures: string }>(
-    sql`select ${names}, ${FIGURES} as figures from (select ${names}, ${measured(reader, grouping)}
+  const rows = await reader.store.read<Record<string, unknown> & { stats: string }>(
+    sql`select ${names}, ${FIGURES} as stats from (select ${names}, ${measured(reader, grouping)}
       from ${reader.store.table(table)} where ${allOf(partial)} limit ${max + 1}) as counted group by ${names} order by ${names}`,
   )
-  const hasMore = rows.reduce((sum, row) => sum + Number.parseInt(row.figures, 10), 0) > max
+  const hasMore = rows.reduce((sum, row) => sum + Number.parseInt(row.stats, 10), 0) > max
   const groups = rows.map((row) => {
     const key = Object.fromEntries(columns.map((column) => [column, String(row[column])])) as GroupKey<Column>
-    const group = toGroup(reader, key, row.figures, max)
+    const group = toGroup(reader, key, row.stats, max)
     return { ...group, count: { ...group.count, isCapped: hasMore } }
   })
   return { groups: groups.filter(({ key }) => includes?.(key[columns[0] as Column]) ?? true), hasMore }
@@ -201,13 +201,13 @@ async function countEach<Column extends string>(
     ...columns.slice(0, -1).map(isSame),
     sql.raw(`t.${last} between g.${last} and g.${last}`),
   )
-  const rows = await reader.store.read<{ place: number; figures: string | null }>(
+  const rows = await reader.store.read<{ place: number; stats: string | null }>(
     sql`select place, (select ${FIGURES} from (select ${measured(reader, grouping)} from ${reader.store.table(table)} as t
-        where ${where} order by ${sql.raw(`t.${last}, t.${order}`)} limit ${max + 1}) as counted) as figures
+        where ${where} order by ${sql.raw(`t.${last}, t.${order}`)} limit ${max + 1}) as counted) as stats
       from ${keyRows(reader, columns, keys)}`,
   )
-  return rows.flatMap(({ place, figures }) =>
-    figures === null ? [] : [toGroup(reader, keys[Number(place)] as GroupKey<Column>, figures, max)],
+  return rows.flatMap(({ place, stats }) =>
+    stats === null ? [] : [toGroup(reader, keys[Number(place)] as GroupKey<Column>, stats, max)],
   )
 }
 
@@ -218,10 +218,10 @@ function measured(reader: BoundedReader, { time, isMarked }: Grouping<string>): 
 function toGroup<Column extends string>(
   { nowMs }: BoundedReader,
   key: GroupKey<Column>,
-  figures: string,
+  stats: string,
   max: number,
 ): Group<Column> {
-  const [rows, marked, atMs] = figures.split(' ').map(Number) as [number, number, number]
+  const [rows, marked, atMs] = stats.split(' ').map(Number) as [number, number, number]
   return {
     key,
     count: capped(rows, max),

@@ -12,7 +12,7 @@ export interface BoundedReader {
   readonly store: Store
   readonly nowMs: number
   /** The maximum number of rows that a count or a search reads. */
-  readonly countMax: number
+  readonly maxCount: number
   readonly redact: Redact | undefined
 }
 
@@ -49,7 +49,7 @@ export function createContext(
             )
             if (row === undefined) return null
             isInstalled = true
-            return work({ store: storeIn(tx), nowMs: Number(row.now_ms), countMax: COUNT_MAX, redact })
+            return work({ store: storeIn(tx), nowMs: Number(row.now_ms), maxCount: COUNT_MAX, redact })
           }, limits),
         )
       } catch (error) {
@@ -85,18 +85,18 @@ export function storeIn(tx: OwnTransaction): Store {
 /** Returns a reader without a row limit or redaction. The command line uses it for exact counts. */
 export async function exactReader(store: Store): Promise<BoundedReader> {
   const [row] = await store.read<{ now_ms: unknown }>(sql`select ${store.dialect.nowMs} as now_ms`)
-  return { store, nowMs: Number(row?.now_ms), countMax: 2 ** 31 - 2, redact: undefined }
+  return { store, nowMs: Number(row?.now_ms), maxCount: 2 ** 31 - 2, redact: undefined }
 }
 
 export function capped(found: number, max: number): Count {
   return { value: Math.min(found, max), isCapped: found > max }
 }
 
-export async function countRows({ store, countMax }: BoundedReader, select: Sql): Promise<Count> {
+export async function countRows({ store, maxCount }: BoundedReader, select: Sql): Promise<Count> {
   const [row] = await store.read<{ n: unknown }>(
-    sql`select count(*) as n from (${select} limit ${countMax + 1}) as counted`,
+    sql`select count(*) as n from (${select} limit ${maxCount + 1}) as counted`,
   )
-  return capped(Number(row?.n), countMax)
+  return capped(Number(row?.n), maxCount)
 }
 
 export function allOf(...conditions: readonly (Sql | false | undefined)[]): Sql {

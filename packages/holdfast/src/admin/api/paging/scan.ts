@@ -87,12 +87,12 @@ async function countScan(reader: BoundedReader, scan: Scan) {
   if (scan.ranges.length === 0) return { value: 0, isCapped: false }
   return countRows(
     reader,
-    unionOf(selects(scan, sql`1 as one`, { limit: reader.countMax + 1 }, scan.lead !== undefined)),
+    unionOf(selects(scan, sql`1 as one`, { limit: reader.maxCount + 1 }, scan.lead !== undefined)),
   )
 }
 
 /**
- * Searches the first `countMax` rows, and returns a `Scan` of the matches. If `redact` is set, the text is
+ * Searches the first `maxCount` rows, and returns a `Scan` of the matches. If `redact` is set, the text is
  * redacted first and searched in this process. Searching the raw text would let an operator guess a secret
  * from the results or the response time.
  */
@@ -101,7 +101,7 @@ export async function applySearch(
   scan: Scan,
   page?: PageRequest,
 ): Promise<{ scan: Scan; note: string | null; matches?: number }> {
-  const { store, countMax, redact } = reader
+  const { store, maxCount, redact } = reader
   if (scan.search === undefined || scan.ranges.length === 0) return { scan, note: null }
   const { text, plain, kind, name } = scan.search
   const words = sql.join(
@@ -109,11 +109,11 @@ export async function applySearch(
     " || ' ' || ",
   )
   const first = merged(scan, sql`${words} as words, ${sql.raw(`${name} as origin, ${kind} as body`)}`, {
-    limit: countMax + 1,
+    limit: maxCount + 1,
   })
   const isSkipped = sql`(octet_length(body) > ${CONTENT_BYTES_MAX} or bytes > ${SEARCH_BYTES_MAX})`
   const find = sql.raw(store.dialect.name === 'postgres' ? 'strpos' : 'instr')
-  const mayMatch = sql`case when n > ${countMax} or ${isSkipped} then true else ${find}(lower(words || ' ' || coalesce(body, '')), lower(${text})) > 0 end`
+  const mayMatch = sql`case when n > ${maxCount} or ${isSkipped} then true else ${find}(lower(words || ' ' || coalesce(body, '')), lower(${text})) > 0 end`
   const rows = await store.read<
     PositionedRow & {
       n: unknown
@@ -129,7 +129,7 @@ export async function applySearch(
   )
   const needle = text.toLowerCase()
   const has = (within: string | null) => within?.toLowerCase().includes(needle)
-  const searched = rows.filter(({ n }) => Number(n) <= countMax)
+  const searched = rows.filter(({ n }) => Number(n) <= maxCount)
   const matches = searched.filter(
     ({ words, origin, body }) =>
       (redact === undefined && body !== TOO_LARGE) || // already matched in SQL
@@ -140,7 +140,7 @@ export async function applySearch(
   const skipped = searched.filter(({ body }) => body === TOO_LARGE).length
   const notes = [
     searched.length < rows.length &&
-      `Searched only the ${scan.isOldestFirst ? 'oldest' : 'newest'} ${countMax.toLocaleString('en')} rows.`,
+      `Searched only the ${scan.isOldestFirst ? 'oldest' : 'newest'} ${maxCount.toLocaleString('en')} rows.`,
     skipped > 0 &&
       `Rows whose ${kind} exceeded the size limit of the search: ${skipped.toLocaleString('en')}.`,
   ]

@@ -13,7 +13,7 @@ const SEARCHED_MAX = 1_000
 /** Implements the studio's search box. Skips unreadable tables and reports them in `notes`. */
 export async function find(context: Context, search: string): Promise<FoundItems> {
   const notes = new Set<string>()
-  const few = (reader: BoundedReader): BoundedReader => ({ ...reader, countMax: SEARCHED_MAX })
+  const few = (reader: BoundedReader): BoundedReader => ({ ...reader, maxCount: SEARCHED_MAX })
   const unreadable = (subject: string) => (error: unknown) => {
     if (!isHoldfastError(error) || error.code === 'STORE_UNAVAILABLE') throw error
     notes.add(`Could not search the ${subject}: ${error.message}`)

@@ -47,7 +47,7 @@ export async function listMessages(
   filter: Filter,
   request: PageRequest,
 ): Promise<Page<WaitingMessage>> {
-  const { store, countMax } = reader
+  const { store, maxCount } = reader
   const { state, source, topic, key, search } = filter
   const all = await findHeads(reader, filter)
   const heads = all.slice(0, RANGES_MAX)
@@ -56,7 +56,7 @@ export async function listMessages(
   const isCut =
     heads.length < all.length ||
     (heads.length > 0 &&
-      (await countRows(reader, sql`select 1 from (${first(countMax + 1)}) as heads`)).isCapped)
+      (await countRows(reader, sql`select 1 from (${first(maxCount + 1)}) as heads`)).isCapped)
   const where = allOf(
     source !== undefined && sql`source = ${source}`,
     topic !== undefined && sql`topic = ${topic}`,
@@ -67,7 +67,7 @@ export async function listMessages(
     {
       // Adding 10^15 pads the position to a fixed width, so that the ids sort in numeric order.
       from: sql`(select *, (1000000000000000 + place) || ' ' || source || ' ' || topic || ' ' || message_id as id
-      from (${first(isCut ? Math.floor(countMax / heads.length) : countMax)}) as heads)`,
+      from (${first(isCut ? Math.floor(maxCount / heads.length) : maxCount)}) as heads)`,
       time: 'since_ms',
       ranges: heads.length === 0 ? [] : [where],
       isOldestFirst: true,
@@ -81,7 +81,7 @@ export async function listMessages(
   )
   const notes = [
     isCut &&
-      `This list covers only the first ${state} messages of each partition, at most ${countMax.toLocaleString('en')} in all.`,
+      `This list covers only the first ${state} messages of each partition, at most ${maxCount.toLocaleString('en')} in all.`,
     page.note,
   ]
   return {

@@ -1,5 +1,5 @@
 import { isHoldfastError } from '../../../core/errors/errors.ts'
-import { readGroupFigures } from '../../../messaging/broker/store-queue/figures.ts'
+import { readGroupStats } from '../../../messaging/broker/store-queue/stats.ts'
 import type { DeliveryOverview, Now, Warning } from '../model.ts'
 import { type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
 import { groupDeadLetters } from './dead-letters.ts'
@@ -75,7 +75,7 @@ export async function readNow(context: Context): Promise<Now> {
 export async function readDelivery({ store, read }: Context): Promise<DeliveryOverview> {
   return {
     outboxes: await read('outbox', readOutboxes),
-    queueGroups: await read('queue', (reader) => readGroupFigures(reader.store)),
+    queueGroups: await read('queue', (reader) => readGroupStats(reader.store)),
     parked: await read('inbox', readParkedGroups),
     nowMs: (await exactReader(store)).nowMs,
   }

@@ -65,22 +65,22 @@ export async function groupSagas(reader: BoundedReader, grouping = ALL): Promise
  * journal, because a saga's own row does not show a short retry delay.
  */
 async function splitInMemory(
-  { store, nowMs, countMax }: BoundedReader,
+  { store, nowMs, maxCount }: BoundedReader,
   { key }: Group<GroupColumn>,
 ): Promise<Group<GroupColumn>[]> {
   const rows = await store.read<{ wait: string; n: unknown; at_ms: unknown }>(
     sql`select wait, count(*) as n, min(started_at_ms) as at_ms from (
         select started_at_ms, case when ${failureOf(store)} is null then 'step' else 'retry' end as wait from ${store.table('saga')} as s
-        where status = ${key.status} and name = ${key.name} order by started_at_ms limit ${countMax + 1}
+        where status = ${key.status} and name = ${key.name} order by started_at_ms limit ${maxCount + 1}
       ) as held group by wait`,
   )
   const { isCapped } = capped(
     rows.reduce((sum, { n }) => sum + Number(n), 0),
-    countMax,
+    maxCount,
   )
   return rows.map(({ wait, n, at_ms }) => ({
     key: { ...key, status: key.status.replace('step', wait) },
-    count: { value: Math.min(Number(n), countMax), isCapped },
+    count: { value: Math.min(Number(n), maxCount), isCapped },
     marked: 0,
     oldestAgeMs: Math.max(0, nowMs - Number(at_ms)),
   }))

@@ -1,6 +1,6 @@
 /** Reads the data for `holdfast status`. The counts are exact, because alerts compare them with limits. */
 
-import { type GroupFigures, readGroupFigures } from '../../../messaging/broker/store-queue/figures.ts'
+import { type GroupStats, readGroupStats } from '../../../messaging/broker/store-queue/stats.ts'
 import { type LeaseInfo, listLeases } from '../../../primitives/lease/list.ts'
 import { type Sql, type Store, sql } from '../../../store/index.ts'
 import { readInFlight, type SagasInFlight } from '../../../workflows/saga/admin/in-flight.ts'
@@ -34,7 +34,7 @@ interface RetriedGroup {
   readonly scope: string
   /** The number of messages whose handler was started more than once. */
   readonly messages: number
-  readonly attemptsMax: number
+  readonly maxAttempts: number
 }
 
 /** Failed messages that wait in the inbox, and later messages with the same key. */
@@ -49,7 +49,7 @@ interface ParkedMessages {
 
 export interface Status {
   readonly outboxes: readonly OutboxStatus[]
-  readonly queueGroups: readonly GroupFigures[]
+  readonly queueGroups: readonly GroupStats[]
   readonly retried: readonly RetriedGroup[]
   readonly parked: readonly ParkedMessages[]
   readonly leases: readonly LeaseInfo[]
@@ -79,7 +79,7 @@ export async function readStatus(store: Store): Promise<Status> {
   }
   const status: Status = {
     outboxes: await part(() => readBacklogs(store)),
-    queueGroups: await part(() => readGroupFigures(store)),
+    queueGroups: await part(() => readGroupStats(store)),
     retried: await part(() => readRetried(store)),
     parked: await part(() => readParkedCounts(store)),
     leases: await part(() => listLeases(store)),
@@ -112,7 +112,7 @@ async function readRetried(store: Store): Promise<RetriedGroup[]> {
   return rows.map((row) => ({
     scope: row.scope,
     messages: Number(row.messages),
-    attemptsMax: Number(row.attempts_max),
+    maxAttempts: Number(row.attempts_max),
   }))
 }
 

@@ -123,13 +123,14 @@ export async function readLog(
 export async function previewRecovery(
   twoPhase: Pick<TwoPhase, 'prepared' | 'decisionStore'>,
   logId: string | undefined,
-  inDoubtMs: number,
+  inDoubtTimeoutMs: number,
 ) {
   const { branches: shares, unreachable } = await twoPhase.prepared()
   const { prepared } = await readLog(twoPhase.decisionStore, logId, shares)
   const would = prepared.map((branch) => {
     const own = shares.filter(({ id }) => id === branch.id)
-    if (branch.decision === null && mayStillDecide(own, inDoubtMs)) return { ...branch, action: 'wait' }
+    if (branch.decision === null && mayStillDecide(own, inDoubtTimeoutMs))
+      return { ...branch, action: 'wait' }
     return { ...branch, action: branch.decision === 'commit' ? 'commit' : 'roll back' }
   })
   return { would, unreachable }

@@ -3,7 +3,7 @@ import type { Count, Now } from '../../api/model.ts'
 import { hasCappedCount, LARGE_FRESH_MS } from '../protocol.ts'
 import { Actions } from './actions/actions.tsx'
 import { isDenied } from './api.ts'
-import { type Figures, figuresOf, useHistory } from './figures.ts'
+import { type Figures, statsOf, useHistory } from './figures.ts'
 import { amount } from './format.ts'
 import { Keyboard } from './keyboard.tsx'
 import { Badge, Icon } from './parts/basics.tsx'
@@ -119,7 +119,7 @@ function View({
 }
 
 function Navigation({ current, now }: { current: string; now: Now | undefined }) {
-  const figures = now && figuresOf(now)
+  const figures = now && statsOf(now)
   const alerts: Record<string, [Count | null | undefined, string]> = {
     'dead-letters': [figures?.deadLetters, 'Dead letters'],
     sagas: [figures?.stuck, 'Stuck sagas'],

@@ -2,12 +2,12 @@ import { useEffect, useState } from 'preact/hooks'
 import type { Count, Now, SagaWait } from '../../api/model.ts'
 import { sum } from './format.ts'
 
-export type Figures = ReturnType<typeof figuresOf>
+export type Figures = ReturnType<typeof statsOf>
 
 const SAMPLES_MAX = 100
 
 /** Computes the numbers for the overview. A number is null if its tables are missing or cannot be read. */
-export function figuresOf({ sagas, outboxes, queueGroups, parked, deadLetters, twoPhase, conflicts }: Now) {
+export function statsOf({ sagas, outboxes, queueGroups, parked, deadLetters, twoPhase, conflicts }: Now) {
   const exactly = (value: number): Count => ({ value, isCapped: false })
   const waitingFor = (wait: SagaWait) =>
     sagas && sum(sagas.groups.filter(({ waitsFor }) => waitsFor === wait).map(({ count }) => count))
@@ -33,7 +33,7 @@ export function figuresOf({ sagas, outboxes, queueGroups, parked, deadLetters, t
 export function useHistory(now: Now | undefined): readonly Figures[] {
   const [history, setHistory] = useState<readonly Figures[]>([])
   useEffect(() => {
-    if (now !== undefined) setHistory((earlier) => [...earlier, figuresOf(now)].slice(-SAMPLES_MAX))
+    if (now !== undefined) setHistory((earlier) => [...earlier, statsOf(now)].slice(-SAMPLES_MAX))
   }, [now])
   return history
 }

@@ -26,7 +26,7 @@ export function refresh(): void {
 export function useRead<Name extends keyof StudioReads>(
   name: Name,
   input?: Parameters<StudioReads[Name]>[0],
-  pollMs = POLL_MS,
+  pollIntervalMs = POLL_MS,
 ): Read<ReadValue<Name>> {
   const query = { read: name, ...(input !== undefined && { input: JSON.stringify(input) }) }
   const key = JSON.stringify(query)
@@ -42,7 +42,7 @@ export function useRead<Name extends keyof StudioReads>(
       const number = ++latest
       const result = await call<ReadValue<Name>>(query)
       if (number !== latest || mounted.signal.aborted) return
-      timer = setTimeout(poll, result.failure ? POLL_MS : pollMs)
+      timer = setTimeout(poll, result.failure ? POLL_MS : pollIntervalMs)
       if (result.failure) {
         const { failure } = result
         setState((last) => ({ ...(last.key === key && !isDenied(failure) && last), key, failure }))
@@ -55,7 +55,7 @@ export function useRead<Name extends keyof StudioReads>(
       document.addEventListener(event, poll, { signal: mounted.signal })
     poll()
     return () => mounted.abort()
-  }, [key, pollMs])
+  }, [key, pollIntervalMs])
 
   return state.key === key ? state : {}
 }

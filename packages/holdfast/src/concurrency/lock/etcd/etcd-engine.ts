@@ -20,13 +20,13 @@ export interface EtcdLocksOptions {
   /** The prefix of all keys. Default `holdfast/locks/`. */
   readonly prefix?: string
   /** The time limit of one request. After a timeout, the next request goes to another node. Default 4,000. */
-  readonly answerMs?: number
+  readonly requestTimeoutMs?: number
   readonly clock?: Clock
 }
 
 const Options = v.object({
   prefix: v.optional(storedName(), 'holdfast/locks/'),
-  answerMs: v.optional(durationMs(), 4_000),
+  requestTimeoutMs: v.optional(durationMs(), 4_000),
   clock: v.optional(clock, systemClock),
 } satisfies EntriesOf<EtcdLocksOptions>)
 
@@ -45,8 +45,8 @@ const LIST_CONCURRENCY = 100
  */
 export function etcdLocks(client: EtcdLike, options: EtcdLocksOptions = {}): LockEngine {
   checkArguments('etcdLocks', hasMethods('client', client, 'an etcd3 client', 'watch'))
-  const { prefix, answerMs, clock } = resolveOptions('etcdLocks', Options, options)
-  return new EtcdEngine(client, prefix, answerMs, clock)
+  const { prefix, requestTimeoutMs, clock } = resolveOptions('etcdLocks', Options, options)
+  return new EtcdEngine(client, prefix, requestTimeoutMs, clock)
 }
 
 interface Waiter {
@@ -65,13 +65,13 @@ class EtcdEngine implements LockEngine {
   readonly clock: Clock
   readonly #client: EtcdLike
   readonly #prefix: string
-  readonly #answerMs: number
+  readonly #requestTimeoutMs: number
   readonly #waiters = new Map<string, Waiter>()
   /** Requests that were granted a lease. */
   readonly #leased = new WeakSet<LockRequest>()
 
-  constructor(client: EtcdLike, prefix: string, answerMs: number, clock: Clock) {
-    this.#answerMs = answerMs
+  constructor(client: EtcdLike, prefix: string, requestTimeoutMs: number, clock: Clock) {
+    this.#requestTimeoutMs = requestTimeoutMs
     this.#client = client
     this.#prefix = prefix
     this.clock = clock
@@ -199,7 +199,7 @@ class EtcdEngine implements LockEngine {
   async #keepAlive(holder: string): Promise<number | undefined> {
     const stream = await within(
       this.clock,
-      this.#answerMs,
+      this.#requestTimeoutMs,
       this.#client.leaseClient.leaseKeepAlive(),
       timeoutError,
     )
@@ -212,7 +212,7 @@ class EtcdEngine implements LockEngine {
         )
       })
       stream.write({ ID: this.#leaseOf(holder) })
-      const seconds = Number((await within(this.clock, this.#answerMs, reply, timeoutError)).TTL)
+      const seconds = Number((await within(this.clock, this.#requestTimeoutMs, reply, timeoutError)).TTL)
       return seconds > 0 ? seconds * 1_000 : undefined
     } finally {
       stream.end()
@@ -298,7 +298,7 @@ class EtcdEngine implements LockEngine {
 
   /** Do not use this gRPC deadline for a stream, because it would close the stream. */
   #deadline() {
-    return { deadline: this.clock.now() + this.#answerMs }
+    return { deadline: this.clock.now() + this.#requestTimeoutMs }
   }
 }
 

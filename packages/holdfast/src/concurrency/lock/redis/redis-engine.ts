@@ -121,7 +121,7 @@ class RedisEngine implements LockEngine {
         return { kind, ahead: Number(ahead), pollInMs }
       }
       case 'full':
-        return { kind, entriesMax: ENTRIES_MAX }
+        return { kind, maxEntries: ENTRIES_MAX }
       default:
         return { kind: 'refused' }
     }

@@ -115,7 +115,7 @@ class StoreEngine implements LockEngine {
     const queue = queueOf(row)
     const index = queue.findIndex((entry) => entry.holder === holder)
     const mine = queue[index]
-    if (mine === undefined) return wait ? { kind: 'full', entriesMax: ENTRIES_MAX } : { kind: 'refused' }
+    if (mine === undefined) return wait ? { kind: 'full', maxEntries: ENTRIES_MAX } : { kind: 'refused' }
     if (queue.length > 1) this.#contended.add(request)
     if (holdsAt(queue, index)) return { kind: 'held', token: mine.token, ttlMs, validUntilMs }
     const expiryMs = Math.min(...queue.slice(0, index).map((entry) => entry.leftMs)) + 1

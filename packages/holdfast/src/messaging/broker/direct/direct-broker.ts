@@ -82,7 +82,7 @@ export function directBroker(options: DirectBrokerOptions): Broker {
     publish: async (batch, { signal }) => {
       signal.throwIfAborted()
       const send = (message: Message) => call(message, signal)
-      return orAbort(publishInKeyOrder(batch, send, { inFlightMax: concurrency, signal }), signal)
+      return orAbort(publishInKeyOrder(batch, send, { maxInFlight: concurrency, signal }), signal)
     },
     subscribe: () =>
       Promise.reject(

@@ -1,2 +1,2 @@
-export { type KafkaBroker, type KafkaOptions, kafka } from './kafka.ts'
+export { type KafkaBroker, type KafkaOptions, kafkaBroker } from './kafka.ts'
 export type { KafkaDriverLike } from './kafka-client.ts'

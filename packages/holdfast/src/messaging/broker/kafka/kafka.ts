@@ -60,7 +60,7 @@ export interface KafkaOptions {
    * Messages above this size are refused without being sent. Keep the limit below the server's
    * `socket.request.max.bytes`. Default 16 MiB.
    */
-  readonly messageBytesMax?: number | undefined
+  readonly maxPayloadBytes?: number | undefined
   readonly clock?: Clock | undefined
   readonly log?: Logger | undefined
 }
@@ -81,7 +81,7 @@ const Options = v.object({
   retentionMs: v.optional(count(1, Number.MAX_SAFE_INTEGER)),
   publishTimeoutMs: v.optional(durationMs(), 10_000),
   requestTimeoutMs: v.optional(count(2_000, 600_000), 5_000),
-  messageBytesMax: v.optional(count(1, 2 ** 30), 16 * 1024 * 1024),
+  maxPayloadBytes: v.optional(count(1, 2 ** 30), 16 * 1024 * 1024),
   clock: v.optional(clockOption, systemClock),
   log: logOption,
 } satisfies EntriesOf<KafkaOptions>)
@@ -101,7 +101,7 @@ export interface KafkaBroker extends Broker {
  * leases, so `publisher` is not used.
  * @throws CONFIG_INVALID for invalid options
  */
-export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBroker {
+export function kafkaBroker(driver: KafkaDriverLike, options: KafkaOptions): KafkaBroker {
   checkArguments(
     'kafka',
     (typeof driver?.Connection === 'function' && driver.fetchV13 !== undefined) ||
@@ -182,8 +182,8 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
     const topic = prepared.get(message.topic) as PreparedTopic<string>
     if ('failure' in topic) return topic.failure
     const record = toKafka(message, topic.value, partitionOfMessage(message, partitions))
-    if (recordBytes(record) <= settings.messageBytesMax) return record
-    return refusedPermanently('kafka', 'it is larger than the option messageBytesMax')
+    if (recordBytes(record) <= settings.maxPayloadBytes) return record
+    return refusedPermanently('kafka', 'it is larger than the option maxPayloadBytes')
   }
 
   /** Creates the topic if it does not exist, and returns its name on the server. */

@@ -40,7 +40,7 @@ interface NatsConsumerContext {
   readonly prepare: () => Promise<JetStreamManagerLike>
   readonly names: NatsNames
   readonly partitions: number
-  readonly ackWaitMs: number
+  readonly ackTimeoutMs: number
 }
 
 export class NatsConsumer implements ServerConsumer {
@@ -107,7 +107,7 @@ export class NatsConsumer implements ServerConsumer {
   }
 
   async #replaceConsumer(manager: JetStreamManagerLike): Promise<string> {
-    const { names, partitions, ackWaitMs } = this.#context
+    const { names, partitions, ackTimeoutMs } = this.#context
     const { topic, group, partition, prefetch, from } = this.#options
     const isAhead = await this.#isAhead(manager)
     // List the consumers again, because a publisher may have replaced them in the meantime (rewind.ts).
@@ -120,7 +120,7 @@ export class NatsConsumer implements ServerConsumer {
     await manager.consumers.add(this.#stream, {
       durable_name: name,
       ack_policy: 'explicit',
-      ack_wait: ackWaitMs * 1_000_000,
+      ack_wait: ackTimeoutMs * 1_000_000,
       max_deliver: -1,
       max_ack_pending: prefetch,
       filter_subject: names.subject(topic, partitions, partition),

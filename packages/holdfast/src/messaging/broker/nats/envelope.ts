@@ -27,7 +27,10 @@ export function fromNats(message: NatsMessageLike, topic: string): Message {
   return { id, topic, key, payload: message.string(), headers, publishedAtMs }
 }
 
-/** Returns the value for `Nats-Msg-Id`, by which the server drops duplicates within `deduplicateMs`. */
+/**
+ * Returns the value for `Nats-Msg-Id`, by which the server drops duplicates within
+ * `deduplicationRetentionMs`.
+ */
 export function deduplicationId(message: Message): string {
   return encodeName(message.id, 200, '.:/')
 }

@@ -1,2 +1,2 @@
-export { type NatsBroker, type NatsClient, type NatsOptions, nats } from './nats.ts'
+export { type NatsBroker, type NatsClient, type NatsOptions, natsBroker } from './nats.ts'
 export type { JetStreamLike, NatsHeadersLike } from './nats-client.ts'

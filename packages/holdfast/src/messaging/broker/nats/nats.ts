@@ -48,15 +48,15 @@ export interface NatsOptions {
   /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
   readonly publishTimeoutMs?: number | undefined
   /** The maximum number of messages that are sent but not yet acknowledged by the stream. Default 256. */
-  readonly inFlightMax?: number | undefined
+  readonly maxInFlight?: number | undefined
   /** How long the server keeps a message, consumed or not. Applies to new streams. Default seven days. */
   readonly retentionMs?: number | undefined
   /** The number of replicas of new streams. Default 1. With 3, a stream survives the loss of a server. */
   readonly replicas?: number | undefined
   /** How long a new stream remembers message ids to drop duplicates. Default two minutes. */
-  readonly deduplicateMs?: number | undefined
+  readonly deduplicationRetentionMs?: number | undefined
   /** The server redelivers a message that is not acknowledged within this time. Default 10,000. */
-  readonly ackWaitMs?: number | undefined
+  readonly ackTimeoutMs?: number | undefined
   readonly clock?: Clock | undefined
   readonly log?: Logger | undefined
 }
@@ -66,15 +66,15 @@ const Options = v.pipe(
     partitions: v.optional(count(1, 1_000), 8),
     prefix: v.optional(prefixSchema(/^[A-Za-z0-9_-]{1,40}$/, 'letters, digits, - and _'), 'holdfast'),
     publishTimeoutMs: v.optional(durationMs(), 10_000),
-    inFlightMax: v.optional(count(1, 10_000), 256),
+    maxInFlight: v.optional(count(1, 10_000), 256),
     retentionMs: v.optional(durationMs(), 7 * 24 * 3_600_000),
     replicas: v.optional(count(1, 5), 1),
-    deduplicateMs: v.optional(durationMs(), 120_000),
-    ackWaitMs: v.optional(durationMs(), 10_000),
+    deduplicationRetentionMs: v.optional(durationMs(), 120_000),
+    ackTimeoutMs: v.optional(durationMs(), 10_000),
     clock: v.optional(clockOption, systemClock),
     log: logOption,
   } satisfies EntriesOf<NatsOptions>),
-  isAtMost('deduplicateMs', 'retentionMs'),
+  isAtMost('deduplicationRetentionMs', 'retentionMs'),
 )
 
 export interface NatsBroker extends Broker {
@@ -90,7 +90,7 @@ export interface NatsBroker extends Broker {
  * stream.
  * @throws CONFIG_INVALID for invalid options
  */
-export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker {
+export function natsBroker(client: NatsClient, options: NatsOptions = {}): NatsBroker {
   checkArguments(
     'nats',
     (typeof client?.jetstream?.publish === 'function' && typeof client.headers === 'function') ||
@@ -100,11 +100,11 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
     partitions,
     prefix,
     publishTimeoutMs,
-    inFlightMax,
+    maxInFlight,
     retentionMs,
     replicas,
-    deduplicateMs,
-    ackWaitMs,
+    deduplicationRetentionMs,
+    ackTimeoutMs,
     clock,
     log,
   } = resolveOptions('nats', Options, options)
@@ -146,7 +146,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
       if (actual !== partitions) throw partitionCountMismatch('nats', topic, partitions, { actual })
       return manager()
     }
-    return new NatsConsumer(options, { jetstream, prepare, names, partitions, ackWaitMs })
+    return new NatsConsumer(options, { jetstream, prepare, names, partitions, ackTimeoutMs })
   }
 
   async function publish(batch: readonly Message[], { signal }: PublishSignals): Promise<PublishResult[]> {
@@ -163,7 +163,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
       if (lost.aborted) return { kind: 'unknown', error: lost.reason }
       return sendTo(topic.value, message, signal)
     }
-    return publishInKeyOrder(batch, send, { inFlightMax, signal })
+    return publishInKeyOrder(batch, send, { maxInFlight, signal })
   }
 
   async function prepareToPublish(topic: string): Promise<number> {
@@ -246,7 +246,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
         storage: 'file',
         discard: 'old',
         max_age: retentionMs * 1_000_000,
-        duplicate_window: deduplicateMs * 1_000_000,
+        duplicate_window: deduplicationRetentionMs * 1_000_000,
         num_replicas: replicas,
       })
     } catch (error) {

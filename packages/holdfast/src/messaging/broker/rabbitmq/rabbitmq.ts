@@ -38,7 +38,7 @@ const CLOSE_MS = 5_000
  * The retry limits for declaring queues. If two processes create the same queue concurrently, RabbitMQ closes
  * the connection with an internal error.
  */
-const DECLARE = { attemptsMax: 6, pauseMaxMs: 1_000 }
+const DECLARE = { maxAttempts: 6, pauseMaxMs: 1_000 }
 
 export interface RabbitMqOptions {
   /** The number of partitions per topic. It cannot change after a topic is created. Default 8. */
@@ -48,12 +48,12 @@ export interface RabbitMqOptions {
   /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
   readonly publishTimeoutMs?: number | undefined
   /** The maximum number of messages that are sent but not yet confirmed. Default 256. */
-  readonly inFlightMax?: number | undefined
+  readonly maxInFlight?: number | undefined
   /**
    * Payloads above this size are refused without being sent. RabbitMQ closes the channel after an oversized
    * message, which would fail all other messages in flight. Default 16 MiB.
    */
-  readonly payloadBytesMax?: number | undefined
+  readonly maxPayloadBytes?: number | undefined
   readonly clock?: Clock | undefined
   readonly log?: Logger | undefined
 }
@@ -62,8 +62,8 @@ const Options = v.object({
   partitions: v.optional(count(1, 1_000), 8),
   prefix: v.optional(prefixSchema(/^[A-Za-z0-9._-]{1,40}$/, 'letters, digits, dots, - and _'), 'holdfast'),
   publishTimeoutMs: v.optional(durationMs(), 10_000),
-  inFlightMax: v.optional(count(1, 10_000), 256),
-  payloadBytesMax: v.optional(count(1, 512 * 1024 * 1024), 16 * 1024 * 1024),
+  maxInFlight: v.optional(count(1, 10_000), 256),
+  maxPayloadBytes: v.optional(count(1, 512 * 1024 * 1024), 16 * 1024 * 1024),
   clock: v.optional(clockOption, systemClock),
   log: logOption,
 } satisfies EntriesOf<RabbitMqOptions>)
@@ -88,12 +88,12 @@ export interface RabbitMqBroker extends Broker {
  * only messages published after its declaration.
  * @throws CONFIG_INVALID for invalid options
  */
-export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions = {}): RabbitMqBroker {
+export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOptions = {}): RabbitMqBroker {
   checkArguments(
     'rabbitmq',
     typeof driver?.acquire === 'function' || 'the first argument must be a Connection of rabbitmq-client',
   )
-  const { partitions, prefix, publishTimeoutMs, inFlightMax, payloadBytesMax, clock, log } = resolveOptions(
+  const { partitions, prefix, publishTimeoutMs, maxInFlight, maxPayloadBytes, clock, log } = resolveOptions(
     'rabbitmq',
     Options,
     options,
@@ -176,15 +176,15 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
         return { kind: 'unknown', error }
       }
     }
-    return publishInKeyOrder(batch, send, { inFlightMax, signal })
+    return publishInKeyOrder(batch, send, { maxInFlight, signal })
   }
 
   function refusalOf(message: Message): string | undefined {
     const check = checkMessage(message)
     if (check !== true) return String(check)
     const bytes = Buffer.byteLength(message.payload)
-    if (bytes > payloadBytesMax)
-      return `the payload has ${bytes} bytes, but payloadBytesMax is ${payloadBytesMax}`
+    if (bytes > maxPayloadBytes)
+      return `the payload has ${bytes} bytes, but maxPayloadBytes is ${maxPayloadBytes}`
     return undefined
   }
 
@@ -232,7 +232,7 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
           return await withChannel((channel) => declareGroup(channel, names, { topic, group, partitions }))
         } catch (error) {
           const isRace = (error as { code?: string }).code === 'INTERNAL_ERROR'
-          if (!isRace || attempt === DECLARE.attemptsMax) throw brokerUnavailable(connection.label, error)
+          if (!isRace || attempt === DECLARE.maxAttempts) throw brokerUnavailable(connection.label, error)
           await clock.sleep(clock.random() * DECLARE.pauseMaxMs, lifecycle.signal)
         }
       }

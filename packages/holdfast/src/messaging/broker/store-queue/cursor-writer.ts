@@ -14,22 +14,22 @@ export interface CursorOwner {
 const WRITE_TIMEOUT_MS = 10_000
 
 /**
- * Stores the cursors of all subscriptions in batches. It collects changes for `everyMs`, and then writes them
- * in one transaction. After a crash, messages with unwritten acknowledgments are redelivered.
+ * Stores the cursors of all subscriptions in batches. It collects changes for `intervalMs`, and then writes
+ * them in one transaction. After a crash, messages with unwritten acknowledgments are redelivered.
  *
  * A failed write ends the affected subscriptions, because its cause may be a failover that lost data.
  */
 export class CursorWriter {
   readonly #store: Store
-  readonly #everyMs: number
+  readonly #intervalMs: number
   readonly #changed = new Set<CursorOwner>()
   readonly #closing = new AbortController()
   #scheduled: Promise<void> | undefined
   #writing: Promise<void> = Promise.resolve()
 
-  constructor(store: Store, everyMs: number) {
+  constructor(store: Store, intervalMs: number) {
     this.#store = store
-    this.#everyMs = everyMs
+    this.#intervalMs = intervalMs
   }
 
   mark(subscription: CursorOwner): void {
@@ -54,10 +54,10 @@ export class CursorWriter {
     await this.#writing.catch(() => {})
   }
 
-  /** Flushes after `everyMs`. Never rejects. */
+  /** Flushes after `intervalMs`. Never rejects. */
   async #flushLater(): Promise<void> {
     try {
-      await this.#store.clock.sleep(this.#everyMs, this.#closing.signal)
+      await this.#store.clock.sleep(this.#intervalMs, this.#closing.signal)
     } catch {
       return // each subscription stores its progress when it closes
     } finally {

@@ -1,7 +1,8 @@
 /**
  * Polls for all subscriptions of one queue instance. If there are no new messages, a poll needs only one
- * statement, however many partitions it covers. The interval grows from `pollMinMs` to `pollMaxMs` while
- * other processes publish nothing. If this process publishes, the poller reads immediately.
+ * statement, however many partitions it covers. The interval grows from `minPollIntervalMs` to
+ * `maxPollIntervalMs` while other processes publish nothing. If this process publishes, the poller reads
+ * immediately.
  *
  * The store can lose commits, through a restore or a failover to a lagging standby. Offsets are then reused
  * for different messages, and handled messages must be handled again. So a subscription cannot rely on its
@@ -40,8 +41,8 @@ export interface PolledSubscription {
 }
 
 interface PollerOptions {
-  readonly pollMinMs: number
-  readonly pollMaxMs: number
+  readonly minPollIntervalMs: number
+  readonly maxPollIntervalMs: number
 }
 
 /** The maximum number of messages that one poll reads for a subscription. */
@@ -98,11 +99,14 @@ export class Poller {
 
   /** Polls until the background task is stopped. */
   async run(life: Life): Promise<void> {
-    const { pollMinMs, pollMaxMs } = this.#options
+    const { minPollIntervalMs, maxPollIntervalMs } = this.#options
     const pollInterval = new PollInterval()
     while (!life.stopping.aborted) {
       const hasFound = await this.#read(life.aborting)
-      pollInterval.recordPoll(hasFound, life.clock.monotonic(), { minMs: pollMinMs, maxMs: pollMaxMs })
+      pollInterval.recordPoll(hasFound, life.clock.monotonic(), {
+        minMs: minPollIntervalMs,
+        maxMs: maxPollIntervalMs,
+      })
       const isMore = [...this.#subscriptions].some((subscription) => this.#isWorthReading(subscription))
       if (!isMore) await this.#wakeup.wait(pollInterval.pauseMs, life.stopping)
     }

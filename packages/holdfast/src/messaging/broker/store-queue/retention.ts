@@ -6,7 +6,7 @@ interface QueueRetentionOptions {
   /** The age at which a message is deleted if all registered groups have acknowledged it. */
   readonly retentionMs: number
   /** How long messages are kept if a group has not acknowledged them. Default: forever. */
-  readonly retentionMaxMs?: number | undefined
+  readonly maxRetentionMs?: number | undefined
 }
 
 /** The maximum number of rows that one transaction deletes. */
@@ -17,7 +17,7 @@ const BATCH = 1_000
  * number of deleted messages. `more` is true if a batch was full.
  *
  * Several processes may sweep concurrently. A topic without registered groups keeps its messages for
- * `retentionMaxMs`.
+ * `maxRetentionMs`.
  */
 export async function sweep(
   store: Store,
@@ -72,7 +72,7 @@ async function findCandidates(tx: Transaction, id?: bigint): Promise<PrunablePar
 async function findBoundary(
   tx: Transaction,
   { id, first, end, consumed }: PrunablePartition,
-  { retentionMs, retentionMaxMs }: QueueRetentionOptions,
+  { retentionMs, maxRetentionMs }: QueueRetentionOptions,
 ): Promise<bigint> {
   const { store } = tx
   const limit = min(end, first + BigInt(BATCH))
@@ -84,9 +84,9 @@ async function findBoundary(
   // The batch ends before the first message that must stay.
   const mustStay = [
     sql`(log_offset < ${consumed} and ${appendedAtMs} > ${store.dialect.nowMs} - ${Math.ceil(retentionMs)})`,
-    retentionMaxMs === undefined
+    maxRetentionMs === undefined
       ? sql`log_offset >= ${consumed}`
-      : sql`(log_offset >= ${consumed} and ${appendedAtMs} > ${store.dialect.nowMs} - ${Math.ceil(retentionMaxMs)})`,
+      : sql`(log_offset >= ${consumed} and ${appendedAtMs} > ${store.dialect.nowMs} - ${Math.ceil(maxRetentionMs)})`,
   ]
   const [row] = await tx.query<{ stay: string | null }>(
     sql`select min(log_offset) as stay from ${message} where partition_id = ${id} and log_offset >= ${first} and log_offset < ${limit} and (${sql.join(mustStay, ' or ')})`,

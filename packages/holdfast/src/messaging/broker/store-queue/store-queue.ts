@@ -23,11 +23,11 @@ import { BrokerLifecycle } from '../lifecycle.ts'
 import { CursorWriter } from './cursor-writer.ts'
 import { readCursor, registerGroup, removeGroup } from './cursors.ts'
 import { queueDataLost } from './data-lost.ts'
-import { type GroupFigures, readGroupFigures } from './figures.ts'
 import { OriginVerifier } from './origin-verifier.ts'
 import { Poller } from './poller.ts'
 import { publishBatch } from './publish.ts'
 import { sweep } from './retention.ts'
+import { type GroupStats, readGroupStats } from './stats.ts'
 import { QueueSubscription } from './subscription.ts'
 import { QueueTopics } from './topics.ts'
 
@@ -41,31 +41,31 @@ export interface StoreQueueOptions {
    */
   readonly source?: string | undefined
   /** The poll interval while messages are arriving. Default 5. */
-  readonly pollMinMs?: number | undefined
+  readonly minPollIntervalMs?: number | undefined
   /**
    * The longest poll interval. Polling slows down while the queue is idle: the interval is a fifth of the
    * idle time, up to this limit. Default 500.
    */
-  readonly pollMaxMs?: number | undefined
+  readonly maxPollIntervalMs?: number | undefined
   /**
    * How often acknowledgments are stored. After a crash, messages that were acknowledged in the last interval
    * are redelivered. Default 50.
    */
-  readonly ackEveryMs?: number | undefined
+  readonly ackIntervalMs?: number | undefined
   /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
   readonly publishTimeoutMs?: number | undefined
   /**
    * How many messages a group reads beyond its oldest unacknowledged message in a partition. Default 10,000.
    */
-  readonly aheadMax?: number | undefined
+  readonly maxReadAhead?: number | undefined
   /**
    * The age at which a message is deleted if all registered groups have acknowledged it. Default one hour.
    */
   readonly retentionMs?: number | undefined
   /** How long messages are kept if a group has not acknowledged them. Default: forever. */
-  readonly retentionMaxMs?: number | undefined
+  readonly maxRetentionMs?: number | undefined
   /** Interval at which old messages are deleted, in milliseconds. Default 5,000. */
-  readonly sweepEveryMs?: number | undefined
+  readonly sweepIntervalMs?: number | undefined
   readonly log?: Logger | undefined
 }
 
@@ -73,18 +73,18 @@ const Options = v.pipe(
   v.object({
     partitions: v.optional(count(1, 1_000), 8),
     source: v.optional(storedName(100)),
-    pollMinMs: v.optional(durationMs(), 5),
-    pollMaxMs: v.optional(durationMs(), 500),
-    ackEveryMs: v.optional(durationMs(), 50),
+    minPollIntervalMs: v.optional(durationMs(), 5),
+    maxPollIntervalMs: v.optional(durationMs(), 500),
+    ackIntervalMs: v.optional(durationMs(), 50),
     publishTimeoutMs: v.optional(durationMs(), 10_000),
-    aheadMax: v.optional(count(1, 10_000_000), 10_000),
+    maxReadAhead: v.optional(count(1, 10_000_000), 10_000),
     retentionMs: v.optional(ageMs, 3_600_000),
-    retentionMaxMs: v.optional(ageMs),
-    sweepEveryMs: v.optional(durationMs(), 5_000),
+    maxRetentionMs: v.optional(ageMs),
+    sweepIntervalMs: v.optional(durationMs(), 5_000),
     log: logOption,
   } satisfies EntriesOf<StoreQueueOptions>),
-  isAtMost('pollMinMs', 'pollMaxMs'),
-  isAtMost('retentionMs', 'retentionMaxMs'),
+  isAtMost('minPollIntervalMs', 'maxPollIntervalMs'),
+  isAtMost('retentionMs', 'maxRetentionMs'),
 )
 
 const DeclareOptions = v.object({
@@ -105,7 +105,7 @@ export interface StoreQueue extends Broker {
   removeGroup(options: { topic: string; group: string }): Promise<void>
   /** Deletes one batch of old messages per partition. Processes with subscriptions do this automatically. */
   sweep(): Promise<{ removed: number }>
-  figures(): Promise<{ readonly groups: readonly GroupFigures[] }>
+  stats(): Promise<{ readonly groups: readonly GroupStats[] }>
 }
 
 /** The background task that polls and deletes old messages. It runs only while subscriptions are open. */
@@ -129,8 +129,16 @@ const STOP_MS = 1_000
  */
 export function storeQueue(store: Store, options: StoreQueueOptions = {}): StoreQueue {
   checkArguments('storeQueue', isStore(store))
-  const { partitions, source, publishTimeoutMs, aheadMax, ackEveryMs, sweepEveryMs, log, ...resolved } =
-    resolveOptions('storeQueue', Options, options)
+  const {
+    partitions,
+    source,
+    publishTimeoutMs,
+    maxReadAhead,
+    ackIntervalMs,
+    sweepIntervalMs,
+    log,
+    ...resolved
+  } = resolveOptions('storeQueue', Options, options)
   const topics = new QueueTopics(store, partitions, publishTimeoutMs)
   const target = {
     store,
@@ -140,7 +148,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
     source,
     timeoutMs: publishTimeoutMs,
   }
-  const cursors = new CursorWriter(store, ackEveryMs)
+  const cursors = new CursorWriter(store, ackIntervalMs)
   const lifecycle = new BrokerLifecycle<QueueSubscription>('store-queue')
   /** Undefined while there are no subscriptions, so that polling does not keep the process alive. */
   let service: RunningPoller | undefined
@@ -189,7 +197,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
       return { removed }
     },
 
-    figures: async () => ({ groups: await readGroupFigures(store) }),
+    stats: async () => ({ groups: await readGroupStats(store) }),
 
     close: () => lifecycle.close(() => Promise.all([stopService(), cursors.close()])),
     [Symbol.asyncDispose]: () => queue.close(),
@@ -205,7 +213,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
     await registerGroup(store, { topic, group }, from)
     const cursor = await readCursor(store, { topic, group }, partition)
     if (cursor === undefined) throw queueDataLost()
-    return new QueueSubscription({ topic, prefetch, aheadMax, cursor }, deliver, {
+    return new QueueSubscription({ topic, prefetch, maxReadAhead, cursor }, deliver, {
       onProgress: (subscription) => cursors.mark(subscription),
       onCapacity: (subscription) => service?.poller.onCapacity(subscription),
       onClose: async (subscription, isLost) => {
@@ -224,19 +232,22 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
   function startService(): RunningPoller {
     const poller = new Poller(store, resolved)
     const { clock } = store
-    const task = background({ name: 'store queue', clock, log, drainMs: STOP_MS }, async (taskLife) => {
-      taskLife.started()
-      await runTogether(
-        taskLife,
-        (inner) => poller.run(inner),
-        (inner) =>
-          every(
-            inner,
-            { name: 'delete old messages of the queue', everyMs: sweepEveryMs, isDelayed: true },
-            async (signal) => ((await sweep(store, resolved, signal)).more ? 'more' : undefined),
-          ),
-      )
-    })
+    const task = background(
+      { name: 'store queue', clock, log, drainTimeoutMs: STOP_MS },
+      async (taskLife) => {
+        taskLife.started()
+        await runTogether(
+          taskLife,
+          (inner) => poller.run(inner),
+          (inner) =>
+            every(
+              inner,
+              { name: 'delete old messages of the queue', intervalMs: sweepIntervalMs, isDelayed: true },
+              async (signal) => ((await sweep(store, resolved, signal)).more ? 'more' : undefined),
+            ),
+        )
+      },
+    )
     return { poller, task }
   }
 

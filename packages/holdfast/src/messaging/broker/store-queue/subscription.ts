@@ -16,7 +16,7 @@ interface SubscriptionHooks {
 }
 
 interface QueueSubscriptionOptions extends Pick<SubscribeOptions, 'topic' | 'prefetch'> {
-  readonly aheadMax: number
+  readonly maxReadAhead: number
   readonly cursor: Cursor
 }
 
@@ -66,14 +66,14 @@ export class QueueSubscription implements Subscription, PolledSubscription, Curs
   /**
    * The number of further messages that may be delivered. Three limits apply:
    * - `prefetch` limits the number of unsettled messages.
-   * - `aheadMax` limits how far reading can advance beyond the oldest unacknowledged message.
+   * - `maxReadAhead` limits how far reading can advance beyond the oldest unacknowledged message.
    * - `RANGE_BYTES_MAX` limits the total size of the unsettled messages. It is checked before each read, so
    *   the total can reach twice the limit.
    */
   get capacity(): number {
     if (this.#closed !== undefined || this.#window.openBytes >= RANGE_BYTES_MAX) return 0
-    const { prefetch, aheadMax } = this.#options
-    return Math.max(0, Math.min(prefetch - this.#window.open, aheadMax - this.#window.size))
+    const { prefetch, maxReadAhead } = this.#options
+    return Math.max(0, Math.min(prefetch - this.#window.open, maxReadAhead - this.#window.size))
   }
 
   /** The position to store. Available only after the first message has arrived. */

@@ -56,7 +56,7 @@ export class Deleter {
   constructor(context: RelayContext) {
     this.#context = context
     // The back-off is shorter than usual, because `stop` waits for the deletes.
-    this.#deleting = context.life.activity('delete published messages', { capMs: 1_000 })
+    this.#deleting = context.life.activity('delete published messages', { maxDelayMs: 1_000 })
   }
 
   /** Excludes `rows` from all further reads, and deletes them soon. */

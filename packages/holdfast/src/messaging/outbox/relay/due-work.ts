@@ -51,7 +51,7 @@ export class DueWork {
   readonly #publisher: RelayPublisher
   readonly #activity: Activity
   /** The longest possible retry delay. A longer delay in the store means that the store's clock was wrong. */
-  readonly #waitMaxMs: number
+  readonly #maxWaitMs: number
   #pausedUntilMs = 0
   #drainStartedMs: number
   #hasPendingRetry = false
@@ -62,7 +62,7 @@ export class DueWork {
     this.#context = context
     this.#publisher = publisher
     this.#activity = context.life.activity('find delayed and parked messages')
-    this.#waitMaxMs = Math.ceil(context.options.retry.capMs) + CLOCK_TOLERANCE_MS
+    this.#maxWaitMs = Math.ceil(context.options.retry.maxDelayMs) + CLOCK_TOLERANCE_MS
     this.#drainStartedMs = this.#now()
   }
 
@@ -99,7 +99,7 @@ export class DueWork {
   afterProbe(seen: OutboxProbe | undefined): void {
     for (const waitMs of [seen?.delayed_ms, seen?.parked_ms])
       if (waitMs != null) this.nextAtMs = Math.min(this.nextAtMs, this.#now() + Number(waitMs))
-    if (Number(seen?.parked_max_ms) > this.#waitMaxMs) this.nextAtMs = 0
+    if (Number(seen?.parked_max_ms) > this.#maxWaitMs) this.nextAtMs = 0
   }
 
   /** Starts to handle the messages that are due, and schedules the next check. */
@@ -141,19 +141,19 @@ export class DueWork {
   }
 
   /**
-   * Reads the due times of each partition. If a retry is more than `waitMaxMs` away, its time is wrong, so
+   * Reads the due times of each partition. If a retry is more than `maxWaitMs` away, its time is wrong, so
    * this method makes it due now.
    */
   async #readDueTimes(): Promise<readonly DueTimes[]> {
     const { store, outbox, partitions } = this.#context
     const statement = readDueTimes(store, outbox.name, [...partitions.keys()])
     const rows = await store.read<DueTimes>(statement)
-    const misdated = rows.filter((row) => Number(row.parked_max_ms) > this.#waitMaxMs)
+    const misdated = rows.filter((row) => Number(row.parked_max_ms) > this.#maxWaitMs)
     for (const row of misdated)
       await advanceKeyQueues(
         store,
         { name: outbox.name, partition: Number(row.partition_no) },
-        this.#waitMaxMs,
+        this.#maxWaitMs,
       )
     return misdated.length === 0 ? rows : store.read<DueTimes>(statement)
   }

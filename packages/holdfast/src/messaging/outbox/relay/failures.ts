@@ -55,7 +55,7 @@ export interface PublishFailure extends Refusal {
    * - `dead-letter`: the message has used all attempts, or the broker will never accept it.
    */
   readonly fate: 'wait' | 'aside' | 'dead-letter'
-  /** The number of attempts that count towards `attemptsMax` so far. */
+  /** The number of attempts that count towards `maxAttempts` so far. */
   readonly attempts: number
   /** The pause before the next attempt. 0 for a dead letter. */
   readonly delayMs: number
@@ -65,9 +65,9 @@ export interface PublishFailure extends Refusal {
 export function countedFailure({ life, outbox, options }: RelayContext, refusal: Refusal): PublishFailure {
   const { row, isFinal } = refusal
   const topic = outbox.topics.get(row.topic)
-  const { attemptsMax = options.retry.attemptsMax } = topic ?? {}
+  const { maxAttempts = options.retry.maxAttempts } = topic ?? {}
   const attempts = (row.attempts ?? 0) + 1
-  if (isFinal || attempts >= attemptsMax) return { ...refusal, fate: 'dead-letter', attempts, delayMs: 0 }
+  if (isFinal || attempts >= maxAttempts) return { ...refusal, fate: 'dead-letter', attempts, delayMs: 0 }
   // A message without a key never makes other messages wait, because it is unordered.
   const waits = row.message_key !== null && topic?.onFailure !== 'skip'
   const delayMs = Math.ceil(life.pauseMs(attempts, options.retry))

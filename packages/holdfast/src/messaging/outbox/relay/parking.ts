@@ -147,15 +147,15 @@ export function storeRetry(
 const ADVANCED_KEY_QUEUES_MAX = 1_000
 
 /**
- * Finds retries that are scheduled more than `waitMaxMs` ahead, and makes them due now. Skips locked rows to
+ * Finds retries that are scheduled more than `maxWaitMs` ahead, and makes them due now. Skips locked rows to
  * avoid a deadlock with a running retry.
  */
-export async function advanceKeyQueues(store: Store, at: PartitionName, waitMaxMs: number): Promise<void> {
+export async function advanceKeyQueues(store: Store, at: PartitionName, maxWaitMs: number): Promise<void> {
   const { dialect } = store
   const keyQueues = store.table('outbox_key_queue')
   // Use 1 as a due time in the past. The value 0 is reserved for keys whose last retry made progress.
   const update = sql`update ${keyQueues} set due_at_ms = 1 where name = ${at.name} and key_queue in (
-    select key_queue from ${keyQueues} where partition_no = ${at.partition} and name = ${at.name} and due_at_ms > (select ${dialect.nowMs} + ${waitMaxMs})
+    select key_queue from ${keyQueues} where partition_no = ${at.partition} and name = ${at.name} and due_at_ms > (select ${dialect.nowMs} + ${maxWaitMs})
     limit ${ADVANCED_KEY_QUEUES_MAX}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
   await moveInTransaction(store, at, (tx) => tx.execute(replanned(update)))
 }

@@ -29,7 +29,7 @@ export interface Route extends BatchLimit {
 export class RelayPartition implements LeasedPart {
   readonly id: number
   readonly lease: HeldLease
-  /** Fires if the lease is lost, or if `stop` has waited for `drainMs`. */
+  /** Fires if the lease is lost, or if `stop` has waited for `drainTimeoutMs`. */
   readonly signal: AbortSignal
   /** The state of publishing new messages. */
   readonly ready: Route
@@ -108,7 +108,7 @@ function createRoute(life: Life): Route {
     isBusy: false,
     pausedUntilMs: 0,
     controller: new AbortController(),
-    batchMax: Number.POSITIVE_INFINITY,
+    maxBatch: Number.POSITIVE_INFINITY,
     suspects: new Map(),
   }
 }

@@ -4,9 +4,9 @@
  * A commit in the relay's own process wakes the relay immediately. Polls find the commits of other processes.
  * The pause between two polls depends on the time since a poll last found such a commit:
  *
- * - For the first 200 ms, the pause is `pollMinMs` (default 2 ms).
+ * - For the first 200 ms, the pause is `minPollIntervalMs` (default 2 ms).
  * - After that, the pause is a fifth of the elapsed time. For example, it is 200 ms after one idle second.
- * - The pause never exceeds `pollMaxMs` (default 1 s, or 5 s while LISTEN/NOTIFY works).
+ * - The pause never exceeds `maxPollIntervalMs` (default 1 s, or 5 s while LISTEN/NOTIFY works).
  *
  * By default, an idle relay therefore polls once per second. `PollInterval` in core/time/poll-interval.ts
  * does the arithmetic, because the store queue follows the same rule.
@@ -23,11 +23,14 @@ export const PROBE_FROM_MS = 100
 
 /** Returns the shortest and the longest pause between two polls. */
 export function relayPollBounds(
-  { pollMinMs, pollMaxMs }: { readonly pollMinMs: number; readonly pollMaxMs?: number | undefined },
+  {
+    minPollIntervalMs,
+    maxPollIntervalMs,
+  }: { readonly minPollIntervalMs: number; readonly maxPollIntervalMs?: number | undefined },
   isListening: boolean,
 ): PollBounds {
   const defaultMaxMs = isListening ? RELAY_POLL_DEFAULTS.maxListeningMs : RELAY_POLL_DEFAULTS.maxMs
-  return { minMs: pollMinMs, maxMs: pollMaxMs ?? Math.max(defaultMaxMs, pollMinMs) }
+  return { minMs: minPollIntervalMs, maxMs: maxPollIntervalMs ?? Math.max(defaultMaxMs, minPollIntervalMs) }
 }
 
 const READ_INTERVAL_MS = { normal: 2, busy: 4 }

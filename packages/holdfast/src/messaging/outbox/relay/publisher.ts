@@ -16,12 +16,12 @@ import {
   type Refusal,
   uncountedFailure,
 } from './failures.ts'
-import { addToRate } from './figures.ts'
 import { park, readRetry, storeRetry } from './parking.ts'
 import { abortPublish, type RelayPartition, type Route } from './partition.ts'
 import { type Chunk, LARGE_BYTES_MAX, largeBytes, withPayloads } from './reader.ts'
 import type { RelayContext } from './relay-context.ts'
 import { messageOfOutboxRow, type ReadyRow } from './relay-statements.ts'
+import { addToRate } from './stats.ts'
 import { limitBatch, recordAnswered, recordUnanswered } from './unanswered-publishes.ts'
 
 /**

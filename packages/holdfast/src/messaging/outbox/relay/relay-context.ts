@@ -2,10 +2,10 @@ import type { Wakeup } from '../../../core/time/wakeup.ts'
 import type { Life } from '../../../primitives/worker/background.ts'
 import type { Store } from '../../../store/store.ts'
 import type { ResolvedOutboxOptions } from '../outbox-options.ts'
-import type { OutboxTotals, RelayCounts } from './figures.ts'
 import type { RelayPartition } from './partition.ts'
 import type { ResolvedRelayOptions } from './relay-options.ts'
 import type { readReady } from './relay-statements.ts'
+import type { OutboxTotals, RelayCounts } from './stats.ts'
 
 /** The settings and counters of a relay. They are kept when its loop restarts. */
 export interface RelaySetup {

@@ -10,7 +10,7 @@
  *
  * `DueWork` concurrently retries parked messages and moves delayed messages to the outbox.
  *
- * Each of these four components changes only its own fields, the counters for `figures()`, and the state of a
+ * Each of these four components changes only its own fields, the counters for `stats()`, and the state of a
  * partition (partition.ts). The loop reads their fields to choose its next step.
  *
  * Invariants:
@@ -130,9 +130,9 @@ export class RelayLoop implements LocalRelay {
       owner,
       ttlMs: options.ttlMs,
       // Check for free partitions at each lease renewal, so that one transaction does both.
-      lookEveryMs: options.ttlMs / 2,
+      pollIntervalMs: options.ttlMs / 2,
       share: !options.manual,
-      drainMs: RELAY_DRAIN_MS,
+      drainTimeoutMs: RELAY_DRAIN_MS,
       open: (lease: HeldLease) => this.#open(lease),
     }
     let failure: unknown = new HoldfastError('RELAY_STOPPED', undefined)
@@ -299,13 +299,13 @@ export class RelayLoop implements LocalRelay {
       const { pausedUntilMs } = partition.ready
       if (pausedUntilMs > nowMs) nextResumeAtMs = Math.min(nextResumeAtMs, pausedUntilMs)
     }
-    const batchesMax = options.inFlight - 1
+    const maxBatches = options.inFlight - 1
     return {
       isStopping,
       inFlight: this.inFlight,
-      inFlightMax: options.batchSize * batchesMax,
+      maxInFlight: options.batchSize * maxBatches,
       largeBytes: this.#publisher.largeBytes,
-      largeBytesMax: LARGE_BYTES_MAX * batchesMax,
+      maxLargeBytes: LARGE_BYTES_MAX * maxBatches,
       readable,
       resumeAtMs: this.#resumeAtMs,
       nextReadAtMs: this.#nextReadAtMs,
@@ -377,6 +377,6 @@ export class RelayLoop implements LocalRelay {
 
 /**
  * How long the relay waits for messages in flight before it hands over a partition. Also the default
- * `drainMs` of `stop`.
+ * `drainTimeoutMs` of `stop`.
  */
 export const RELAY_DRAIN_MS = 5_000

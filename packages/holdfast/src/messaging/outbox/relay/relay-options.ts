@@ -13,9 +13,9 @@ import {
   resolveOptions,
   storedName,
 } from '../../../core/validation/option-schemas.ts'
+import { type RetryOptions, retryOption } from '../../../core/validation/retry-option.ts'
 import { leaseTtlMs } from '../../../primitives/lease/acquire.ts'
 import { OWNER_LABEL_MAX } from '../../../primitives/lease/owner.ts'
-import { type MessageRetry, messageRetryOption } from '../../../primitives/worker/retry-option.ts'
 import type { OpenListenClient } from '../../../store/listener.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { RELAY_POLL_DEFAULTS } from './polling.ts'
@@ -30,13 +30,13 @@ export interface RelayOptions {
    * The shortest pause between two polls. The relay uses it for 200 ms after it has found a message from
    * another process. Default 2.
    */
-  readonly pollMinMs?: number | undefined
+  readonly minPollIntervalMs?: number | undefined
   /**
    * The longest pause between two polls. The pause grows while the outbox is idle: it is a fifth of the time
    * since the last message. Commits of this process wake the relay immediately. Default 1,000, or 5,000 while
    * the `listen` client is connected.
    */
-  readonly pollMaxMs?: number | undefined
+  readonly maxPollIntervalMs?: number | undefined
   /**
    * PostgreSQL only. Lets outboxes with the `notify` option wake this relay from other processes. The
    * function must return a dedicated, connected `pg` client. If the connection breaks, the relay polls until
@@ -48,9 +48,10 @@ export interface RelayOptions {
   /** The relay's label in `holdfast status`. It does not have to be unique. Default: host and process id. */
   readonly owner?: string | undefined
   /**
-   * How to retry if the broker refuses a message. Default: `{ baseMs: 200, capMs: 60_000, attemptsMax: 20 }`.
+   * How to retry if the broker refuses a message. Default: `{ initialDelayMs: 200, maxDelayMs: 60_000,
+   * maxAttempts: 20 }`.
    */
-  readonly retry?: Partial<MessageRetry> | undefined
+  readonly retry?: Partial<RetryOptions> | undefined
   /** If false, the relay does not start until you call `start()`. Default true. */
   readonly autostart?: boolean | undefined
   /**
@@ -68,13 +69,13 @@ const Options = v.pipe(
     broker: objectWith<Broker>('a broker', 'publish'),
     batchSize: v.optional(count(1, 10_000), 1_000),
     inFlight: v.optional(count(1, 64), 4),
-    pollMinMs: v.optional(durationMs(), RELAY_POLL_DEFAULTS.minMs),
-    pollMaxMs: v.optional(durationMs()),
+    minPollIntervalMs: v.optional(durationMs(), RELAY_POLL_DEFAULTS.minMs),
+    maxPollIntervalMs: v.optional(durationMs()),
     listen: v.optional(functionOf<OpenListenClient>()),
     ttlMs: v.optional(leaseTtlMs, 5_000),
     owner: v.optional(storedName(OWNER_LABEL_MAX)),
-    retry: messageRetryOption({
-      defaults: { attemptsMax: 20, baseMs: 200, capMs: 60_000 },
+    retry: retryOption({
+      defaults: { maxAttempts: 20, initialDelayMs: 200, maxDelayMs: 60_000 },
       attemptsLimit: 1_000_000,
     }),
     autostart: v.optional(flag, true),
@@ -82,7 +83,7 @@ const Options = v.pipe(
     log,
     signal: v.optional(abortSignal),
   } satisfies EntriesOf<RelayOptions>),
-  isAtMost('pollMinMs', 'pollMaxMs'),
+  isAtMost('minPollIntervalMs', 'maxPollIntervalMs'),
   v.check(({ manual, listen }) => !manual || listen === undefined, 'listen has no effect on a manual relay'),
 )
 

@@ -4,10 +4,10 @@ export interface RelayState {
   /** The number of messages that are being published, or are published but not yet deleted. */
   readonly inFlight: number
   /** Reads pause while `inFlight` exceeds this limit. */
-  readonly inFlightMax: number
-  /** The total size of the large payloads in flight. Reads pause while it exceeds `largeBytesMax`. */
+  readonly maxInFlight: number
+  /** The total size of the large payloads in flight. Reads pause while it exceeds `maxLargeBytes`. */
   readonly largeBytes: number
-  readonly largeBytesMax: number
+  readonly maxLargeBytes: number
   /** The number of partitions that may have unread messages and are neither busy nor paused. */
   readonly readable: number
   /** After a store failure, the relay pauses until this time. */
@@ -40,7 +40,7 @@ export function nextRelayStep(state: RelayState, nowMs: number): RelayStep {
   if (state.isStopping) return { kind: 'end' }
   if (nowMs < state.resumeAtMs) return { kind: 'wait', untilMs: state.resumeAtMs }
   if (nowMs >= state.nextDueAtMs) return { kind: 'start-due' }
-  const hasRoom = state.inFlight <= state.inFlightMax && state.largeBytes <= state.largeBytesMax
+  const hasRoom = state.inFlight <= state.maxInFlight && state.largeBytes <= state.maxLargeBytes
   if (hasRoom && nowMs >= state.nextPollAtMs) return { kind: 'poll' }
   if (hasRoom && state.readable > 0 && nowMs >= state.nextReadAtMs) return { kind: 'read' }
   // If too many messages are in flight, do not set a timer for the next read. The loop wakes up anyway when a

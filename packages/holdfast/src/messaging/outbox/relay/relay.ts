@@ -13,11 +13,11 @@ import { deadLetterTables } from '../../dead-letters/tables.ts'
 import { notifyOf } from '../announcements.ts'
 import type { ResolvedOutboxOptions } from '../outbox-options.ts'
 import { outboxTables } from '../tables.ts'
-import { type OutboxTotals, type RelayFigures, ratePerSecond } from './figures.ts'
 import type { RelaySetup } from './relay-context.ts'
 import { RELAY_DRAIN_MS, RelayLoop } from './relay-loop.ts'
 import { type RelayOptions, resolveRelayOptions } from './relay-options.ts'
 import { readReady } from './relay-statements.ts'
+import { type OutboxTotals, type RelayStats, ratePerSecond } from './stats.ts'
 
 export interface Relay extends Background {
   /**
@@ -29,7 +29,7 @@ export interface Relay extends Background {
    * @throws BROKER_UNAVAILABLE or an error of the store if the relay could not continue; RELAY_STOPPED
    */
   drainOnce(options?: DrainOptions): Promise<number>
-  figures(): RelayFigures
+  stats(): RelayStats
 }
 
 const DrainOptions = v.object({ signal: v.optional(abortSignal) })
@@ -98,7 +98,7 @@ export class OutboxRelay implements Relay {
     return counts.relayed - before
   }
 
-  figures(): RelayFigures {
+  stats(): RelayStats {
     const { store, owner, counts, totals } = this.#setup
     const { relayed, retries, deadLetters, reads, emptyReads } = counts
     return {
@@ -114,7 +114,7 @@ export class OutboxRelay implements Relay {
     }
   }
 
-  async stop(options?: { readonly drainMs?: number }): Promise<void> {
+  async stop(options?: { readonly drainTimeoutMs?: number }): Promise<void> {
     await Promise.all([this.#worker.stop(options), this.#drain?.stop(options)])
     await this.#drained
   }
@@ -136,7 +136,7 @@ export class OutboxRelay implements Relay {
         clock: store.clock,
         // A manual relay starts and stops with each drain, so these events are logged at debug level.
         log: options.manual ? { ...log, info: log.debug } : log,
-        drainMs: RELAY_DRAIN_MS,
+        drainTimeoutMs: RELAY_DRAIN_MS,
         ...more,
       },
       run,
@@ -183,7 +183,7 @@ export class OutboxRelay implements Relay {
     try {
       await orAbort(idle.promise, signal)
     } finally {
-      await drain.stop(signal?.aborted ? { drainMs: 0 } : {})
+      await drain.stop(signal?.aborted ? { drainTimeoutMs: 0 } : {})
     }
   }
 }

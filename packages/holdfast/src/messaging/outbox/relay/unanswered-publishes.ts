@@ -19,7 +19,7 @@ const SUSPECTS_MAX = 100
 
 /** Reduces the batch size after the broker has failed to reply. */
 export interface BatchLimit {
-  batchMax: number
+  maxBatch: number
   readonly suspects: Map<string, Suspect>
 }
 
@@ -42,15 +42,15 @@ interface UnansweredPublish {
 
 /** Returns the first messages of `rows` that may be published together. */
 export function limitBatch<T extends Identified>(limit: BatchLimit, rows: readonly T[]): readonly T[] {
-  if (limit.suspects.size === 0) return rows.length > limit.batchMax ? rows.slice(0, limit.batchMax) : rows
+  if (limit.suspects.size === 0) return rows.length > limit.maxBatch ? rows.slice(0, limit.maxBatch) : rows
   const suspect = rows.findIndex((row) => limit.suspects.has(row.message_id))
   const together = suspect < 0 ? rows.length : Math.max(1, suspect)
-  return rows.slice(0, Math.min(together, limit.batchMax))
+  return rows.slice(0, Math.min(together, limit.maxBatch))
 }
 
 /** Records that the broker has stored or refused every message of a batch. Doubles the batch limit. */
 export function recordAnswered(limit: BatchLimit, rows: readonly Identified[]): void {
-  limit.batchMax = limit.batchMax > 10_000 ? Number.POSITIVE_INFINITY : limit.batchMax * 2
+  limit.maxBatch = limit.maxBatch > 10_000 ? Number.POSITIVE_INFINITY : limit.maxBatch * 2
   if (limit.suspects.size > 0) for (const row of rows) limit.suspects.delete(row.message_id)
 }
 
@@ -62,7 +62,7 @@ export function recordAnswered(limit: BatchLimit, rows: readonly Identified[]): 
  */
 export function recordUnanswered(limit: BatchLimit, publish: UnansweredPublish): 'pause' | 'avoid' | 'count' {
   const { id, tried, relayed } = publish
-  limit.batchMax = Math.max(1, Math.floor(tried / 2))
+  limit.maxBatch = Math.max(1, Math.floor(tried / 2))
   if (tried > 1) return 'pause'
   const suspect = limit.suspects.get(id) ?? { missedReplies: 0, relayed }
   const isBrokerAvailable = relayed > suspect.relayed

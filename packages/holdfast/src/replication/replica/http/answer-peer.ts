@@ -10,12 +10,12 @@ const REQUEST_LENGTH_MAX = 262_144
  * exception. The endpoint exposes every record, so protect it with your own authentication.
  * @throws CONFIG_INVALID if `replica` is not a replica or `body` is not a string (stringify a parsed body)
  */
-export async function answerPeerRequest(
+export async function handlePeerRequest(
   replica: Pick<Replica, 'answer'>,
   body: string,
 ): Promise<{ readonly status: number; readonly body: string }> {
   checkArguments(
-    'answerPeerRequest',
+    'handlePeerRequest',
     hasMethods('replica', replica, 'a replica', 'answer'),
     isText('body', body),
   )

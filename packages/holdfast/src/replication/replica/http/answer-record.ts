@@ -37,7 +37,7 @@ const RecordEndpoint = v.object({
   store: valueThat<Store>('a store', (value) => isStore(value) === true),
   collection: storedName(100),
   /** How long to wait for this replica to catch up with the client's ETag. Default 2,000. */
-  waitMs: v.optional(durationMs({ min: 0 }), 2_000),
+  waitTimeoutMs: v.optional(durationMs({ min: 0 }), 2_000),
   /** Allows writes without `If-Match` to overwrite a record. By default, they get status 428. */
   allowBlind: v.optional(flag, false),
 })
@@ -51,16 +51,19 @@ type Endpoint = v.InferOutput<typeof RecordEndpoint>
  *
  * GET returns 200 with the value, 300 with `{ values }` if there are siblings, 404, or 304 if `If-None-Match`
  * matches. If `Replica-Context` contains an ETag, the result is at least as new as that ETag. A replica that
- * is still behind after `waitMs` returns 503.
+ * is still behind after `waitTimeoutMs` returns 503.
  *
  * PUT and DELETE replace the versions in `If-Match`. An outdated tag gets 412 or creates a sibling, depending
  * on the collection's `onStale`. `If-None-Match: *` creates a record.
  * @see RFC 9110, sections 13.1.1, 13.1.2, 13.2 and 15.4.1; RFC 6585, section 3
  */
-export async function answerRecord(given: RecordEndpoint, request: RecordRequest): Promise<RecordAnswer> {
-  const endpoint = resolveOptions('answerRecord', RecordEndpoint, given)
+export async function handleRecordRequest(
+  given: RecordEndpoint,
+  request: RecordRequest,
+): Promise<RecordAnswer> {
+  const endpoint = resolveOptions('handleRecordRequest', RecordEndpoint, given)
   checkArguments(
-    'answerRecord',
+    'handleRecordRequest',
     hasMethods('request', request, 'a request object', 'header'),
     isText('method', request?.method),
   )
@@ -80,7 +83,7 @@ export async function answerRecord(given: RecordEndpoint, request: RecordRequest
 }
 
 async function read(
-  { replica, store, collection, waitMs }: Endpoint,
+  { replica, store, collection, waitTimeoutMs }: Endpoint,
   { key, header }: RecordRequest,
 ): Promise<RecordAnswer> {
   const seen = readIfMatch(header('replica-context'))
@@ -88,7 +91,7 @@ async function read(
     store,
     collection,
     key,
-    seen.kind === 'context' ? { atLeast: seen.context, waitMs } : {},
+    seen.kind === 'context' ? { atLeast: seen.context, waitTimeoutMs } : {},
   )
   const headers = { etag: etagOf(found) }
   if (!found.exists) return json(404, { error: 'NOT_FOUND' }, headers)
@@ -110,7 +113,7 @@ function isCached(ifNoneMatch: string | undefined, found: FoundRecord): boolean 
 }
 
 async function answerWrite(endpoint: Endpoint, request: RecordRequest): Promise<RecordAnswer> {
-  const { replica, store, collection, waitMs, allowBlind } = endpoint
+  const { replica, store, collection, waitTimeoutMs, allowBlind } = endpoint
   const { key, method, header } = request
   if (method !== 'PUT' && method !== 'DELETE')
     return json(405, { error: 'METHOD' }, { allow: 'GET, HEAD, PUT, DELETE' })
@@ -122,7 +125,7 @@ async function answerWrite(endpoint: Endpoint, request: RecordRequest): Promise<
   // Only a single ETag tells us which version the client has seen. A list of ETags is ambiguous.
   const context = ifMatch.kind === 'tags' && ifMatch.tags.length === 1 ? ifMatch.tags[0]?.value : undefined
   // Wait before the transaction starts, so that no lock is held during the wait.
-  if (context !== undefined) await replica.get(store, collection, key, { atLeast: context, waitMs })
+  if (context !== undefined) await replica.get(store, collection, key, { atLeast: context, waitTimeoutMs })
   const mustMatch = ifMatch.kind !== 'absent' && context === undefined
   const written = await store.transaction(async (tx): Promise<Change | FoundRecord> => {
     const found: FoundRecord = await replica.get(tx, collection, key)

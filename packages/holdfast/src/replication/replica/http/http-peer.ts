@@ -5,7 +5,7 @@ import { durationMs, functionOf, resolveOptions, valueThat } from '../../../core
 import type { PeerLink } from '../peer-link.ts'
 
 const HttpPeerOptions = v.object({
-  /** The address at which the peer's application calls `answerPeerRequest`. */
+  /** The address at which the peer's application calls `handlePeerRequest`. */
   url: valueThat<string>('an absolute URL', (value) => isUrl('url', value) === true),
   /** Headers to send with each request, for example for authentication. */
   headers: v.optional(

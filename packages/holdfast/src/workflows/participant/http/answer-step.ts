@@ -37,7 +37,7 @@ export interface HttpStep<Input = unknown> {
   readonly confirm?: StepHandler<unknown>
   readonly cancel?: StepHandler<unknown>
   /** The maximum size of a request body. Default 1,000,000. */
-  readonly limitBytes?: number
+  readonly maxPayloadBytes?: number
   /** The time limit for the transaction. Default 10,000. */
   readonly timeoutMs?: number
   /** Logs the errors that cause 5xx responses. The responses do not reveal these errors to the caller. */
@@ -67,7 +67,7 @@ const Options = v.object({
   try: v.optional(functionOf()),
   confirm: v.optional(functionOf()),
   cancel: v.optional(functionOf()),
-  limitBytes: v.optional(count(1, 100_000_000)),
+  maxPayloadBytes: v.optional(count(1, 100_000_000)),
   timeoutMs: v.optional(durationMs()),
   log,
 } satisfies EntriesOf<HttpStep>)
@@ -132,11 +132,11 @@ async function performRequest<Input>(participant: Participant, step: HttpStep<In
 }
 
 async function readInput<Input>(
-  { schema, limitBytes = BODY_LIMIT_BYTES }: HttpStep<Input>,
+  { schema, maxPayloadBytes = BODY_LIMIT_BYTES }: HttpStep<Input>,
   phase: StepPhase,
   { body, header }: StepRequest,
 ): Promise<unknown> {
-  const value = 'json' in body ? body.json : parseBodyText(body.text, header('content-type'), limitBytes)
+  const value = 'json' in body ? body.json : parseBodyText(body.text, header('content-type'), maxPayloadBytes)
   if (schema === undefined || !isForward(phase)) return value
   try {
     return await checkSchema('input of the step', schema, value)
@@ -146,10 +146,10 @@ async function readInput<Input>(
   }
 }
 
-function parseBodyText(text: string, contentType: string | undefined, limitBytes: number): unknown {
+function parseBodyText(text: string, contentType: string | undefined, maxPayloadBytes: number): unknown {
   if (text === '') return null
-  if (Buffer.byteLength(text) > limitBytes)
-    throw invalidCall(`the body has more than ${limitBytes} bytes`, { status: 413 })
+  if (Buffer.byteLength(text) > maxPayloadBytes)
+    throw invalidCall(`the body has more than ${maxPayloadBytes} bytes`, { status: 413 })
   if (contentType !== undefined && !/^application\/(?:[\w.-]+\+)?json\b/i.test(contentType.trim()))
     throw invalidCall('the content type must be application/json', { status: 415 })
   try {

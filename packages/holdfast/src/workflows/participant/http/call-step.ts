@@ -30,7 +30,7 @@ export interface CallStepOptions<Result> extends StepCall {
   readonly headers?: Readonly<Record<string, string>>
   readonly fetch?: typeof fetch
   /** The maximum size of the response body. Default 2,000,000. */
-  readonly limitBytes?: number
+  readonly maxPayloadBytes?: number
 }
 
 const Options = v.object({
@@ -56,7 +56,7 @@ export async function callStep<Result = unknown>(
 ): Promise<StepOutcome<Result>> {
   checkArguments('callStep', isUrl('url', url), isObject('options', options))
   const call = resolveOptions('callStep', Options, options)
-  const { input, signal, timeoutMs, headers, limitBytes, fetch: send = globalThis.fetch } = call
+  const { input, signal, timeoutMs, headers, maxPayloadBytes, fetch: send = globalThis.fetch } = call
   const { schema } = options
   const subject = describeStepCall(call)
   const body = encodeJson(`input of ${subject}`, input, 100_000_000)
@@ -76,7 +76,7 @@ export async function callStep<Result = unknown>(
       redirect: 'error',
       signal: anySignal(signal, AbortSignal.timeout(timeoutMs)) as AbortSignal,
     })
-    text = await readText(response, limitBytes)
+    text = await readText(response, maxPayloadBytes)
   } catch (cause) {
     throw unanswered(subject, url, cause)
   }
@@ -133,12 +133,12 @@ function addressOf(url: string | URL): string {
   return `${origin}${pathname}`
 }
 
-async function readText(response: Response, limitBytes: number): Promise<string> {
+async function readText(response: Response, maxPayloadBytes: number): Promise<string> {
   const chunks: Uint8Array[] = []
   let bytes = 0
   for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array>) {
     bytes += chunk.byteLength
-    if (bytes > limitBytes) throw new Error(`the response has more than ${limitBytes} bytes`)
+    if (bytes > maxPayloadBytes) throw new Error(`the response has more than ${maxPayloadBytes} bytes`)
     chunks.push(chunk)
   }
   return Buffer.concat(chunks).toString('utf8')

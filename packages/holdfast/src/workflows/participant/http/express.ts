@@ -36,7 +36,7 @@ export function expressStep<Input>(
 ): (request: ExpressRequestLike, response: ExpressResponseLike) => Promise<void> {
   checkHttpStep(participant, step)
   return async (request, response) => {
-    const answer = await readBody(request, step.limitBytes ?? BODY_LIMIT_BYTES).then(
+    const answer = await readBody(request, step.maxPayloadBytes ?? BODY_LIMIT_BYTES).then(
       (body) =>
         answerStep(participant, step, {
           method: request.method ?? '',
@@ -54,14 +54,15 @@ function first(value: string | string[] | undefined): string | undefined {
   return Array.isArray(value) ? value[0] : value
 }
 
-async function readBody(request: ExpressRequestLike, limitBytes: number): Promise<StepRequest['body']> {
+async function readBody(request: ExpressRequestLike, maxPayloadBytes: number): Promise<StepRequest['body']> {
   if (request.body !== undefined) return { json: request.body }
   const chunks: Uint8Array[] = []
   let bytes = 0
   for await (const chunk of request) {
     const data = typeof chunk === 'string' ? Buffer.from(chunk) : (chunk as Uint8Array)
     bytes += data.byteLength
-    if (bytes > limitBytes) throw invalidCall(`the body has more than ${limitBytes} bytes`, { status: 413 })
+    if (bytes > maxPayloadBytes)
+      throw invalidCall(`the body has more than ${maxPayloadBytes} bytes`, { status: 413 })
     chunks.push(data)
   }
   return { text: Buffer.concat(chunks).toString('utf8') }

@@ -50,7 +50,7 @@ export function fastifyStep<Input>(
   return {
     method: 'POST',
     url,
-    bodyLimit: step.limitBytes ?? BODY_LIMIT_BYTES,
+    bodyLimit: step.maxPayloadBytes ?? BODY_LIMIT_BYTES,
     async handler(request, reply) {
       const answer = await answerStep(participant, step, {
         method: request.method,

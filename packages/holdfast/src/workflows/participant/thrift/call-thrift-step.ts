@@ -77,7 +77,7 @@ async function send(
   target: ParsedThriftTarget,
   options: v.InferOutput<typeof Options>,
 ): Promise<ThriftValueOf<typeof holdfastStep.reply>> {
-  const { saga, step, phase, epoch, input, token, signal, timeoutMs, limitBytes } = options
+  const { saga, step, phase, epoch, input, token, signal, timeoutMs, maxPayloadBytes } = options
   const inputJson = encodeJson(`input of ${subject}`, input, 100_000_000)
   const call = { action: target.action, saga, step, phase, epoch, inputJson }
   throwIfAborted(signal)
@@ -88,7 +88,7 @@ async function send(
     connection = taken
     const calling = taken.opened.then(() => {
       isSent = true
-      return taken.call(holdfastStep, { call, token }, limitBytes)
+      return taken.call(holdfastStep, { call, token }, maxPayloadBytes)
     })
     const reply = await orAbort(within(systemClock, timeoutMs, calling), signal)
     returnConnection(target, taken)

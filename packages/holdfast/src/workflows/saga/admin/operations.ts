@@ -11,7 +11,7 @@ import {
   countSagas,
   filterSql,
   listSagas,
-  readFigures,
+  readStats,
   type SagaCounts,
   type SagaDetails,
   type SagaFilter,
@@ -26,7 +26,7 @@ export interface SagaOperations {
   list(filter?: SagaFilter, options?: { limit?: number }): Promise<SagaInfo[]>
   count(filter?: SagaFilter): Promise<number>
   show(id: string): Promise<SagaDetails>
-  figures(): Promise<SagaCounts>
+  stats(): Promise<SagaCounts>
   /** Resumes a stuck saga and retries the failed call, with its attempt count reset. */
   retry(id: string): Promise<void>
   /** Resumes a stuck saga as if the failed call had succeeded. A skipped step returns `result`. */
@@ -55,7 +55,7 @@ export function sagaOperations(store: Store): SagaOperations {
     list: (filter, options) => listSagas(store, filter, options),
     count: (filter) => countSagas(store, filter),
     show: (id) => withValidId('show', id, () => showSaga(store, id)),
-    figures: () => readFigures(store),
+    stats: () => readStats(store),
     retry: (id) => withValidId('retry', id, () => retrySaga(store, id)),
     skipStep: (id, options) => withValidId('skipStep', id, () => skipStep(store, id, options)),
     forceUndo: (id) => withValidId('forceUndo', id, () => forceUndo(store, id)),

@@ -122,7 +122,7 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
         id: newId,
         incarnation,
         heldEpoch: null,
-        afterMs: 0,
+        delayMs: 0,
         timeoutMs: null,
         parentId: null,
         parentIncarnation: null,

@@ -151,7 +151,7 @@ export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
   )
 }
 
-export async function readFigures(store: Store): Promise<SagaCounts> {
+export async function readStats(store: Store): Promise<SagaCounts> {
   const table = store.table('saga')
   const rows = await store.read<{ state: SagaState; n: unknown; oldest: unknown }>(
     sql`select state, count(*) as n, max(case when ended_at_ms is null then ${store.dialect.nowMs} - started_at_ms end) as oldest

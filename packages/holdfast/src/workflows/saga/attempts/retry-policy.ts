@@ -10,34 +10,34 @@ export interface RetryPolicy {
    * The maximum number of attempts: by default 5 for a step, and 1,000 for a compensation or confirmation.
    * Attempts that fail because the participant is unavailable do not count.
    */
-  readonly attemptsMax?: number
+  readonly maxAttempts?: number
   /** The delay before the first retry (default 200). It doubles with each retry, with jitter. */
-  readonly baseMs?: number
+  readonly initialDelayMs?: number
   /** The maximum delay (default 30,000). Also limits the `retryAfterMs` of an error. */
-  readonly capMs?: number
+  readonly maxDelayMs?: number
   /** Return true for errors that must not be retried. Errors with `final: true` are never retried. */
   readonly isFinal?: (error: unknown) => boolean
 }
 
 export interface ResolvedPolicy extends Backoff {
-  readonly attemptsMax: number
+  readonly maxAttempts: number
   readonly isFinal: ((error: unknown) => boolean) | undefined
 }
 
-export function resolvePolicy(given: RetryPolicy | undefined, attemptsMax: number): ResolvedPolicy {
+export function resolvePolicy(given: RetryPolicy | undefined, maxAttempts: number): ResolvedPolicy {
   return {
-    attemptsMax: given?.attemptsMax ?? attemptsMax,
-    baseMs: given?.baseMs ?? 200,
-    capMs: given?.capMs ?? 30_000,
+    maxAttempts: given?.maxAttempts ?? maxAttempts,
+    initialDelayMs: given?.initialDelayMs ?? 200,
+    maxDelayMs: given?.maxDelayMs ?? 30_000,
     isFinal: given?.isFinal,
   }
 }
 
 export const retryPolicy = v.object(
   {
-    attemptsMax: v.optional(count(1, 1_000_000)),
-    baseMs: v.optional(durationMs()),
-    capMs: v.optional(durationMs()),
+    maxAttempts: v.optional(count(1, 1_000_000)),
+    initialDelayMs: v.optional(durationMs()),
+    maxDelayMs: v.optional(durationMs()),
     isFinal: v.optional(functionOf()),
   } satisfies EntriesOf<RetryPolicy>,
   'must be an object',
@@ -69,9 +69,9 @@ export function isFinal(error: unknown, policy: ResolvedPolicy): boolean {
 
 /**
  * Returns the delay before the next attempt: the back-off or the error's `retryAfterMs`, whichever is longer,
- * but at most `capMs`.
+ * but at most `maxDelayMs`.
  */
-export function waitMs(
+export function waitTimeoutMs(
   attempt: number,
   error: unknown,
   policy: ResolvedPolicy,
@@ -79,7 +79,7 @@ export function waitMs(
 ): number {
   const { retryAfterMs } = retryHintsOf(error)
   const asked = typeof retryAfterMs === 'number' && retryAfterMs > 0 ? retryAfterMs : 0
-  return Math.max(backoffMs(attempt, policy, clock), Math.min(asked, policy.capMs))
+  return Math.max(backoffMs(attempt, policy, clock), Math.min(asked, policy.maxDelayMs))
 }
 
 /** True if the error guarantees that the attempt had no effect. */
@@ -87,7 +87,7 @@ export function isNotApplied(error: unknown): boolean {
   return (error as { outcome?: unknown } | undefined)?.outcome === 'not-applied'
 }
 
-/** True if the participant is down or overloaded. Such failures do not count towards `attemptsMax`. */
+/** True if the participant is down or overloaded. Such failures do not count towards `maxAttempts`. */
 export function isUnavailable(error: unknown): boolean {
   const { code } = (error ?? {}) as { code?: unknown }
   return retryHintsOf(error).isUnavailable === true || code === 'STORE_UNAVAILABLE'

@@ -42,18 +42,18 @@ export const runningStep = new AsyncLocalStorage<RunningStep>()
 interface AttemptLimits {
   readonly timeoutMs: number
   /** How long to wait for the work after its signal has fired. */
-  readonly abandonMs: number
+  readonly abandonTimeoutMs: number
   readonly signal: AbortSignal
 }
 
 /**
- * Runs one attempt. If it times out or `signal` aborts, the attempt is aborted and has another `abandonMs`
- * to finish. A result that arrives within that time is still returned.
+ * Runs one attempt. If it times out or `signal` aborts, the attempt is aborted and has another
+ * `abandonTimeoutMs` to finish. A result that arrives within that time is still returned.
  * @throws the error of `work`, or AbortedError
  */
 export async function attemptOnce<T>(
   context: Omit<AttemptContext, 'signal'> & { readonly phase: AttemptPhase; readonly sagaName: string },
-  { timeoutMs, abandonMs, signal }: AttemptLimits,
+  { timeoutMs, abandonTimeoutMs, signal }: AttemptLimits,
   work: (context: AttemptContext) => T | Promise<T>,
 ): Promise<T> {
   signal.throwIfAborted()
@@ -68,7 +68,7 @@ export async function attemptOnce<T>(
   const stop = (reason: unknown): void => {
     if (controller.signal.aborted) return
     controller.abort(reason)
-    abandon = setTimeout(() => reject(new AbortedError(reason, running)), abandonMs)
+    abandon = setTimeout(() => reject(new AbortedError(reason, running)), abandonTimeoutMs)
   }
   const onAbort = (): void => stop(signal.reason)
   signal.addEventListener('abort', onAbort, { once: true })

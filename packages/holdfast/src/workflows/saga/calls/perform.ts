@@ -176,7 +176,7 @@ async function attemptUntilSettled(branch: BranchPosition, row: CallRow, spec: S
 
 /**
  * Tries to reuse the result of an earlier attempt in this process, for example from before a lost lease.
- * Waits up to `abandonMs`. Returns undefined if no earlier attempt succeeds within that time.
+ * Waits up to `abandonTimeoutMs`. Returns undefined if no earlier attempt succeeds within that time.
  */
 async function awaitLateAttempt(
   { run }: BranchPosition,
@@ -186,7 +186,7 @@ async function awaitLateAttempt(
   if (running === undefined) return undefined
   const timeout = new AbortController()
   try {
-    const waiting = run.env.store.clock.sleep(run.env.abandonMs, timeout.signal).catch(() => {})
+    const waiting = run.env.store.clock.sleep(run.env.abandonTimeoutMs, timeout.signal).catch(() => {})
     const attempted = await Promise.race([
       running.then((value) => ({ kind: 'done', value }) as const),
       waiting,

@@ -184,7 +184,7 @@ async function compensateAgain(
   env.log.warn('a step ended after its compensation; compensating again', { saga: id, step })
   await attemptOnce(
     { saga: id, sagaName, step, caller, phase, key, epoch: env.guard.epoch, attempt: 1 },
-    { timeoutMs, abandonMs: env.abandonMs, signal: NEVER_ABORTED },
+    { timeoutMs, abandonTimeoutMs: env.abandonTimeoutMs, signal: NEVER_ABORTED },
     (context) => undo?.(context, result, row),
   ).catch((error: unknown) =>
     env.log.error('the second compensation of a step failed; compensate it by hand', {

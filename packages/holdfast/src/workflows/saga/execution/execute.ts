@@ -68,7 +68,7 @@ async function runCode(run: SagaRun, code: () => Promise<unknown>): Promise<Sett
   let startAbandonTimer!: () => void
   const abandoned = new Promise<Settled>((resolve) => {
     startAbandonTimer = () => {
-      timer = setTimeout(() => resolve({ kind: 'threw', error: abort.reason }), run.env.abandonMs * 2)
+      timer = setTimeout(() => resolve({ kind: 'threw', error: abort.reason }), run.env.abandonTimeoutMs * 2)
     }
     if (abort.aborted) startAbandonTimer()
     else abort.addEventListener('abort', startAbandonTimer, { once: true })

@@ -5,7 +5,7 @@ import {
   isNotApplied,
   isUnavailable,
   type ResolvedPolicy,
-  waitMs,
+  waitTimeoutMs,
 } from '../attempts/retry-policy.ts'
 import {
   AbortedError,
@@ -68,11 +68,15 @@ export async function attemptWithRetries<T>(
     let error: unknown
     try {
       const context = { ...about, epoch: env.guard.epoch, attempt: row.attempts + 1 }
-      const value = await attemptOnce(context, { timeoutMs, abandonMs: env.abandonMs, signal }, (attempt) => {
-        const running = (async () => work(attempt))()
-        rules.track(running)
-        return running
-      })
+      const value = await attemptOnce(
+        context,
+        { timeoutMs, abandonTimeoutMs: env.abandonTimeoutMs, signal },
+        (attempt) => {
+          const running = (async () => work(attempt))()
+          rules.track(running)
+          return running
+        },
+      )
       if (run.over) return never()
       return { kind: 'done', value }
     } catch (thrown) {
@@ -84,14 +88,14 @@ export async function attemptWithRetries<T>(
     if (run.over || (await isSuperseded(run, error))) return never()
     const attempt = row.attempts + 1
     const failures = row.failures + (isUnavailable(error) ? 0 : 1)
-    if (signal.aborted || failures >= policy.attemptsMax || isFinal(error, policy))
+    if (signal.aborted || failures >= policy.maxAttempts || isFinal(error, policy))
       return { kind: 'failed', error, unknown }
     rules.reportRetry(error)
     row = run.put({
       ...row,
       attempts: attempt,
       failures,
-      dueAtMs: Math.ceil(env.nowMs() + waitMs(attempt, error, policy, env.store.clock)),
+      dueAtMs: Math.ceil(env.nowMs() + waitTimeoutMs(attempt, error, policy, env.store.clock)),
       ...rules.failureColumns(row, error, unknown),
     })
   }
@@ -170,7 +174,9 @@ async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
   return true
 }
 
-/** True if the retry must still wait. Ignores a delay far above `capMs`, which indicates a clock jump. */
-function isPending(leftMs: number, { capMs }: { readonly capMs: number }): boolean {
-  return leftMs > 0 && leftMs <= capMs + CLOCK_TOLERANCE_MS
+/**
+ * True if the retry must still wait. Ignores a delay far above `maxDelayMs`, which indicates a clock jump.
+ */
+function isPending(leftMs: number, { maxDelayMs }: { readonly maxDelayMs: number }): boolean {
+  return leftMs > 0 && leftMs <= maxDelayMs + CLOCK_TOLERANCE_MS
 }

@@ -6,7 +6,7 @@
  * States:
  * - active: at least one call is working. The run counts towards the runner's `concurrency`.
  * - idle: all calls are waiting. A timer or an event makes the run active again. If that does not happen
- *   within `parkAfterMs`, the saga is parked.
+ *   within `parkDelayMs`, the saga is parked.
  * - yielding: the runner is releasing the partition. Active calls finish, no new call begins, and then the
  *   saga is parked.
  * - over: the final state, after a call of `end`, `park`, `stuck` or `lose`.
@@ -62,8 +62,8 @@ export interface RunEnvironment {
   readonly guard: Guard
   readonly barriers: Barriers
   readonly log: Log
-  readonly parkAfterMs: number
-  readonly abandonMs: number
+  readonly parkDelayMs: number
+  readonly abandonTimeoutMs: number
   /** Parks the saga after each call, so that the code is replayed each time. For tests. */
   readonly alwaysReplay: boolean
   /** If true, the run only checks that the code matches the journal. It runs no steps and writes nothing. */
@@ -229,7 +229,7 @@ export class SagaRun {
         if (!this.#over) return value
       } catch (error) {
         log.warn(`could not ${description}; retrying`, { saga: this.id, error })
-        await store.clock.sleep(backoffMs(failures, { baseMs: 20, capMs: 1_000 }, store.clock))
+        await store.clock.sleep(backoffMs(failures, { initialDelayMs: 20, maxDelayMs: 1_000 }, store.clock))
       }
     }
     return never()
@@ -315,12 +315,12 @@ export class SagaRun {
     if (!activity.isWaiting) return // the code awaits a promise that is not a saga call
     activity.becomeIdle()
     this.#setIdle(true)
-    const { parkAfterMs } = this.env
+    const { parkDelayMs } = this.env
     const { dueMs } = activity
-    if (dueMs !== undefined && dueMs - this.env.nowMs() <= parkAfterMs) return
+    if (dueMs !== undefined && dueMs - this.env.nowMs() <= parkDelayMs) return
     this.#parkTimer = setTimeout(() => {
       if (activity.idle && !this.#over) void this.park(dueMs)
-    }, parkAfterMs)
+    }, parkDelayMs)
   }
 
   #setIdle(idle: boolean): void {

@@ -80,7 +80,7 @@ function startValues(saga: NewSaga): SqlValue[] {
     saga.heldEpoch,
     saga.priority,
     saga.startedAtMs,
-    saga.afterMs,
+    saga.delayMs,
     saga.timeoutMs,
     saga.parentId,
     saga.parentIncarnation,

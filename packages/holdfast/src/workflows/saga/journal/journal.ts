@@ -2,7 +2,7 @@
  * Group commit for the saga journal: the writes of many sagas share one statement and one commit.
  *
  * Each run (a saga in memory) has a `JournalWriter`. Its writes are first *pending*, then *in flight* as part
- * of a batch, and finally durable or rejected. While `inFlightMax` batches are in flight, writes collect for
+ * of a batch, and finally durable or rejected. While `maxInFlight` batches are in flight, writes collect for
  * the next batch.
  *
  * Invariants:
@@ -136,21 +136,21 @@ export class JournalWriter {
   }
 }
 
-export interface JournalFigures {
+export interface JournalStats {
   commits: number
   /** The number of call rows written. Each update of a row counts again. */
   entries: number
-  batchMax: number
+  maxBatch: number
 }
 
 interface JournalOptions {
-  readonly inFlightMax: number
+  readonly maxInFlight: number
   /** The maximum number of sagas in one batch. */
-  readonly batchMax: number
+  readonly maxBatch: number
   readonly log: Log
 }
 
-const RETRY = { baseMs: 20, capMs: 1_000 }
+const RETRY = { initialDelayMs: 20, maxDelayMs: 1_000 }
 
 interface Sent {
   readonly writer: JournalWriter
@@ -170,7 +170,7 @@ export class AheadOfStore extends Error {
 export class WriteOutcomeUnknown extends Error {}
 
 export class Journal {
-  readonly figures: JournalFigures = { commits: 0, entries: 0, batchMax: 0 }
+  readonly stats: JournalStats = { commits: 0, entries: 0, maxBatch: 0 }
   readonly #store: Store
   readonly #options: JournalOptions
   /** Returns false if the lease has expired. Retrying a write is then useless. */
@@ -200,7 +200,7 @@ export class Journal {
   }
 
   #schedule(): void {
-    if (this.#scheduled || this.#inFlight >= this.#options.inFlightMax) return
+    if (this.#scheduled || this.#inFlight >= this.#options.maxInFlight) return
     this.#scheduled = true
     setImmediate(() => {
       this.#scheduled = false
@@ -209,10 +209,10 @@ export class Journal {
   }
 
   #flush(): void {
-    if (this.#inFlight >= this.#options.inFlightMax) return
+    if (this.#inFlight >= this.#options.maxInFlight) return
     const batch: Sent[] = []
     for (const writer of this.#waiting) {
-      if (batch.length >= this.#options.batchMax) break
+      if (batch.length >= this.#options.maxBatch) break
       // If the writer still has writes in flight, `#end` schedules it again.
       this.#waiting.delete(writer)
       const writes = writer.send()
@@ -289,10 +289,10 @@ export class Journal {
         calls: [...writes.calls.values()],
       }
     })
-    const { figures } = this
-    figures.commits += 1
-    figures.entries += written.reduce((sum, { calls }) => sum + calls.length, 0)
-    figures.batchMax = Math.max(figures.batchMax, batch.length)
+    const { stats } = this
+    stats.commits += 1
+    stats.entries += written.reduce((sum, { calls }) => sum + calls.length, 0)
+    stats.maxBatch = Math.max(stats.maxBatch, batch.length)
     const withStatements = batch.filter(
       ({ writes }) => writes.statements.length + writes.namedStatements.length > 0,
     )

@@ -89,7 +89,7 @@ export interface CallRow {
   readonly error: string | null
   /** The number of failed attempts in the current stage. */
   readonly attempts: number
-  /** The failed attempts that count towards `attemptsMax`. An unavailable participant does not count. */
+  /** The failed attempts that count towards `maxAttempts`. An unavailable participant does not count. */
   readonly failures: number
   /** The time of the next attempt, or the end of a wait. */
   readonly dueAtMs: number | null
@@ -138,7 +138,7 @@ export interface NewSaga {
   readonly priority: number
   /** If null, the store uses the time of the insert. */
   readonly startedAtMs: number | null
-  readonly afterMs: number
+  readonly delayMs: number
   readonly timeoutMs: number | null
   readonly parentId: string | null
   readonly parentIncarnation: number | null
@@ -187,6 +187,6 @@ export function parseIdentity(
 }
 
 /** Whether a new saga may begin immediately. */
-export function isReady({ flowKey, afterMs }: NewSaga): boolean {
-  return flowKey === null && afterMs === 0
+export function isReady({ flowKey, delayMs }: NewSaga): boolean {
+  return flowKey === null && delayMs === 0
 }

@@ -21,7 +21,7 @@ interface SagaRetentionOptions {
 export function deleteOldSagas(life: Life, store: Store, options: SagaRetentionOptions): Promise<void> {
   const { sagas, barriers, keepMs } = options
   const names = sagas.map(({ name }) => name)
-  return every(life, { name: 'delete old sagas', everyMs: EVERY_MS, isDelayed: true }, async (signal) => {
+  return every(life, { name: 'delete old sagas', intervalMs: EVERY_MS, isDelayed: true }, async (signal) => {
     await purgeEnded(store, { olderThanMs: keepMs, names, signal })
     await pruneBarriers(store, barriers, { olderThanMs: Math.max(keepMs, PARTICIPANT_MS), signal })
   })

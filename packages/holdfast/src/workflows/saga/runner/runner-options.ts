@@ -22,18 +22,18 @@ export interface SagaRunnerOptions {
   /** The maximum number of sagas that run concurrently (default 100). Waiting sagas do not count. */
   readonly concurrency?: number | undefined
   /** The interval between two polls for sagas that other processes have started or woken. Default 200. */
-  readonly pollMs?: number | undefined
+  readonly pollIntervalMs?: number | undefined
   /**
    * The lease duration (default 10,000). If this runner crashes, other runners resume its sagas within
-   * `ttlMs` + 1 s + `pollMs`.
+   * `ttlMs` + 1 s + `pollIntervalMs`.
    */
   readonly ttlMs?: number | undefined
   /** A label for this runner, shown in `holdfast status`. Default: the host name and the process id. */
   readonly owner?: string | undefined
   /** A waiting saga is parked (removed from memory) after this time. Default 500. */
-  readonly parkAfterMs?: number | undefined
+  readonly parkDelayMs?: number | undefined
   /** How long to wait for an aborted step to end. After that, its outcome is unknown. Default 5,000. */
-  readonly abandonMs?: number | undefined
+  readonly abandonTimeoutMs?: number | undefined
   /** Sagas that start on a schedule. One saga starts per scheduled time, even if there are many runners. */
   readonly recurring?: readonly Recurring[] | undefined
   /** Ended sagas are deleted after this time (default 30 days). Pass `false` to keep them forever. */
@@ -63,11 +63,11 @@ const retentionMs = valueThat<number | false>(
 const Options = v.object({
   sagas,
   concurrency: v.optional(count(1, 100_000), 100),
-  pollMs: v.optional(durationMs(), 200),
+  pollIntervalMs: v.optional(durationMs(), 200),
   ttlMs: v.optional(durationMs({ min: 50 }), 10_000),
   owner: v.optional(storedName(OWNER_LABEL_MAX)),
-  parkAfterMs: v.optional(durationMs({ min: 0 }), 500),
-  abandonMs: v.optional(durationMs({ min: 0 }), 5_000),
+  parkDelayMs: v.optional(durationMs({ min: 0 }), 500),
+  abandonTimeoutMs: v.optional(durationMs({ min: 0 }), 5_000),
   recurring: v.optional(valueThat<readonly Recurring[]>('an array', Array.isArray), []),
   retentionMs: v.optional(retentionMs, 30 * 86_400_000),
   alwaysReplay: v.optional(flag, false),

@@ -18,7 +18,7 @@ import { SagaRun } from '../execution/saga-run.ts'
 import {
   AlreadyStarted,
   Journal,
-  type JournalFigures,
+  type JournalStats,
   type NamedStatements,
   WriteOutcomeUnknown,
 } from '../journal/journal.ts'
@@ -37,7 +37,7 @@ import { deleteOldSagas } from './retention.ts'
 import { type ResolvedRunner, resolveRunner, type SagaRunnerOptions } from './runner-options.ts'
 import { SagasInMemory } from './sagas-in-memory.ts'
 
-export interface SagaRunnerFigures extends JournalFigures {
+export interface SagaRunnerStats extends JournalStats {
   /** The number of partitions that the runner holds. */
   readonly partitions: number
   /** The number of sagas in memory, including those counted in `waiting`. */
@@ -50,7 +50,7 @@ export interface SagaRunnerFigures extends JournalFigures {
 }
 
 export interface SagaRunner extends Background {
-  figures(): SagaRunnerFigures
+  stats(): SagaRunnerStats
 }
 
 const DRAIN_MS = 5_000
@@ -62,8 +62,8 @@ const CHECK_TABLES = { readOnly: true, isolation: 'read-committed', timeoutMs: 5
  * Runs sagas until it is stopped. Any number of processes can run sagas; they share the partitions.
  *
  * Guarantee: only one runner at a time runs a saga. If a paused runner loses its lease, its later writes are
- * rejected. After a crash, other runners resume its sagas within `ttlMs` + 1 s + `pollMs`.
- * `stop` waits up to `drainMs` for each saga to finish its current step.
+ * rejected. After a crash, other runners resume its sagas within `ttlMs` + 1 s + `pollIntervalMs`.
+ * `stop` waits up to `drainTimeoutMs` for each saga to finish its current step.
  * @throws CONFIG_INVALID
  */
 export function sagaRunner(store: Store, options: SagaRunnerOptions): SagaRunner {
@@ -85,7 +85,7 @@ class StoreSagaRunner extends BackgroundPart implements SagaRunner, LocalRunner 
   constructor(store: Store, options: ResolvedRunner) {
     const { log, autostart, signal } = options
     super(
-      { name: 'saga runner', clock: store.clock, log, drainMs: DRAIN_MS, autostart: false, signal },
+      { name: 'saga runner', clock: store.clock, log, drainTimeoutMs: DRAIN_MS, autostart: false, signal },
       (life) => this.#run(life),
     )
     this.#store = store
@@ -93,16 +93,16 @@ class StoreSagaRunner extends BackgroundPart implements SagaRunner, LocalRunner 
     this.#known = new Map(options.sagas.map((saga) => [saga.name, saga]))
     this.#runs = new SagasInMemory(options.concurrency)
     this.#journal = new Journal(store, (guard) => this.#working?.partitions.holds(guard) === true, {
-      inFlightMax: store.dialect.singleWriter ? 1 : 2,
-      batchMax: 500,
+      maxInFlight: store.dialect.singleWriter ? 1 : 2,
+      maxBatch: 500,
       log,
     })
     if (autostart !== false) this.start()
   }
 
-  figures(): SagaRunnerFigures {
+  stats(): SagaRunnerStats {
     return {
-      ...this.#journal.figures,
+      ...this.#journal.stats,
       partitions: this.#working?.partitions.count ?? 0,
       inMemory: this.#runs.size,
       waiting: this.#runs.waiting,
@@ -253,9 +253,9 @@ class StoreSagaRunner extends BackgroundPart implements SagaRunner, LocalRunner 
 
   async #poll(life: Life, partitions: Partitions, loader: SagaLoader): Promise<void> {
     const { stopping } = life
-    const polling = life.activity('poll for sagas', { capMs: 2_000 })
+    const polling = life.activity('poll for sagas', { maxDelayMs: 2_000 })
     while (!stopping.aborted) {
-      let waitMs = this.#options.pollMs
+      let waitMs = this.#options.pollIntervalMs
       try {
         const hasMore = await loader.poll()
         polling.succeeded()
@@ -301,15 +301,15 @@ class StoreSagaRunner extends BackgroundPart implements SagaRunner, LocalRunner 
   }
 
   #environment(guard: Guard, definition: AnySaga): RunEnvironment {
-    const { log, parkAfterMs, abandonMs, alwaysReplay } = this.#options
+    const { log, parkDelayMs, abandonTimeoutMs, alwaysReplay } = this.#options
     return {
       store: this.#store,
       journal: this.#journal,
       guard,
       barriers: this.#barriers,
       log,
-      parkAfterMs,
-      abandonMs,
+      parkDelayMs,
+      abandonTimeoutMs,
       alwaysReplay,
       dry: false,
       nowMs: () => this.#nowMs(),
@@ -348,8 +348,8 @@ class StoreSagaRunner extends BackgroundPart implements SagaRunner, LocalRunner 
 
 function rowOf(saga: NewSaga): SagaRow {
   const startedAtMs = saga.startedAtMs as number
-  const { id, incarnation, name, partition, priority, timeoutMs, afterMs, parentId, flowKey, input } = saga
-  const deadlineAtMs = timeoutMs === null ? null : startedAtMs + afterMs + timeoutMs
+  const { id, incarnation, name, partition, priority, timeoutMs, delayMs, parentId, flowKey, input } = saga
+  const deadlineAtMs = timeoutMs === null ? null : startedAtMs + delayMs + timeoutMs
   const fixed = { state: 'running', cancel: false, crashes: 0, continues: null } as const
   return {
     id,

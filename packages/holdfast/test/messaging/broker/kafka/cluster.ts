@@ -4,7 +4,11 @@ import * as driver from '@platformatic/kafka'
 import { afterAll, describe, onTestFinished } from 'vitest'
 import { type KafkaServerOptions, kafkaIsMissing, ownKafka } from '../../../../../../test/support/kafka.ts'
 import type { OwnServer } from '../../../../../../test/support/servers.ts'
-import { type KafkaBroker, type KafkaOptions, kafka } from '../../../../src/messaging/broker/kafka/index.ts'
+import {
+  type KafkaBroker,
+  type KafkaOptions,
+  kafkaBroker,
+} from '../../../../src/messaging/broker/kafka/index.ts'
 
 /**
  * Describes a suite with its own cluster. Without Java the suite is skipped, with the reason in its title.
@@ -28,7 +32,7 @@ export const hostOf = (url: string): string => new URL(url).host
 
 /** Opens a broker with one partition for the running test. */
 export function open(url: string, options: Partial<KafkaOptions> = {}): KafkaBroker {
-  const broker = kafka(driver, { bootstrapBrokers: [hostOf(url)], partitions: 1, ...options })
+  const broker = kafkaBroker(driver, { bootstrapBrokers: [hostOf(url)], partitions: 1, ...options })
   onTestFinished(() => broker.close())
   return broker
 }

@@ -32,13 +32,13 @@ await describeKafka('three nodes', { nodes: 3 }, (...nodes) => {
       }
     })()
     try {
-      await whileFrozen(await until(() => leaderIfInSync(nodes), { everyMs: 200 }), async () => {
+      await whileFrozen(await until(() => leaderIfInSync(nodes), { intervalMs: 200 }), async () => {
         const before = sent.length
         await until(() => sent.length > before + 24, { what: 'the other nodes to store messages' })
         await reader.untilAll([...sent])
       })
       for (let kill = 0; kill < 10; kill++) {
-        const leader = await until(() => leaderIfInSync(nodes), { everyMs: 200 })
+        const leader = await until(() => leaderIfInSync(nodes), { intervalMs: 200 })
         await leader.kill()
         const before = sent.length
         await until(() => sent.length > before + 24, { what: 'the other nodes to store messages' })

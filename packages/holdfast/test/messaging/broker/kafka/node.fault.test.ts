@@ -18,7 +18,7 @@ import { startDemo } from '../../../../../../test/demo/start-demo.ts'
 import { findBinary } from '../../../../../../test/support/servers.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import type { Broker, Message } from '../../../../src/messaging/broker/index.ts'
-import { kafka } from '../../../../src/messaging/broker/kafka/index.ts'
+import { kafkaBroker } from '../../../../src/messaging/broker/kafka/index.ts'
 import { asOperator, createTopic, describeKafka, hostOf, open, setOffset, whileFrozen } from './cluster.ts'
 
 const { signal } = new AbortController()
@@ -107,7 +107,7 @@ await describeKafka('one node', { change }, (node) => {
         if (way === 'abandoned') caller.abort()
         throw new Error('the reply was lost')
       })
-      await using broker = kafka(
+      await using broker = kafkaBroker(
         { ...driver, produceV9: { api: { async: produce } } },
         { bootstrapBrokers: [hostOf(url)], partitions: 1 },
       )
@@ -212,7 +212,7 @@ await describeKafka('one node', { change }, (node) => {
         await setOffset(url, topic, 1n)
         return (await drain(broker, topic)).length === 3
       },
-      { everyMs: 200, what: 'the compaction' },
+      { intervalMs: 200, what: 'the compaction' },
     )
     await setOffset(url, topic, 2n)
     expect(await drain(broker, topic)).toEqual([batch[1], batch[2], batch[5]])
@@ -285,7 +285,7 @@ await describeKafka('one node', { change }, (node) => {
       throw new Error('the reply was lost')
     })
     const log = { debug() {}, info() {}, warn() {}, error: vi.fn() }
-    await using broker = kafka(
+    await using broker = kafkaBroker(
       { ...driver, offsetCommitV8: { api: { async: commit } } },
       { bootstrapBrokers: [hostOf(url)], partitions: 1, log },
     )
@@ -327,7 +327,10 @@ await describeKafka('one node', { change }, (node) => {
     }
     const limits = { partitions: 1, requestTimeoutMs: 2_000, publishTimeoutMs: 3_000 }
     const [broker, topic] = [open(url, limits), randomTopic()]
-    await using closing = kafka({ ...driver, Connection }, { bootstrapBrokers: [hostOf(url)], ...limits })
+    await using closing = kafkaBroker(
+      { ...driver, Connection },
+      { bootstrapBrokers: [hostOf(url)], ...limits },
+    )
     const first = await fill(broker, topic, 3)
     await readAll(closing, topic, 'other')
     const late = messages(topic, 3, 1)

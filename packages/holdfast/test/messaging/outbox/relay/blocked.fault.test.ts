@@ -26,14 +26,14 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
   const start = (handle: (message: Message) => unknown, more: Partial<RelayOptions> = {}) =>
     createOutbox(store).relay({
       broker: directBroker({ handle, timeoutMs: 600_000 }),
-      retry: { baseMs: 5, capMs: 20, attemptsMax: 1_000_000 },
+      retry: { initialDelayMs: 5, maxDelayMs: 20, maxAttempts: 1_000_000 },
       ttlMs: 60_000,
       log: silentLog,
       ...more,
     })
-  const figures = () => createOutbox(store).figures()
+  const stats = () => createOutbox(store).stats()
   const emptied = () =>
-    until(async () => (await figures()).backlog + (await countRows(store, 'outbox_key_queue')) === 0)
+    until(async () => (await stats()).backlog + (await countRows(store, 'outbox_key_queue')) === 0)
 
   it('parks the backlog of a refused key, and sends it in order while more messages arrive', async () => {
     let isRefused = true
@@ -44,7 +44,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
       seen.push(Number(payload))
     })
     await until(async () => (await countRows(store, 'outbox')) === 0)
-    expect(await figures()).toMatchObject({ backlog: 3_000, parked: 3_000 })
+    expect(await stats()).toMatchObject({ backlog: 3_000, parked: 3_000 })
     isRefused = false
     for (const n of range(300)) await publish(1, () => ({ key: bad, payload: 3_000 + n }))
     await emptied()
@@ -56,9 +56,12 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     await publish(5, () => ({ key: good }))
     const refuse = ({ topic }: Message) =>
       topic === 'new' ? Promise.reject(new Error('no queue')) : undefined
-    await using relay = start(refuse, { manual: true, retry: { baseMs: 600_000, capMs: 600_000 } })
+    await using relay = start(refuse, {
+      manual: true,
+      retry: { initialDelayMs: 600_000, maxDelayMs: 600_000 },
+    })
     expect(await relay.drainOnce()).toBe(5)
-    expect(await figures()).toMatchObject({ backlog: 3_000, parked: 3_000 })
+    expect(await stats()).toMatchObject({ backlog: 3_000, parked: 3_000 })
   })
 
   it('publishes a recovered key ahead of keys that keep failing, and finishes the drain', async () => {
@@ -70,11 +73,11 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     }
     await using relay = start(handle, { manual: true })
     await relay.drainOnce()
-    expect(relay.figures().retries).toBe(501)
+    expect(relay.stats().retries).toBe(501)
     hasRecovered = true
     await store.execute(sql`update ${store.table('outbox_key_queue')} set due_at_ms = 1`)
     expect(await relay.drainOnce()).toBe(1_000)
-    expect(relay.figures().retries).toBeLessThan(1_500)
+    expect(relay.stats().retries).toBeLessThan(1_500)
   })
 
   it.each([
@@ -93,7 +96,10 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
         if (isRefused) throw new Error('refused')
         seen.push(id)
       }
-      await using relay = start(handle, { manual: true, retry: { baseMs: 600_000, capMs: 600_000 } })
+      await using relay = start(handle, {
+        manual: true,
+        retry: { initialDelayMs: 600_000, maxDelayMs: 600_000 },
+      })
       await relay.drainOnce()
       isRefused = false
       await store.execute(
@@ -115,7 +121,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     })
     await until(() => attempts === 2)
     await publish(5, () => ({ key: good }))
-    await until(() => relay.figures().relayed === 5)
+    await until(() => relay.stats().relayed === 5)
     end.resolve()
     await emptied()
   })
@@ -135,7 +141,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
   })
 
   it('sends a new message ahead of a burst of delayed ones, however slow the broker is', async () => {
-    await publish(2_000, () => ({ key: bad, deliverAfterMs: 1 }))
+    await publish(2_000, () => ({ key: bad, delayMs: 1 }))
     const elsewhere = range(100)
       .map(String)
       .find((key) => partitionOf(key, OUTBOX_PARTITIONS) !== partitionOf(bad, OUTBOX_PARTITIONS)) as string
@@ -146,8 +152,8 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     // Give the relay five rounds in which it could move more of the delayed messages. To detect each round,
     // publish a delayed message in another partition and wait until it arrives.
     for (const n of range(5)) {
-      await publish(1, () => ({ key: elsewhere, deliverAfterMs: 1 }))
-      await until(() => relay.figures().relayed > n)
+      await publish(1, () => ({ key: elsewhere, delayMs: 1 }))
+      await until(() => relay.stats().relayed > n)
     }
     const delayed = await countRows(store, 'outbox_later')
     await publish(1, () => ({ key: good }))
@@ -165,7 +171,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
       if (id === 'm0') throw new Error('refused')
       seen.push(`${id} ${payload.length}`)
     })
-    await until(async () => (await figures()).parked === 12)
+    await until(async () => (await stats()).parked === 12)
     await store.execute(sql`delete from ${store.table('outbox_parked')} where message_id = 'm0'`)
     await emptied()
     expect(seen).toEqual(range(11).map((n) => `m${n + 1} 900002`))

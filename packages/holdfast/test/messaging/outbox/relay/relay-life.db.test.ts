@@ -88,7 +88,7 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
       await store.transaction((tx) => createOutbox(store).publish(tx, { topic: 't', payload: n }))
     await until(() => relay.health().state === 'waiting')
     expect(relay.health().lastError).toContain('BROKER_UNAVAILABLE')
-    await until(() => relay.figures().reads > 10)
+    await until(() => relay.stats().reads > 10)
     expect(lines.filter((line) => line.startsWith('warn'))).toEqual([
       'warn: could not publish to the broker; retrying: could not reach broker flaky',
     ])
@@ -144,7 +144,7 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
         seen.push(Number(payload))
       },
     })
-    start({ log, broker: refusing, retry: { baseMs: 1, capMs: 1 } })
+    start({ log, broker: refusing, retry: { initialDelayMs: 1, maxDelayMs: 1 } })
     await publish(1)
     await until(() => seen.length === 1)
   })
@@ -152,8 +152,8 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
   it('has a unique owner name even if another relay has the same label', async () => {
     await open(kind)
     const [a, b] = [start({ owner: 'api' }), start({ owner: 'api' })]
-    await until(() => a.figures().partitions === 8 && b.figures().partitions === 8)
-    expect(a.figures().owner).not.toBe(b.figures().owner)
+    await until(() => a.stats().partitions === 8 && b.stats().partitions === 8)
+    expect(a.stats().owner).not.toBe(b.stats().owner)
     const leases = await listLeases(store, { scope: 'outbox/default' })
     expect(new Set(leases.map(({ owner }) => owner)).size).toBe(2)
   })
@@ -162,7 +162,7 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
     await open(kind)
     const relay = start({ autostart: false })
     await publish(1)
-    expect(relay.figures().reads).toBe(0)
+    expect(relay.stats().reads).toBe(0)
     relay.start()
     await until(() => seen.length === 1)
   })
@@ -187,7 +187,7 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
     const relay = start({ manual: true, broker: never })
     await publish(1)
     const drain = relay.drainOnce({ signal: controller.signal })
-    await until(() => relay.figures().inFlight === 1)
+    await until(() => relay.stats().inFlight === 1)
     controller.abort(new Error('enough'))
     await expect(drain).rejects.toThrow('enough')
     expect((await listLeases(store, { scope: 'outbox/default' })).filter((l) => l.running)).toEqual([])

@@ -165,7 +165,7 @@ export function describeRelayZombies(kind: StoreKind): void {
         'a process frozen while it parks, at %s, does not stop its successor or strand a message',
         async (place) => {
           const emptied = () =>
-            until(async () => (await createOutbox(store()).figures()).backlog === 0, {
+            until(async () => (await createOutbox(store()).stats()).backlog === 0, {
               what: 'an empty backlog',
             })
           await publish(400)

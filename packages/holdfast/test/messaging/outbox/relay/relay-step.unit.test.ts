@@ -6,9 +6,9 @@ const never = Number.POSITIVE_INFINITY
 const idle: RelayState = {
   isStopping: false,
   inFlight: 0,
-  inFlightMax: 100,
+  maxInFlight: 100,
   largeBytes: 0,
-  largeBytesMax: 0,
+  maxLargeBytes: 0,
   readable: 0,
   resumeAtMs: 0,
   nextReadAtMs: 0,

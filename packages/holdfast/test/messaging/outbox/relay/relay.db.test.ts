@@ -18,7 +18,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     ;({ store, at } = opened)
   })
 
-  const retry = { baseMs: 1, capMs: 2 }
+  const retry = { initialDelayMs: 1, maxDelayMs: 2 }
   const broker = (handle: (message: Message) => unknown): Broker => directBroker({ handle })
   const manual = (outbox: Outbox, handle: (message: Message) => unknown, more: Partial<RelayOptions> = {}) =>
     outbox.relay({ broker: broker(handle), manual: true, retry, ...more })
@@ -74,7 +74,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
         seen.push(payload)
         if (payload === '1') throw new HoldfastError('MESSAGE_INVALID', { reason: 'never' })
       },
-      { retry: { baseMs: 60_000, capMs: 60_000 } },
+      { retry: { initialDelayMs: 60_000, maxDelayMs: 60_000 } },
     )
     await relay.drainOnce()
     expect(seen).toEqual(['0', '1', '2'])
@@ -86,14 +86,14 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     const seen: Message[] = []
     await using relay = outbox.relay({
       broker: broker((message) => seen.push(message)),
-      pollMinMs: 60_000,
-      pollMaxMs: 60_000,
+      minPollIntervalMs: 60_000,
+      maxPollIntervalMs: 60_000,
     })
     await relay.drainOnce()
     // Publish through a second `Outbox` object for the same outbox, as another module would.
     await publish(createOutbox(store), [{ payload: 1 }])
     await until(() => seen.length === 1)
-    await until(() => relay.figures().inFlight === 0)
+    await until(() => relay.stats().inFlight === 0)
   })
 
   it('calls the handler outside of the asynchronous context of the request that published', async () => {
@@ -113,19 +113,22 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     const seen: Message[] = []
     await using relay = outbox.relay({
       broker: broker((message) => seen.push(message)),
-      pollMinMs: 2,
-      pollMaxMs: 50,
+      minPollIntervalMs: 2,
+      maxPollIntervalMs: 50,
     })
     await other.store.transaction((tx) => createOutbox(other.store).publish(tx, { topic: 't', payload: 1 }))
     await until(() => seen.length === 1)
-    await until(() => relay.figures().emptyReads > 10)
+    await until(() => relay.stats().emptyReads > 10)
   })
 
   it('does not poll faster if a poll finds a message of its own process', async () => {
     const outbox = createOutbox(store)
     const seen: Message[] = []
-    await using relay = outbox.relay({ broker: broker((message) => seen.push(message)), pollMinMs: 1 })
-    const emptyReads = () => relay.figures().emptyReads
+    await using relay = outbox.relay({
+      broker: broker((message) => seen.push(message)),
+      minPollIntervalMs: 1,
+    })
+    const emptyReads = () => relay.stats().emptyReads
     await until(() => emptyReads() > 3)
     await store.transaction(async (tx) => {
       // This hook delays the hook that wakes the relay, so only a poll can find the message.
@@ -143,15 +146,15 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     const seen: string[] = []
     await using relay = createOutbox(store).relay({
       broker: broker((message) => seen.push(message.id)),
-      pollMinMs: 100,
-      pollMaxMs: 100,
+      minPollIntervalMs: 100,
+      maxPollIntervalMs: 100,
     })
-    await until(() => relay.figures().emptyReads > 3)
+    await until(() => relay.stats().emptyReads > 3)
     const elsewhere = createOutbox(other.store)
     for (const id of ['first', 'second']) {
       await other.store.transaction(async (tx) => {
         await elsewhere.publish(tx, { topic: 't', payload: 1, id })
-        await elsewhere.publish(tx, { topic: 't', payload: 1, id: `${id}, later`, deliverAfterMs: 150 })
+        await elsewhere.publish(tx, { topic: 't', payload: 1, id: `${id}, later`, delayMs: 150 })
       })
       await until(() => seen.includes(id) && seen.includes(`${id}, later`))
     }
@@ -183,14 +186,14 @@ describe.each(storeKinds)('relay on %s', (kind) => {
             if (fails) throw new Error('refused')
             seen.push([key as string, Number(payload)])
           },
-          { batchSize, retry: { baseMs: 1, capMs: 1, attemptsMax: 1_000 } },
+          { batchSize, retry: { initialDelayMs: 1, maxDelayMs: 1, maxAttempts: 1_000 } },
         )
         while (seen.length < keys.length) await relay.drainOnce()
         for (const key of new Set(keys)) {
           const expected = keys.flatMap((k, n) => (k === key ? [n] : []))
           expect(seen.filter(([k]) => k === neighbor(`k${key}`)).map(([, n]) => n)).toEqual(expected)
         }
-        expect((await outbox.figures()).backlog).toBe(0)
+        expect((await outbox.stats()).backlog).toBe(0)
       }),
       { numRuns: kind === 'postgres' ? 15 : 40 },
     )
@@ -213,14 +216,14 @@ describe.each(storeKinds)('relay on %s', (kind) => {
         if (key === neighbor('bad')) throw new Error('no')
         seen.push(key as string)
       },
-      { batchSize: 100, retry: { baseMs: 60_000, capMs: 60_000 } },
+      { batchSize: 100, retry: { initialDelayMs: 60_000, maxDelayMs: 60_000 } },
     )
     expect(await relay.drainOnce()).toBe(2_000)
-    expect(relay.figures()).toMatchObject({ relayed: 2_000, retries: 1 })
+    expect(relay.stats()).toMatchObject({ relayed: 2_000, retries: 1 })
     // Each of the 70 batches is read once, because the rows of the failing key are parked.
-    expect(relay.figures().reads - relay.figures().emptyReads).toBeLessThan(80)
+    expect(relay.stats().reads - relay.stats().emptyReads).toBeLessThan(80)
     expect(await countRows(store, 'outbox')).toBe(0)
-    expect((await outbox.figures()).backlog).toBe(5_000)
+    expect((await outbox.stats()).backlog).toBe(5_000)
   })
 
   it('a blocked key stays blocked for the relay that takes over', async () => {
@@ -232,7 +235,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     ])
     const seen: string[] = []
     const handle = ({ payload }: Message): unknown => seen.push(payload)
-    const slow = { retry: { baseMs: 600_000, capMs: 600_000 } }
+    const slow = { retry: { initialDelayMs: 600_000, maxDelayMs: 600_000 } }
     const first = manual(
       outbox,
       (message) => {
@@ -246,11 +249,11 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     await using second = manual(outbox, handle, slow)
     expect(await second.drainOnce()).toBe(0)
     expect(seen).toEqual(['3'])
-    expect(second.figures().retries).toBe(0)
+    expect(second.stats().retries).toBe(0)
   })
 
-  it('stores a dead letter with reason and stack after attemptsMax, and continues with the key', async () => {
-    const outbox = createOutbox(store, { topics: { t: { attemptsMax: 3 } } })
+  it('stores a dead letter with reason and stack after maxAttempts, and continues with the key', async () => {
+    const outbox = createOutbox(store, { topics: { t: { maxAttempts: 3 } } })
     await publish(outbox, [
       { key: 'k', payload: 'bad' },
       { key: 'k', payload: 'good' },
@@ -262,7 +265,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     })
     while (seen.length < 1) await relay.drainOnce()
     expect(seen).toEqual(['"good"'])
-    expect(relay.figures()).toMatchObject({ retries: 2, deadLetters: 1 })
+    expect(relay.stats()).toMatchObject({ retries: 2, deadLetters: 1 })
     expect(await deadLetters(store).list()).toMatchObject([
       {
         source: 'outbox/default',
@@ -276,7 +279,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
         retryRequested: false,
       },
     ])
-    expect(await outbox.figures()).toMatchObject({ backlog: 0, later: 0, deadLetters: 1 })
+    expect(await outbox.stats()).toMatchObject({ backlog: 0, later: 0, deadLetters: 1 })
   })
 
   it('with "skip", lets later messages of the key overtake a failing message', async () => {
@@ -293,7 +296,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     })
     await until(async () => (await relay.drainOnce()) >= 0 && seen.length === 4)
     expect(seen).toEqual(['0', '2', '3', '1'])
-    expect(await outbox.figures()).toMatchObject({ backlog: 0, later: 0 })
+    expect(await outbox.stats()).toMatchObject({ backlog: 0, later: 0 })
   })
 
   it('does not publish a delayed message before it is due', async () => {
@@ -301,8 +304,8 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     const seenAtMs = new Map<string, number>()
     const beganMs = performance.now()
     await store.transaction(async (tx) => {
-      await outbox.publish(tx, { topic: 't', payload: 'in an hour', deliverAfterMs: 3_600_000 })
-      await outbox.publish(tx, { topic: 't', payload: 'soon', deliverAfterMs: 150 })
+      await outbox.publish(tx, { topic: 't', payload: 'in an hour', delayMs: 3_600_000 })
+      await outbox.publish(tx, { topic: 't', payload: 'soon', delayMs: 150 })
       await outbox.publish(tx, { topic: 't', payload: 'now' })
     })
     await using relay = outbox.relay({
@@ -313,8 +316,8 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     // Allow 1 ms less, because the store counts whole milliseconds. The order of the two messages depends on
     // when the relay polls.
     expect(seenAtMs.get('"soon"')).toBeGreaterThanOrEqual(149)
-    await until(() => relay.figures().inFlight === 0)
-    expect(await outbox.figures()).toMatchObject({ later: 1, backlog: 0 })
+    await until(() => relay.stats().inFlight === 0)
+    expect(await outbox.stats()).toMatchObject({ later: 1, backlog: 0 })
   })
 
   it('does not count attempts while the broker is unavailable', async () => {
@@ -338,7 +341,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     await byHand.stop()
     await using relay = outbox.relay({ broker: flaky })
     await until(() => seen.length === 10)
-    expect(relay.figures()).toMatchObject({ retries: 0, deadLetters: 0 })
+    expect(relay.stats()).toMatchObject({ retries: 0, deadLetters: 0 })
   })
 
   it('resends a message that got no reply, without counting an attempt', async () => {
@@ -363,10 +366,10 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     await until(async () => (await countRows(store, 'outbox')) === 0)
     expect(seen.slice(0, 3)).toEqual(['0', '1', '2'])
     expect([...new Set(seen)]).toEqual(['0', '1', '2', '3', '4', '5'])
-    expect(relay.figures()).toMatchObject({ retries: 0, relayed: 6 })
+    expect(relay.stats()).toMatchObject({ retries: 0, relayed: 6 })
   })
 
-  it('stop() waits for messages in flight, but not longer than drainMs', async () => {
+  it('stop() waits for messages in flight, but not longer than drainTimeoutMs', async () => {
     const outbox = createOutbox(store)
     await publish(outbox, [{ payload: 1 }])
     let finish: () => void = () => {}
@@ -379,7 +382,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     }
     const patient = outbox.relay({ broker: broker(handle) })
     await until(() => started)
-    const stopping = patient.stop({ drainMs: 20_000 })
+    const stopping = patient.stop({ drainTimeoutMs: 20_000 })
     finish()
     await stopping
     await patient.done
@@ -389,7 +392,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     started = false
     const hasty = outbox.relay({ broker: broker(handle) })
     await until(() => started)
-    await hasty.stop({ drainMs: 10 })
+    await hasty.stop({ drainTimeoutMs: 10 })
     expect(await countRows(store, 'outbox')).toBe(1)
     await using next = manual(outbox, () => {})
     expect(await next.drainOnce()).toBe(1)
@@ -432,8 +435,8 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     await using relay = manual(b, ({ payload }) => seen.push(payload))
     await relay.drainOnce()
     expect(seen).toEqual(['"for b"'])
-    expect((await a.figures()).backlog).toBe(1)
-    expect((await a.figures()).oldestAgeMs).toBeGreaterThanOrEqual(0)
+    expect((await a.stats()).backlog).toBe(1)
+    expect((await a.stats()).oldestAgeMs).toBeGreaterThanOrEqual(0)
   })
 
   it('has no option through which publishers and relays could disagree about partitions', () => {
@@ -442,9 +445,9 @@ describe.each(storeKinds)('relay on %s', (kind) => {
 
   it('reports all invalid options in one error', () => {
     const outbox = createOutbox(store)
-    const wrong = { broker: {}, pollMinMs: -1, batchsize: 5, retry: { max: 3 } } as never
+    const wrong = { broker: {}, minPollIntervalMs: -1, batchsize: 5, retry: { max: 3 } } as never
     expect(() => outbox.relay(wrong)).toThrow(
-      /unknown option "batchsize".*unknown option "retry.max".*broker must be.*pollMinMs must be/s,
+      /unknown option "batchsize".*unknown option "retry.max".*broker must be.*minPollIntervalMs must be/s,
     )
     expect(() => createOutbox(store, { topics: { a: { onfailure: 'skip' } as never }, name: '' })).toThrow(
       /topics\.a\.onfailure is not an option.*name must be/s,

@@ -6,7 +6,7 @@ import {
 } from '../../../../src/messaging/outbox/relay/unanswered-publishes.ts'
 
 const rows = (...ids: string[]) => ids.map((message_id) => ({ message_id }))
-const noLimit = () => ({ batchMax: Number.POSITIVE_INFINITY, suspects: new Map() })
+const noLimit = () => ({ maxBatch: Number.POSITIVE_INFINITY, suspects: new Map() })
 
 describe('the batch limit', () => {
   it('halves the batch after each missing reply, and doubles it after each success', () => {

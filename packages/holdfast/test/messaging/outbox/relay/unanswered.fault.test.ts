@@ -40,14 +40,14 @@ describe.each(storeKinds)('messages without a reply on %s', (kind) => {
           ({ payload }) => seen.push(Number(payload)),
           ({ payload }) => payload === '10',
         ),
-        retry: { baseMs: 1, capMs: 2, attemptsMax: 3 },
+        retry: { initialDelayMs: 1, maxDelayMs: 2, maxAttempts: 3 },
       })
       let next = 20
       await until(async () => {
         await publish(next++)
-        return relay.figures().deadLetters === 1
+        return relay.stats().deadLetters === 1
       })
-      await until(async () => (await outbox.figures()).backlog === 0)
+      await until(async () => (await outbox.stats()).backlog === 0)
       expect(await deadLetters(store).list()).toMatchObject([{ payload: '10', attempts: 3 }])
       const expected = Array.from({ length: next }, (_, n) => n).filter((n) => n !== 10)
       expect([...seen].sort((a, b) => a - b)).toEqual(expected)
@@ -58,7 +58,7 @@ describe.each(storeKinds)('messages without a reply on %s', (kind) => {
     },
   )
 
-  it('an outage creates no dead letters, even with attemptsMax 1', async () => {
+  it('an outage creates no dead letters, even with maxAttempts 1', async () => {
     const outbox = createOutbox(store)
     for (let n = 0; n < 4; n++) await publishTo(outbox, { key: `k${n % 2}`, payload: n })
     const seen: number[] = []
@@ -68,10 +68,10 @@ describe.each(storeKinds)('messages without a reply on %s', (kind) => {
         ({ payload }) => seen.push(Number(payload)),
         () => publishes++ < 7,
       ),
-      retry: { attemptsMax: 1 },
+      retry: { maxAttempts: 1 },
     })
     await until(() => seen.length === 4)
-    expect(relay.figures()).toMatchObject({ deadLetters: 0, retries: 0 })
+    expect(relay.stats()).toMatchObject({ deadLetters: 0, retries: 0 })
   })
 
   it('reports and aborts a `publish` that hangs, and publishes the message again', async () => {
@@ -92,7 +92,7 @@ describe.each(storeKinds)('messages without a reply on %s', (kind) => {
     await until(() => lines.length > 0)
     expect(lines[0]).toMatchObject({ messages: 1, err: { code: 'BROKER_UNAVAILABLE', outcome: 'unknown' } })
     expect(relay.health().lastError).toContain('no reply')
-    await until(() => relay.figures().relayed === 1)
+    await until(() => relay.stats().relayed === 1)
     expect(signals.map(({ aborted }) => aborted)).toEqual([true, false])
   })
 

@@ -126,7 +126,7 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
       it('rolls back and commits every function together with the rows of the application', async () => {
         async function everything(tx: Foreign): Promise<void> {
           await outbox().publish(tx, event)
-          await outbox().publish(tx, { ...event, deliverAfterMs: 5 })
+          await outbox().publish(tx, { ...event, delayMs: 5 })
           const started = await trip.start(tx, undefined)
           expect(await started.signal('go', 1, { tx })).toBe(true)
           expect(await started.cancel({ tx })).toBe(true)
@@ -266,7 +266,7 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
           topic,
           group: 'g',
           log: silentLog,
-          retry: { baseMs: 1, capMs: 1 },
+          retry: { initialDelayMs: 1, maxDelayMs: 1 },
           transaction: (work) => db.transaction(work),
           async handler(tx: Foreign, _, { attempt }) {
             await db.insert(tx, attempt)
@@ -275,7 +275,7 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
             else if (attempt < 3) throw undo
           },
         })
-        await expect.poll(() => consumer.figures().handled + consumer.figures().deadLetters).toBe(1)
+        await expect.poll(() => consumer.stats().handled + consumer.stats().deadLetters).toBe(1)
         expect(await store.read('select id from item')).toEqual([{ id: 3 }])
         expect(await stored()).toEqual([1, 1])
       })
@@ -299,7 +299,7 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
             },
           })
           await entered.promise
-          await consumer.stop({ drainMs: 0 })
+          await consumer.stop({ drainTimeoutMs: 0 })
           await withItem(() => {})
           resumed.resolve()
           await written.promise

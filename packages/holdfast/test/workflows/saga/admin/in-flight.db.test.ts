@@ -76,7 +76,7 @@ describe.each(stores)('readInFlight on $name', ({ open }) => {
     expect(late.oldestDueMs).toBeGreaterThanOrEqual(120_000)
     expect(await levels(store)).toEqual(['warning sagas-stuck', 'warning sagas-overdue'])
 
-    await full.stop({ drainMs: 0 })
+    await full.stop({ drainTimeoutMs: 0 })
     expect(await readInFlight(store)).toMatchObject({ inFlight: 3, unheld: 3, overdue: 0 })
   })
 })

@@ -28,7 +28,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
           if (closed) throw new Error('the gate is closed')
           return 'shipped'
         },
-        { retry: { attemptsMax: 2, ...quick } },
+        { retry: { maxAttempts: 2, ...quick } },
       )
     })
     await using _runner = await startRunner(store, [order])
@@ -83,7 +83,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     })
     await using runner = await startRunner(store, [ask])
     const handle = await ask.start(store, undefined, { id: 'q' })
-    await until(() => runner.figures().inMemory === 0)
+    await until(() => runner.stats().inMemory === 0)
     expect((await cli('show', 'q')).out).toContain('It waits for signal "answer"')
     expect((await cli('signal', 'q', 'answer', '42')).code).toBe(0)
     expect(await handle.result()).toEqual([1, 42])
@@ -101,8 +101,8 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     await ask.start(store, undefined, { id: 'c' })
     expect((await cli('cancel', 'c')).code).toBe(0)
     await expect(ask.get(store, 'c').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
-    const figures = await sagaOperations(store).figures()
-    expect(figures).toMatchObject({ byState: { completed: 3, cancelled: 1 }, inFlight: 0, stuck: 0 })
+    const stats = await sagaOperations(store).stats()
+    expect(stats).toMatchObject({ byState: { completed: 3, cancelled: 1 }, inFlight: 0, stuck: 0 })
   })
 
   it('checkUpgrade reports incompatible code, and deploying that code makes the saga stuck', async () => {
@@ -116,7 +116,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     {
       await using runner = await startRunner(store, [old])
       await old.start(store, { n: 1 }, { id: 'g' })
-      await until(() => runner.figures().inMemory === 0)
+      await until(() => runner.stats().inMemory === 0)
     }
     const renamed = saga('grow', async (s, input: { n: number }) => {
       await s.step('uno', input, () => 1)
@@ -213,9 +213,9 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
       s.step('work', () => (s.sagaId === 'first' ? gate.promise : void order.push(s.sagaId))),
     )
     await using runner = await startRunner(store, [job], { concurrency: 1 })
-    await until(() => runner.figures().partitions === 16)
+    await until(() => runner.stats().partitions === 16)
     await job.start(store, undefined, { id: 'first' })
-    await job.start(store, undefined, { id: 'later', afterMs: 600 })
+    await job.start(store, undefined, { id: 'later', delayMs: 600 })
     await job.start(store, undefined, { id: 'low' })
     await job.start(store, undefined, { id: 'high', priority: 5 })
     gate.resolve()
@@ -275,7 +275,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     })
     await using runner = await startRunner(store, [m])
     await m.start(store, undefined, { id: 'x' })
-    await until(() => runner.figures().inMemory === 0)
+    await until(() => runner.stats().inMemory === 0)
     const { code, out } = await holdfast([
       'sagas',
       'check-upgrade',

@@ -201,7 +201,7 @@ describe('an HTTP step that gets no response', () => {
     const job = pay('slow', `${service.url}/step`, {
       fetch: send,
       timeoutMs: 300,
-      retry: { attemptsMax: 1_000, baseMs: 1, capMs: 20 },
+      retry: { maxAttempts: 1_000, initialDelayMs: 1, maxDelayMs: 20 },
     })
     await using _runner = await startRunner(store, [job])
     const handle = await job.start(store, 'slow', { id: 'slow' })
@@ -221,8 +221,8 @@ describe('an HTTP step that gets no response', () => {
     const { sent, send } = network({ answers: 3 })
     const job = pay('gone', url, {
       fetch: send,
-      retry: { attemptsMax: 2, ...quick },
-      undoRetry: { attemptsMax: 5, ...quick },
+      retry: { maxAttempts: 2, ...quick },
+      undoRetry: { maxAttempts: 5, ...quick },
     })
     await using _runner = await startRunner(store, [job])
     await expect(job.run(store, 'gone', { id: 'gone' })).rejects.toMatchObject({ code: 'SAGA_FAILED' })
@@ -241,8 +241,8 @@ describe('an HTTP step that gets no response', () => {
     const { send } = network({ answers: 100 })
     const job = pay('down', `${service.url}/step`, {
       fetch: send,
-      retry: { attemptsMax: 1 },
-      undoRetry: { attemptsMax: 2, ...quick },
+      retry: { maxAttempts: 1 },
+      undoRetry: { maxAttempts: 2, ...quick },
     })
     await using _runner = await startRunner(store, [job])
     await expect(job.run(store, 'down', { id: 'down' })).rejects.toMatchObject({

@@ -150,7 +150,7 @@ describe.each(stores)('message validation on $name', ({ open }) => {
         dishes: { schema: { '~standard': { version: 1, vendor: 'test', validate: onlySoup } } },
       },
       otherTopics: 'refuse',
-      payloadLimitBytes: 1_000,
+      maxPayloadBytes: 1_000,
     })
     const undone: string[] = []
     const ask = saga('ask', async (s, what: { topic: string; payload: unknown; key?: string }) => {

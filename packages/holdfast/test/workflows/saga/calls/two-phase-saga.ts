@@ -54,8 +54,8 @@ export function moveSaga({ orders, payments, twoPhase }: TwoPhaseWorld): Saga<{ 
           return { from: 'orders', to: 'payments' }
         },
         {
-          retry: { ...quick, attemptsMax: 50 },
-          undoRetry: { ...quick, attemptsMax: 50 },
+          retry: { ...quick, maxAttempts: 50 },
+          undoRetry: { ...quick, maxAttempts: 50 },
           undo: async ([o, p], { saga: id, result }) => {
             await note(o, id, `undo ${result?.to}`)
             await note(p, id, `undo ${result?.to}`)

@@ -132,7 +132,7 @@ describe.each(['apart', 'orders'] as const)(
       async (point) => {
         await using world = await open(place)
         const child = launch(world, 'stop', [point])
-        await until(() => isStopped(child.pid), { everyMs: 50 })
+        await until(() => isStopped(child.pid), { intervalMs: 50 })
         const mine = openTwoPhase(world.at)
         const definition = moveSaga(mine)
         const runner = await startRunner(mine.orders, [definition])

@@ -11,7 +11,7 @@ import { effectsOf, journalOf, quick, startRunner } from '../stores.ts'
 
 const refused = (message: string) =>
   Object.assign(new Error(message), { final: true, outcome: 'not-applied' })
-const lost = { retry: { attemptsMax: 1 } }
+const lost = { retry: { maxAttempts: 1 } }
 
 describe.each(stores)('caught failures on $name', ({ open }) => {
   it('a caught failure is compensated before the code continues, unless undoLater is set', async () => {
@@ -89,7 +89,7 @@ describe.each(stores)('caught failures on $name', ({ open }) => {
     })
     await using runner = await startRunner(store, [order])
     const handle = await order.start(store, undefined)
-    await until(() => runner.figures().inMemory === 0)
+    await until(() => runner.stats().inMemory === 0)
     await store.transaction(async (tx) => {
       for (const name of ['a', 'b']) await handle.signal(name, 'got it', { tx })
     })
@@ -108,7 +108,7 @@ describe.each(stores)('caught failures on $name', ({ open }) => {
     })
     await using runner = await startRunner(store, [pay])
     const handle = await pay.start(store, undefined)
-    await until(() => causes.length === 1 && runner.figures().inMemory === 0)
+    await until(() => causes.length === 1 && runner.stats().inMemory === 0)
     await handle.signal('go')
     await handle.result()
     expect(causes).toEqual(['DECLINED', 'DECLINED'])
@@ -201,7 +201,7 @@ describe.each(stores)('sagas that wait, on $name', ({ open }) => {
       return s.receive('note')
     })
     await using _runner = await startRunner(store, [remind])
-    const handle = await remind.start(store, undefined, { afterMs: 600_000 })
+    const handle = await remind.start(store, undefined, { delayMs: 600_000 })
     await handle.signal('note')
     // This call waits long enough for the runner to poll.
     await remind.run(store, undefined, { timeoutMs: 50 }).catch(() => {})
@@ -254,7 +254,7 @@ describe.each(stores)('sagas that wait, on $name', ({ open }) => {
         .on('end', () => response.writeHead(status).end(status === 200 ? '{"result":"paid"}' : '<html>'))
     })
     await using service = await listen(server)
-    const pay = saga('pay', (s, url: string) => s.http('pay', { url, retry: { attemptsMax: 2, ...quick } }))
+    const pay = saga('pay', (s, url: string) => s.http('pay', { url, retry: { maxAttempts: 2, ...quick } }))
     await using _runner = await startRunner(store, [pay])
     expect(await pay.run(store, service.url)).toBe('paid')
     const closed = await listen(createServer())

@@ -100,7 +100,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
         () => {
           throw new Error('the line went dead')
         },
-        { retry: { attemptsMax: 2, ...quick }, undo: ({ result }) => void undone.push(result ?? 'unknown') },
+        { retry: { maxAttempts: 2, ...quick }, undo: ({ result }) => void undone.push(result ?? 'unknown') },
       )
     })
     await using _runner = await startRunner(store, [pay])
@@ -166,7 +166,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     })
     await using runner = await startRunner(store, [ask])
     const handle = await ask.start(store, undefined, { id: 'q' })
-    await until(() => runner.figures().inMemory === 0, { what: 'the saga to be parked' })
+    await until(() => runner.stats().inMemory === 0, { what: 'the saga to be parked' })
     expect(await handle.signal('answer', 1, { id: 'm1' })).toBe(true)
     expect(await handle.signal('answer', 1, { id: 'm1' })).toBe(true)
     await handle.signal('answer', 2)
@@ -302,7 +302,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
           ),
         hotel: async (b) => {
           await effect
-          await b.step('room', () => Promise.reject(new Error('full')), { retry: { attemptsMax: 1 } })
+          await b.step('room', () => Promise.reject(new Error('full')), { retry: { maxAttempts: 1 } })
         },
       })
     })
@@ -372,7 +372,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     })
     await using runner = await startRunner(store, [derived])
     const handle = await derived.start(store, undefined)
-    await until(() => runner.figures().inMemory === 0)
+    await until(() => runner.stats().inMemory === 0)
     await handle.signal('go')
     expect(await handle.result()).toEqual(seen[0])
     expect(seen[1]).toEqual(seen[0])
@@ -386,7 +386,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
         undo: () => {
           throw new Error('the bank is closed')
         },
-        undoRetry: { attemptsMax: 2, ...quick },
+        undoRetry: { maxAttempts: 2, ...quick },
       })
       throw new Error('back')
     })

@@ -7,7 +7,7 @@ import { reusedStores as stores } from '../reused.ts'
 import { gate, startRunner } from '../stores.ts'
 
 const noReply = () => Promise.reject(new Error('no reply'))
-const inAnHour = { baseMs: 3_600_000, capMs: 3_600_000 }
+const inAnHour = { initialDelayMs: 3_600_000, maxDelayMs: 3_600_000 }
 
 /** Wraps a store so that the first read of a child's row returns only after `meanwhile` has run. */
 function afterReadOfChild(store: Store, meanwhile: () => Promise<unknown>): Store {
@@ -55,11 +55,11 @@ describe.each(stores)('overlapping work on $name', ({ open }) => {
     const pay = saga('pay', (s) =>
       s.step('charge', ({ attempt }) => (attempt === 1 ? late() : noReply()), {
         timeoutMs: 20,
-        retry: { attemptsMax: 2, baseMs: 300 },
+        retry: { maxAttempts: 2, initialDelayMs: 300 },
         undo: () => ++refunds,
       }),
     )
-    await using _runner = await startRunner(store, [pay], { abandonMs: 20 })
+    await using _runner = await startRunner(store, [pay], { abandonTimeoutMs: 20 })
     await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
     expect(refunds).toBe(1)
     slow.open()
@@ -113,13 +113,13 @@ describe.each(stores)('overlapping work on $name', ({ open }) => {
     ])
   })
 
-  it.each([0, 60_000])('accepts one of two concurrent inputs for an id, afterMs %i', async (afterMs) => {
+  it.each([0, 60_000])('accepts one of two concurrent inputs for an id, delayMs %i', async (delayMs) => {
     await using opened = await open()
     const { store } = opened
     const pay = saga('pay', (s, cents: number) => s.step('charge', () => cents))
     await using _runner = await startRunner(store, [pay])
     const starts = await Promise.allSettled(
-      [5, 7].map((cents) => pay.start(store, cents, { id: 'a', afterMs })),
+      [5, 7].map((cents) => pay.start(store, cents, { id: 'a', delayMs })),
     )
     expect(starts.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected'])
   })
@@ -129,7 +129,7 @@ describe.each(stores)('overlapping work on $name', ({ open }) => {
     const { store } = opened
     const stale = new HoldfastError('STALE_EPOCH', { subject: 'a lock', presented: 70n, current: 71n })
     const pay = saga('pay', (s) =>
-      s.step('write', () => Promise.reject(stale), { retry: { attemptsMax: 1 } }),
+      s.step('write', () => Promise.reject(stale), { retry: { maxAttempts: 1 } }),
     )
     await using _runner = await startRunner(store, [pay])
     await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
@@ -145,9 +145,9 @@ describe.each(stores)('overlapping work on $name', ({ open }) => {
         stop: (b) => b.receive('stop').then(() => b.step('note', () => 1)),
       }),
     )
-    await using runner = await startRunner(store, [pay], { parkAfterMs: 600_000 })
+    await using runner = await startRunner(store, [pay], { parkDelayMs: 600_000 })
     const handle = await pay.start(store, undefined)
-    await until(() => runner.figures().waiting === 1)
+    await until(() => runner.stats().waiting === 1)
     await handle.signal('stop')
     await handle.result()
     expect(attempts).toBe(1)

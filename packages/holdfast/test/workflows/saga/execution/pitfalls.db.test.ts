@@ -90,7 +90,7 @@ describe.each(stores)('pitfalls on $name', ({ open }) => {
         () => {
           throw new Error('zero \0 and a lone \ud800')
         },
-        { retry: { attemptsMax: 2, ...quick } },
+        { retry: { maxAttempts: 2, ...quick } },
       )
     })
     await using _runner = await startRunner(store, [bad])
@@ -154,11 +154,11 @@ describe.each(stores)('pitfalls on $name', ({ open }) => {
     const job = saga('job', async (s, poison: boolean) => {
       await s.step('work', () => (poison ? new Promise(() => {}) : undefined))
     })
-    await using runner = await startRunner(store, [job], { abandonMs: 50 })
+    await using runner = await startRunner(store, [job], { abandonTimeoutMs: 50 })
     await Promise.all(Array.from({ length: 5 }, () => job.start(store, true)))
     await Promise.all(Array.from({ length: 50 }, () => job.run(store, false)))
-    expect(runner.figures()).toMatchObject({ completed: 50, inMemory: 5 })
-    await runner.stop({ drainMs: 1 })
+    expect(runner.stats()).toMatchObject({ completed: 50, inMemory: 5 })
+    await runner.stop({ drainTimeoutMs: 1 })
   })
 
   it('alwaysReplay detects non-deterministic code', async () => {

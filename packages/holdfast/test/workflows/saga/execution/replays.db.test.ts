@@ -6,7 +6,7 @@ import { reusedStores as stores } from '../reused.ts'
 import { quick, startRunner } from '../stores.ts'
 
 const fail = (message: string) => () => Promise.reject(new Error(message))
-const once = { attemptsMax: 1 }
+const once = { maxAttempts: 1 }
 
 describe.each(stores)('replays on $name', ({ open }) => {
   it('receives a signal once if the wait has a time limit', async () => {

@@ -7,12 +7,12 @@ import { type OpenedStore, startRunner, stores } from '../stores.ts'
 
 interface Call {
   readonly url: string
-  readonly capMs?: number
+  readonly maxDelayMs?: number
   readonly fails?: boolean
 }
 
-const call = saga('call', async (s: SagaContext, { url, capMs = 30_000, fails = false }: Call) => {
-  const retry = { attemptsMax: 2, baseMs: 1, capMs }
+const call = saga('call', async (s: SagaContext, { url, maxDelayMs = 30_000, fails = false }: Call) => {
+  const retry = { maxAttempts: 2, initialDelayMs: 1, maxDelayMs }
   const result = await s.http('call', { url, undo: true, retry, undoRetry: retry })
   if (fails) throw new Error('no')
   return result
@@ -72,12 +72,12 @@ describe.concurrent('Retry-After', () => {
 
   // Without the cap, these values could delay the retry for an hour or forever.
   it.each(['3600', 'Fri, 31 Dec 2100 23:59:59 GMT', 'whenever'])(
-    'never delays a retry for longer than capMs: %s',
+    'never delays a retry for longer than maxDelayMs: %s',
     async (retryAfter) => {
       await using participant = await serve((answer) => {
         answer.writeHead(503, { 'retry-after': retryAfter }).end()
       })
-      const input = { url: participant.url, capMs: 20 }
+      const input = { url: participant.url, maxDelayMs: 20 }
       expect(await call.run(journal.store, input, { id: retryAfter })).toBe(1)
     },
   )

@@ -26,19 +26,19 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     const begun = deferred<void>()
     const pay = saga('pay', async (s) => {
       await s.step('charge', () => notifyThenRun(begun, charge), {
-        retry: { attemptsMax: 3, baseMs: 30, capMs: 30 },
+        retry: { maxAttempts: 3, initialDelayMs: 30, maxDelayMs: 30 },
         undo: ({ result }) => void undone.push(result ?? 'unknown'),
       })
     })
     const first = await startRunner(store, [pay])
     const handle = await pay.start(store, undefined, { id: 'p' })
     await begun.promise
-    await first.stop({ drainMs: 0 })
+    await first.stop({ drainTimeoutMs: 0 })
     charge = async () => {
       throw refused()
     }
     // The saga is parked between attempts, so each attempt starts from the stored rows.
-    await using _second = await startRunner(store, [pay], { parkAfterMs: 0 })
+    await using _second = await startRunner(store, [pay], { parkDelayMs: 0 })
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
     expect(undone).toEqual(['unknown'])
   })
@@ -56,7 +56,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     const first = await startRunner(store, [code('reserve')])
     await code('reserve').start(store, undefined, { id: 'p' })
     await begun.promise
-    await first.stop({ drainMs: 0 })
+    await first.stop({ drainTimeoutMs: 0 })
     const second = await startRunner(store, [code('renamed')])
     await expect(code('renamed').get(store, 'p').result()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
     await second.stop()
@@ -85,7 +85,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
               await begun.promise
               throw Object.assign(new Error('lost'), { final: true })
             },
-            { undo: () => unship(), undoRetry: { attemptsMax: 1 } },
+            { undo: () => unship(), undoRetry: { maxAttempts: 1 } },
           ),
       })
     })
@@ -107,7 +107,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     }
     const cook = saga('cook', async (s) => {
       await s.step('reserve', () => 1, { undo: () => void undone.push('reserve') })
-      await s.pivot('cook', () => answer(), { retry: { attemptsMax: 2, ...quick } })
+      await s.pivot('cook', () => answer(), { retry: { maxAttempts: 2, ...quick } })
     })
     await using _runner = await startRunner(store, [cook])
     const handle = await cook.start(store, undefined, { id: 'c' })
@@ -140,10 +140,10 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     const first = await startRunner(store, [pay])
     const handle = await pay.start(store, undefined, { id: 'p' })
     await begun.promise
-    await first.stop({ drainMs: 0 })
+    await first.stop({ drainTimeoutMs: 0 })
     one = async () => {}
-    await using second = await startRunner(store, [pay], { parkAfterMs: 60_000 })
-    await until(() => second.figures().waiting === 1)
+    await using second = await startRunner(store, [pay], { parkDelayMs: 60_000 })
+    await until(() => second.stats().waiting === 1)
     await handle.cancel()
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
     expect(undone).toEqual(['one'])
@@ -174,7 +174,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     const unread = sql`select id from ${store.table('saga')} where id = 'c' and events > 0`
     await until(async () => (await store.query(unread)).length === 0) // the runner has read the request
     await new Promise((resolve) => setImmediate(resolve))
-    expect(runner.figures().inMemory).toBe(1)
+    expect(runner.stats().inMemory).toBe(1)
     gate.resolve()
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
     expect(ran).toEqual(['undone'])
@@ -263,7 +263,7 @@ describe.each(stores)('branches, on $name', ({ open }) => {
     const { store } = opened
     const gate = deferred<never>()
     gate.promise.catch(() => {})
-    const once = { retry: { attemptsMax: 1 } }
+    const once = { retry: { maxAttempts: 1 } }
     const ready = deferred<void>()
     const both = saga('both', async (s) => {
       let first = ''
@@ -290,7 +290,7 @@ describe.each(stores)('branches, on $name', ({ open }) => {
     await until(async () =>
       (await sagaOperations(store).show('b')).entries.some(({ step }) => step === 'say'),
     )
-    await until(() => runner.figures().inMemory === 0)
+    await until(() => runner.stats().inMemory === 0)
     await handle.signal('go')
     expect(await handle.result()).toBe('both/long/two')
     const { entries } = await sagaOperations(store).show('b')

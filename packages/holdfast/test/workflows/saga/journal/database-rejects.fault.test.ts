@@ -48,7 +48,8 @@ it('a connection whose server rejects writes is replaced', async () => {
   const store = postgres(database.pool)
   await store.execute('create table written (id integer)')
   await database.pool.query('set default_transaction_read_only = on')
-  const write = () => store.transaction((tx) => tx.execute('insert into written values (1)'), { retries: 0 })
+  const write = () =>
+    store.transaction((tx) => tx.execute('insert into written values (1)'), { retry: { maxAttempts: 1 } })
   await expect(write()).rejects.toMatchObject({ code: 'STORE_UNAVAILABLE', outcome: 'not-applied' })
   expect(await write()).toBe(1)
 })

@@ -28,9 +28,9 @@ describe.each(stores)('costs on $name', ({ open }) => {
       await s.step('b', () => 1)
       await s.step('c', () => 1)
     })
-    await using runner = await startRunner(store, [three], { parkAfterMs: 60_000, ttlMs: 60_000 })
+    await using runner = await startRunner(store, [three], { parkDelayMs: 60_000, ttlMs: 60_000 })
     await three.run(store, undefined)
-    expect(runner.figures().commits).toBe(commits)
+    expect(runner.stats().commits).toBe(commits)
   })
 
   it("three steps need 4 commits of the journal after a start in the caller's transaction, and leave nothing unsettled", async () => {
@@ -41,7 +41,7 @@ describe.each(stores)('costs on $name', ({ open }) => {
     })
     await using runner = await startRunner(store, [three], { ttlMs: 60_000 })
     await (await store.transaction((tx) => three.start(tx, undefined))).result()
-    expect(runner.figures().commits).toBe(4)
+    expect(runner.stats().commits).toBe(4)
     expect(judgeSagas(await readSagaFacts(store))).toMatchObject([{ check: 'sagas' }])
     await store.execute(sql`update ${store.table('saga_call')} set stage = 0`)
     expect(judgeSagas(await readSagaFacts(store))).toMatchObject([{ check: 'sagas-unsettled' }])
@@ -70,7 +70,7 @@ describe.each(stores)('costs on $name', ({ open }) => {
       await times(waiting, (i) => job.start(store, i))
       await until(async () => (await countOf(store, 'effects')) >= waiting - 20)
       slow.open()
-      await until(() => runner.figures().completed === waiting)
+      await until(() => runner.stats().completed === waiting)
       expect(await countOf(store, 'effects')).toBeLessThan(waiting * 2)
     },
   )

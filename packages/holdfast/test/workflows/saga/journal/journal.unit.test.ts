@@ -21,7 +21,7 @@ const GONE: Guard = { partition: 'default/1', owner: 'a', epoch: 2n }
  * Creates a journal on a fake database whose replies the test controls. The database treats the lease `GONE`
  * as taken over by another runner.
  */
-function journalOn({ inFlightMax = 1, batchMax = 100 } = {}) {
+function journalOn({ maxInFlight = 1, maxBatch = 100 } = {}) {
   const sent: Sent[] = []
   let held = true
   const store = {
@@ -40,7 +40,7 @@ function journalOn({ inFlightMax = 1, batchMax = 100 } = {}) {
         })
       }),
   } as unknown as Store
-  const journal = new Journal(store, () => held, { inFlightMax, batchMax, log: silentLog })
+  const journal = new Journal(store, () => held, { maxInFlight, maxBatch, log: silentLog })
   const ends: string[] = []
   let count = 0
   const writers = new Map<string, JournalWriter>()
@@ -86,8 +86,8 @@ describe('group commit', () => {
     expect([...ends].sort()).toEqual(['a#1', 'a#3', 'b#2', 'c#4'])
   })
 
-  it('collects writes for the next batch while inFlightMax batches are in flight', async () => {
-    const { sent, append } = journalOn({ inFlightMax: 2 })
+  it('collects writes for the next batch while maxInFlight batches are in flight', async () => {
+    const { sent, append } = journalOn({ maxInFlight: 2 })
     for (const saga of ['a', 'b', 'c', 'd', 'e']) {
       append(saga)
       await turns()
@@ -99,7 +99,7 @@ describe('group commit', () => {
   })
 
   it('commits the writes of one saga in order, without delaying other sagas', async () => {
-    const { sent, ends, append } = journalOn({ inFlightMax: 2 })
+    const { sent, ends, append } = journalOn({ maxInFlight: 2 })
     append('a')
     await turns()
     append('a')
@@ -115,8 +115,8 @@ describe('group commit', () => {
     expect(ends).toEqual(['b#3', 'a#1'])
   })
 
-  it('splits writes into batches of at most batchMax sagas', async () => {
-    const { sent, append } = journalOn({ batchMax: 2 })
+  it('splits writes into batches of at most maxBatch sagas', async () => {
+    const { sent, append } = journalOn({ maxBatch: 2 })
     for (const saga of ['a', 'b', 'c', 'd', 'e']) append(saga)
     for (let i = 0; i < 3; i++) {
       await turns()

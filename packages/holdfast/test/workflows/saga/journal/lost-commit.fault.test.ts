@@ -74,8 +74,8 @@ it.each([
     const order = saga('order', async (s) => {
       const id = s.sagaId
       await s.transaction('reserve', store, (tx) => note(tx, id, 'reserved'), {
-        retry: { attemptsMax: 20, ...quick },
-        undoRetry: { attemptsMax: 20, ...quick },
+        retry: { maxAttempts: 20, ...quick },
+        undoRetry: { maxAttempts: 20, ...quick },
         undo: (tx) => note(tx, id, 'released'),
       })
       await s.message('tell', { outbox, topic: 'told', payload: {}, undo: { payload: {} } })
@@ -88,8 +88,8 @@ it.each([
           return n + 1
         },
         {
-          retry: { attemptsMax: 20, ...quick },
-          undoRetry: { attemptsMax: 20, ...quick },
+          retry: { maxAttempts: 20, ...quick },
+          undoRetry: { maxAttempts: 20, ...quick },
           undo: (tx, { result }) => note(tx, id, `unpacked ${result}`),
         },
       )

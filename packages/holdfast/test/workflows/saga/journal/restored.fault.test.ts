@@ -26,7 +26,7 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
     })
     await using runner = await startRunner(store, [order], LONG_LEASE)
     const handle = await order.start(store, undefined, { id: 'a' })
-    await (where === 'parked' ? until(() => runner.figures().inMemory === 0) : before.reached)
+    await (where === 'parked' ? until(() => runner.stats().inMemory === 0) : before.reached)
     const goBack = await keepStateAt(at)
     before.open()
     await until(() => handle.signal('go', 1, { id: 'go' }))
@@ -60,7 +60,7 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
       await order.get(store, id).result()
       expect(await effectsOf(store, id)).toEqual(['after'])
     }
-    await until(() => runner.figures().inMemory === 0)
+    await until(() => runner.stats().inMemory === 0)
     expect(await sagaOperations(store).list({ ids: ['lost'] })).toEqual([])
     expect(await effectsOf(store, 'lost')).toEqual([])
   })

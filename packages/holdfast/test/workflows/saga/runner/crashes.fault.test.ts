@@ -64,7 +64,7 @@ it('a saga that crashes every runner becomes stuck, and the other sagas complete
   for (;;) {
     const child = launch({ ...services.at, ttlMs: 1_000 })
     const stuck = until(async () => (await operations.show('poison')).state === 'stuck', {
-      everyMs: 20,
+      intervalMs: 20,
     })
     const end = await Promise.race([child.exited, stuck.then(() => undefined)])
     stuck.catch(() => {})
@@ -101,19 +101,19 @@ describe.each(stores)('a reply on $name', ({ open }) => {
     ['parked', 0, 'saga.claimed=kill@2'],
   ])(
     'reaches the next runner if the first runner crashes after reading it (saga %s)',
-    async (_, parkAfterMs, failpoint) => {
+    async (_, parkDelayMs, failpoint) => {
       await using services = await openServices(open)
       const { own } = services
       const ask = askSaga(services)
       const handle = await ask.start(own, undefined, { id: 'q' })
       // The process is killed after it reads the reply but before it delivers the reply to the saga.
       // The lease is long, because an expired lease would reload the saga and hit the failpoint too early.
-      const killed = launch({ ...services.at, parkAfterMs, ttlMs: 2_000, failpoint })
+      const killed = launch({ ...services.at, parkDelayMs, ttlMs: 2_000, failpoint })
       const sent = sql`select message_id from ${own.table('outbox')}`
       await until(async () => (await own.query(sent)).length === 1, {
         what: 'the question to be sent',
       })
-      if (parkAfterMs === 0) {
+      if (parkDelayMs === 0) {
         const parked = sql`select id from ${own.table('saga')} where held_epoch is null`
         await until(async () => (await own.query(parked)).length === 1, {
           what: 'the saga to be parked',

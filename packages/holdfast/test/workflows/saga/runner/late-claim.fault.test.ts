@@ -37,12 +37,12 @@ it.each(stores)(
       if (hasPaused) return
       hasPaused = true
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs) // blocks the whole process
-      await until(async () => (await lowestEpoch(store)) >= 2, { everyMs: 2, what: 'the next lease' })
-      await until(() => runner.figures().partitions > 0, { everyMs: 2, what: 'a partition to open' })
+      await until(async () => (await lowestEpoch(store)) >= 2, { intervalMs: 2, what: 'the next lease' })
+      await until(() => runner.stats().partitions > 0, { intervalMs: 2, what: 'a partition to open' })
     })
     // Do not wait for the runner to be ready here. The failpoint uses the variable `runner`, and the runner
     // can claim the saga before it is ready.
-    await using runner = sagaRunner(store, { sagas: [job], pollMs: 20, parkAfterMs: 0, ttlMs })
+    await using runner = sagaRunner(store, { sagas: [job], pollIntervalMs: 20, parkDelayMs: 0, ttlMs })
     expect(await handle.result()).toBe('done')
     expect(hasPaused).toBe(true)
     expect(epochs).not.toContain(1n)
@@ -61,7 +61,7 @@ it.each(stores)('a saga is claimed again if the reply to the claim is lost, on $
     return (row?.held_epoch ?? null) !== null
   }
   const job = saga('job', async (s) => s.step('step', () => 'done'))
-  await using _runner = await startRunner(store, [job], { pollMs: 50 })
+  await using _runner = await startRunner(store, [job], { pollIntervalMs: 50 })
   // Fail only the runner's commits, not the commits of the test itself.
   const ofThisTest = new AsyncLocalStorage<true>()
   let lost = false
@@ -85,11 +85,11 @@ it.each(stores)(
     const { store } = opened
     const ttlMs = 600
     const job = saga('job', async (s) => s.receive<string>('go'))
-    await using runner = await startRunner(store, [job], { ttlMs, concurrency: 1, parkAfterMs: 60_000 })
+    await using runner = await startRunner(store, [job], { ttlMs, concurrency: 1, parkDelayMs: 60_000 })
     const handle = await job.start(store, undefined)
-    await until(() => runner.figures().waiting === 1, { what: 'the saga to wait' })
+    await until(() => runner.stats().waiting === 1, { what: 'the saga to wait' })
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs) // blocks the whole process
-    await until(async () => (await lowestEpoch(store)) >= 2, { everyMs: 2, what: 'the next lease' })
+    await until(async () => (await lowestEpoch(store)) >= 2, { intervalMs: 2, what: 'the next lease' })
     await handle.signal('go', 'gone')
     expect(await handle.result()).toBe('gone')
   },

@@ -36,7 +36,7 @@ describeWith(await pgbouncerServer(), 'sagas behind PgBouncer in transaction mod
       for (const signal of signalsOf(program)) await handle.signal(signal, 1, { id: signal })
     }
     await until(async () => (await unfinished(opened.store)) === 0, {
-      everyMs: 50,
+      intervalMs: 50,
       what: 'the programs to end',
     })
     const problems: string[] = []

@@ -12,7 +12,7 @@ import { note } from '../program.ts'
 import { effectsOf, gate, journalOf, keepStateAt, startRunner, stores } from '../stores.ts'
 
 /** The former runner does not renew its leases during the test, so it does not notice the loss. */
-const UNAWARE = { ttlMs: 600_000, pollMs: 60_000 }
+const UNAWARE = { ttlMs: 600_000, pollIntervalMs: 60_000 }
 
 async function leaseOf(store: Store, id: string): Promise<HeldLease> {
   const [row] = await store.read<HeldLease>(
@@ -45,7 +45,7 @@ describe.each(stores)('an epoch that is reused by another runner, on $name', ({ 
     await late.reached
     const before = await journalOf(store, 'a')
     early.open()
-    await until(() => former.figures().inMemory === 0)
+    await until(() => former.stats().inMemory === 0)
     const after = await journalOf(store, 'a')
     late.open()
     expect((await leaseOf(store, 'a')).epoch).toBe(epoch)

@@ -14,7 +14,7 @@ const {
   failpoint,
   ttlMs,
   ticks,
-  parkAfterMs = 5,
+  parkDelayMs = 5,
 } = JSON.parse(process.argv[2] as string) as {
   own: string
   other: string
@@ -23,7 +23,7 @@ const {
   ttlMs: number
   /** If true, also starts a recurring saga every second. */
   ticks?: boolean
-  parkAfterMs?: number
+  parkDelayMs?: number
 }
 
 const opened: StoreAt[] = []
@@ -50,8 +50,8 @@ const runner = sagaRunner(services.own, {
     ? [{ name: 'each second', cron: '* * * * * *', saga: tick, input: (at) => at.toISOString() }]
     : [],
   ttlMs,
-  pollMs: 20,
-  parkAfterMs,
+  pollIntervalMs: 20,
+  parkDelayMs,
   log: { debug: silent, info: silent, warn: onLost, error: onLost },
 })
 await runner.ready

@@ -50,7 +50,7 @@ describe.each(stores)('stopping a saga on $name', ({ open }) => {
     expect(ran).toBe(0)
   })
 
-  it('a step that ignores its abort signal is compensated after abandonMs', async () => {
+  it('a step that ignores its abort signal is compensated after abandonTimeoutMs', async () => {
     await using opened = await open()
     const { store } = opened
     let begun = false
@@ -65,7 +65,7 @@ describe.each(stores)('stopping a saga on $name', ({ open }) => {
         { undo: ({ result }) => void undone.push(result) },
       )
     })
-    await using _runner = await startRunner(store, [job], { abandonMs: 30 })
+    await using _runner = await startRunner(store, [job], { abandonTimeoutMs: 30 })
     const handle = await job.start(store, undefined)
     await until(() => begun)
     await handle.cancel()

@@ -77,7 +77,7 @@ describe.each(stores)('a zombie on $name', ({ name, open }) => {
         }),
       ],
     })
-    await until(() => isStopped(zombie.pid), { everyMs: 20, what: 'the zombie to stop' })
+    await until(() => isStopped(zombie.pid), { intervalMs: 20, what: 'the zombie to stop' })
     const handle = trip.get(own, id)
     if (how === 'undid') await handle.cancel()
     await using _successor = await startRunner(own, [trip], { ttlMs: 5_000 })

@@ -1,5 +1,5 @@
 import type { Now, Warning } from '../../../api/model.ts'
-import { type Figures, figuresOf } from '../figures.ts'
+import { type Figures, statsOf } from '../figures.ts'
 import { amount, capitalized, duration } from '../format.ts'
 import { Heading, Panel, type Tone } from '../parts/basics.tsx'
 import { Sparkline } from '../parts/charts.tsx'
@@ -72,7 +72,7 @@ export function Overview({ read, history }: { read: Read<Now>; history: readonly
       <Loaded read={read}>
         {(now) => (
           <>
-            <Tiles figures={figuresOf(now)} history={history} />
+            <Tiles figures={statsOf(now)} history={history} />
             {now.warnings.map((warning) => (
               <Notice key={warning.kind + warning.subject} warning={warning} />
             ))}

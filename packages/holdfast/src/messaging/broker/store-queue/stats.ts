@@ -2,7 +2,7 @@ import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 
 /** The backlog of one group in one topic. */
-export interface GroupFigures {
+export interface GroupStats {
   readonly topic: string
   readonly group: string
   /** The number of messages from the group's stored cursors to the end of the topic. */
@@ -12,7 +12,7 @@ export interface GroupFigures {
 }
 
 /** Returns the backlog of each registered group, sorted by topic and group. */
-export async function readGroupFigures(store: Store): Promise<GroupFigures[]> {
+export async function readGroupStats(store: Store): Promise<GroupStats[]> {
   const partition = store.table('queue_partition')
   const cursor = store.table('queue_cursor')
   const message = store.table('queue_message')

@@ -1,7 +1,7 @@
 import type { Clock } from '../../../core/time/clock.ts'
 
 /** The state of a relay, and its totals since it was created. */
-export interface RelayFigures {
+export interface RelayStats {
   readonly owner: string
   /** The number of partitions that this relay currently holds. */
   readonly partitions: number

@@ -3,7 +3,7 @@ import type { SagaCounts } from '../../workflows/saga/admin/operations.ts'
 import { FILTER_STATES } from './filters.ts'
 
 /** Returns one line with the number of sagas per state, the age of the oldest, and the duration of steps. */
-export function printFigures({ byState, inFlight, stuck, oldestAgeMs, stepMs }: SagaCounts): string {
+export function printStats({ byState, inFlight, stuck, oldestAgeMs, stepMs }: SagaCounts): string {
   const counts = FILTER_STATES.flatMap((state) => {
     const n = byState[state]
     return n === undefined ? [] : [`${n} ${state}`]
