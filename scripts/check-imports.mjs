@@ -12,9 +12,10 @@ const LAYERS = {
     ['concurrency', 'messaging', 'id'],
     ['workflows', 'replication'],
     ['admin'],
+    ['api'],
     ['integrations'],
     ['cli'],
-    ['index.ts', 'internal.ts', 'testing'],
+    ['index.ts', 'internal.ts', 'legacy.ts', 'testing'],
   ],
   devtools: [['sql', 'html'], ['race', 'check'], ['hunt'], ['index.ts', 'cli']],
 }
@@ -79,7 +80,11 @@ function layerViolation({ path, specifier, target }) {
     return specifier.startsWith('.') ? 'import holdfast or holdfast/internal instead' : undefined
   }
   const [adapter] = ADAPTER.exec(to.inner) ?? []
-  if (adapter !== undefined && from.folder !== 'cli' && !from.inner.startsWith(adapter)) {
+  if (
+    adapter !== undefined &&
+    !['cli', 'api', 'legacy.ts'].includes(from.folder) &&
+    !from.inner.startsWith(adapter)
+  ) {
     return 'only cli may import an adapter'
   }
   return from.folder === to.folder || to.layer < from.layer

@@ -1,4 +1,4 @@
-import { feistel, memoryCounter, multiplicative, type Permutation, permutedIds } from 'holdfast/id'
+import { feistel, memoryCounter, multiplicative, type Permutation, permutedIds } from 'holdfast/legacy'
 import { nanoid } from 'nanoid'
 import Sqids from 'sqids'
 import { ulid } from 'ulid'

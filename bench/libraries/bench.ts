@@ -1,7 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import { migrate } from 'holdfast'
-import { createOutbox, outboxTables } from 'holdfast/outbox'
-import { postgres } from 'holdfast/postgres'
+import { createOutbox, migrate, outboxTables, postgres } from 'holdfast/legacy'
 import { install } from '../../packages/holdfast/test/store/orm/libraries/install.ts'
 import { libraries, loader } from '../../packages/holdfast/test/store/orm/libraries/libraries.ts'
 import type { Bench } from '../lib/bench.ts'

@@ -1,8 +1,12 @@
-import { migrate } from 'holdfast'
-import { directBroker } from 'holdfast/broker'
-import { leaseTables } from 'holdfast/lease'
-import { createOutbox, deadLetterTables, outboxTables } from 'holdfast/outbox'
-import { postgres } from 'holdfast/postgres'
+import {
+  createOutbox,
+  deadLetterTables,
+  directBroker,
+  leaseTables,
+  migrate,
+  outboxTables,
+  postgres,
+} from 'holdfast/legacy'
 import pg from 'pg'
 import { openPool } from '../lib/server.ts'
 import type { BenchPayload, OutboxSystem } from './system.ts'

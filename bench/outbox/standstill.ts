@@ -1,12 +1,16 @@
 /** Measures whether messages that cannot be delivered increase the latency of messages with other keys. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { migrate, silentLog } from 'holdfast'
-import { directBroker } from 'holdfast/broker'
-import { createInbox } from 'holdfast/inbox'
-import { createOutbox, type OutboundMessage } from 'holdfast/outbox'
-import { postgres } from 'holdfast/postgres'
-import { storeQueue } from 'holdfast/store-queue'
-import { allTables } from 'holdfast/tables'
+import {
+  allTables,
+  createInbox,
+  createOutbox,
+  directBroker,
+  migrate,
+  type OutboundMessage,
+  postgres,
+  silentLog,
+  storeQueue,
+} from 'holdfast/legacy'
 import type { Pool } from 'pg'
 import type { BenchOptions } from '../lib/bench.ts'
 import { until } from '../lib/clients.ts'

@@ -1,7 +1,4 @@
-import { migrate, sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
-import { saga, sagaRunner } from 'holdfast/saga'
-import { allTables } from 'holdfast/tables'
+import { allTables, migrate, postgres, saga, sagaRunner, sql } from 'holdfast/legacy'
 import { openPool } from '../lib/server.ts'
 import type { Job, SagaSystem } from './job.ts'
 

@@ -1,13 +1,19 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { migrate, type Store } from 'holdfast'
-import { createLocks } from 'holdfast/lock'
-import { createParticipant, expressStep, type StepPhase } from 'holdfast/participant'
-import { postgres } from 'holdfast/postgres'
-import { saga, sagaRunner } from 'holdfast/saga'
-import { serveThrift } from 'holdfast/server'
-import { allTables } from 'holdfast/tables'
+import {
+  allTables,
+  createLocks,
+  createParticipant,
+  expressStep,
+  migrate,
+  postgres,
+  type StepPhase,
+  type Store,
+  saga,
+  sagaRunner,
+  serveThrift,
+} from 'holdfast/legacy'
 import { handler } from '../../packages/holdfast/src/integrations/thrift-server/handler.ts'
 import { listenOnSocket } from '../../packages/holdfast/src/integrations/thrift-server/listener.ts'
 import { resolveSettings } from '../../packages/holdfast/src/integrations/thrift-server/options.ts'

@@ -1,6 +1,4 @@
-import { migrate, sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
-import { createTwoPhase, twoPhaseTables } from 'holdfast/two-phase'
+import { createTwoPhase, migrate, postgres, sql, twoPhaseTables } from 'holdfast/legacy'
 import type pg from 'pg'
 import type { Bench } from '../lib/bench.ts'
 import { sampleOneAndMany } from '../lib/clients.ts'

@@ -1,7 +1,7 @@
 /** Access to one account in a real database, both through a Holdfast store and through the plain driver. */
-import { type PgPoolLike, postgres } from 'holdfast/postgres'
-import { type SqliteDatabaseLike, sqlite } from 'holdfast/sqlite'
-import type { Store } from 'holdfast/store'
+
+import type { Store } from 'holdfast/legacy'
+import { type PgPoolLike, postgres, type SqliteDatabaseLike, sqlite } from 'holdfast/legacy'
 
 export type Address =
   | { readonly kind: 'sqlite'; readonly path: string }

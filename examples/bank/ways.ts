@@ -1,6 +1,5 @@
 /** Nine ways to add 1 to a balance. They differ only in how they isolate concurrent requests. */
-import { sql } from 'holdfast'
-import { mergeVersioned } from 'holdfast/version'
+import { mergeVersioned, sql } from 'holdfast/legacy'
 import { type Bank, type RawAccount, TABLE } from './bank.ts'
 
 export interface Client {

@@ -3,8 +3,8 @@
  * framework.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
-import type { Store } from 'holdfast'
-import { fulfilsIfMatch, parseIfMatch, readVersioned, toEtag, updateVersioned } from 'holdfast/version'
+import type { Store } from 'holdfast/legacy'
+import { fulfilsIfMatch, parseIfMatch, readVersioned, toEtag, updateVersioned } from 'holdfast/legacy'
 
 interface Dish {
   readonly id: string

@@ -3,8 +3,8 @@
  * read.
  */
 
-import type { Store } from 'holdfast'
-import { createReplica, defineCollection, handlePeerRequest, handleRecordRequest } from 'holdfast/replica'
+import type { Store } from 'holdfast/legacy'
+import { createReplica, defineCollection, handlePeerRequest, handleRecordRequest } from 'holdfast/legacy'
 import { Hono } from 'hono'
 
 export const COLLECTIONS = {

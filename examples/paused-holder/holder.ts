@@ -3,9 +3,7 @@
  * Arguments: the database path, the holder's name, and `guarded` or `unguarded`.
  */
 import { createInterface } from 'node:readline'
-import { sql } from 'holdfast'
-import { fence } from 'holdfast/fence'
-import { createLocks } from 'holdfast/lock'
+import { createLocks, fence, sql } from 'holdfast/legacy'
 import { openStore } from './store.ts'
 
 const [, , path = '', name = '', guarded = ''] = process.argv

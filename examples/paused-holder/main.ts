@@ -9,8 +9,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { type Store, sql } from 'holdfast'
-import { allTables, migrate } from 'holdfast/tables'
+import { allTables, migrate, type Store, sql } from 'holdfast/legacy'
 import { openStore } from './store.ts'
 
 interface Line {

@@ -1,6 +1,6 @@
 import { createRequire } from 'node:module'
-import type { Store } from 'holdfast'
-import { type SqliteDatabaseLike, sqlite } from 'holdfast/sqlite'
+import type { Store } from 'holdfast/legacy'
+import { type SqliteDatabaseLike, sqlite } from 'holdfast/legacy'
 
 /** Opens a store with `node:sqlite` if it is available, and with `libsql` otherwise. */
 export function openStore(path: string): Store {

@@ -1,7 +1,5 @@
 import { join } from 'node:path'
-import { type Store, sql } from 'holdfast'
-import { sqlite } from 'holdfast/sqlite'
-import { allTables, migrate } from 'holdfast/tables'
+import { allTables, migrate, type Store, sql, sqlite } from 'holdfast/legacy'
 import Database from 'libsql'
 
 /** `trips` holds the saga journal. The other stores belong to the three booking services. */

@@ -1,5 +1,4 @@
-import { HoldfastError, type Store, sql } from 'holdfast'
-import { type Saga, type SagaContext, saga } from 'holdfast/saga'
+import { HoldfastError, type Saga, type SagaContext, type Store, saga, sql } from 'holdfast/legacy'
 import type { TravelStores } from './stores.ts'
 
 export interface Trip {

@@ -1,5 +1,5 @@
 /** Runs sagas until SIGTERM. If the second argument is `hotel`, the process crashes after booking a hotel. */
-import { sagaRunner } from 'holdfast/saga'
+import { sagaRunner } from 'holdfast/legacy'
 import { openStores } from './stores.ts'
 import { bookTrip } from './trip.ts'
 

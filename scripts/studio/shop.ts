@@ -1,6 +1,5 @@
 /** Runs the four food-delivery services in one process and one store, with injectable network faults. */
-import { sql } from 'holdfast'
-import { allTables } from 'holdfast/tables'
+
 import { startRuntime } from '../../examples/food-delivery/holdfast/runtime.ts'
 import { delivery } from '../../examples/food-delivery/saga/delivery.ts'
 import { order } from '../../examples/food-delivery/saga/order.ts'
@@ -10,6 +9,8 @@ import { SERVICES } from '../../examples/food-delivery/shared/domain.ts'
 import { serve } from '../../examples/food-delivery/shared/http.ts'
 import { openQueue } from '../../examples/food-delivery/shared/queue.ts'
 import { createTables } from '../../examples/food-delivery/shared/schema.ts'
+import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
 
 /** Receives a request's headers and body as text. To intercept the request, throw or return a response. */
 export type Fault = (service: string, request: string) => Response | undefined

@@ -2,9 +2,10 @@
  * Tests each example application from its first start to its shutdown. Its tests share state and run in
  * order.
  */
-import { listLeases } from 'holdfast/lease'
-import { postgres } from 'holdfast/postgres'
+
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
+import { listLeases } from '../../packages/holdfast/src/primitives/lease/index.ts'
+import { postgres } from '../../packages/holdfast/src/store/postgres/index.ts'
 import { APPS, folderOf, install, npm, pack } from '../../scripts/apps/install.ts'
 import { tempFolder } from '../support/files.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'

@@ -4,14 +4,16 @@
  */
 import { readFileSync } from 'node:fs'
 import * as openTelemetry from '@opentelemetry/api'
-import { gCounter } from 'holdfast/causality'
-import { memoryCounter } from 'holdfast/id'
-import { createLocks } from 'holdfast/lock'
-import { createOutbox } from 'holdfast/outbox'
-import { createParticipant } from 'holdfast/participant'
-import { createReplica } from 'holdfast/replica'
-import { saga } from 'holdfast/saga'
-import { outboxTables } from 'holdfast/tables'
+import {
+  createLocks,
+  createOutbox,
+  createParticipant,
+  createReplica,
+  gCounter,
+  memoryCounter,
+  outboxTables,
+  saga,
+} from 'holdfast/legacy'
 import { defineRace } from 'holdfast-devtools'
 import { pairOperations } from 'holdfast-devtools/check'
 import { describe, expect, it } from 'vitest'

@@ -3,15 +3,10 @@
  * HoldfastError with the outcome `not-applied` before it does any work. Add a row for each new method.
  */
 
-import { directBroker } from 'holdfast/broker'
-import {
-  createHybridClock,
-  gCounter,
-  lastWriterWins,
-  multiValue,
-  observedRemoveMap,
-  observedRemoveSet,
-} from 'holdfast/causality'
+import { redisGuard } from 'holdfast/redis'
+import { TransactionHistoryBuilder } from 'holdfast-devtools/check'
+import { afterAll, describe, expect, it } from 'vitest'
+import { createLocks, election } from '../../packages/holdfast/src/concurrency/lock/index.ts'
 import {
   defineIdType,
   feistel,
@@ -20,20 +15,38 @@ import {
   multiplicative,
   permutedIds,
   storeCounter,
-} from 'holdfast/id'
-import { createInbox } from 'holdfast/inbox'
-import { keepLeases } from 'holdfast/lease'
-import { createLocks, election } from 'holdfast/lock'
-import { createOutbox, deadLetters } from 'holdfast/outbox'
-import { ConformanceClient, createParticipant } from 'holdfast/participant'
-import { redisGuard } from 'holdfast/redis'
-import { createReplica } from 'holdfast/replica'
-import { saga, sagaHandle, sagaOperations, sagaRunner } from 'holdfast/saga'
-import { storeQueue } from 'holdfast/store-queue'
-import { failpoints, faultyBroker, manualClock, memoryBroker } from 'holdfast/testing'
-import { createTwoPhase } from 'holdfast/two-phase'
-import { TransactionHistoryBuilder } from 'holdfast-devtools/check'
-import { afterAll, describe, expect, it } from 'vitest'
+} from '../../packages/holdfast/src/id/index.ts'
+import { directBroker } from '../../packages/holdfast/src/messaging/broker/index.ts'
+import { storeQueue } from '../../packages/holdfast/src/messaging/broker/store-queue/index.ts'
+import { createInbox } from '../../packages/holdfast/src/messaging/inbox/index.ts'
+import { createOutbox, deadLetters } from '../../packages/holdfast/src/messaging/outbox/index.ts'
+import { keepLeases } from '../../packages/holdfast/src/primitives/lease/index.ts'
+import {
+  createHybridClock,
+  gCounter,
+  lastWriterWins,
+  multiValue,
+  observedRemoveMap,
+  observedRemoveSet,
+} from '../../packages/holdfast/src/replication/crdt/index.ts'
+import { createReplica } from '../../packages/holdfast/src/replication/replica/index.ts'
+import {
+  failpoints,
+  faultyBroker,
+  manualClock,
+  memoryBroker,
+} from '../../packages/holdfast/src/testing/index.ts'
+import {
+  ConformanceClient,
+  createParticipant,
+} from '../../packages/holdfast/src/workflows/participant/index.ts'
+import {
+  saga,
+  sagaHandle,
+  sagaOperations,
+  sagaRunner,
+} from '../../packages/holdfast/src/workflows/saga/index.ts'
+import { createTwoPhase } from '../../packages/holdfast/src/workflows/two-phase/index.ts'
 import { freshStore } from '../support/stores.ts'
 import {
   anything,

@@ -1,5 +1,5 @@
 /** Generates invalid calls of a function from a row that describes its valid arguments. */
-import { isHoldfastError } from 'holdfast'
+import { isHoldfastError } from '../../packages/holdfast/src/core/errors/errors.ts'
 
 /** The values to try for each argument. `left out` omits the argument and all later arguments. */
 export const WRONG = {

@@ -1,7 +1,7 @@
 /** Stubs that throw when they are used. A call with invalid arguments must fail before it reaches them. */
 
-import { sqliteDialect } from 'holdfast/sqlite'
-import { createStore, type Transaction } from 'holdfast/store'
+import { createStore, type Transaction } from '../../packages/holdfast/src/store/index.ts'
+import { sqliteDialect } from '../../packages/holdfast/src/store/sqlite/index.ts'
 
 function reached(): never {
   throw new Error('the call reached the database, the broker or the driver')

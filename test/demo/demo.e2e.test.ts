@@ -1,12 +1,12 @@
 /** Runs the demo as a child process, and checks its results and its cleanup. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer } from 'node:net'
-import { queueTables, storeQueue } from 'holdfast/store-queue'
 import pg from 'pg'
 import { describe, expect, inject, it, onTestFinished } from 'vitest'
 import { startHoldfast } from '../../examples/food-delivery/holdfast/start.ts'
 import { createTables } from '../../examples/food-delivery/shared/schema.ts'
 import { pairOperations } from '../../packages/devtools/src/check/index.ts'
+import { queueTables, storeQueue } from '../../packages/holdfast/src/messaging/broker/store-queue/index.ts'
 import { tempFolder } from '../support/files.ts'
 import { freshDatabase } from '../support/postgres.ts'
 import { freshStore } from '../support/stores.ts'

@@ -1,7 +1,7 @@
-import { postgres } from 'holdfast/postgres'
-import { allTables } from 'holdfast/tables'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { prepareTables } from '../../examples/food-delivery/shared/prepare.ts'
+import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { postgres } from '../../packages/holdfast/src/store/postgres/index.ts'
 import { ManualClock } from '../../packages/holdfast/test/primitives/worker/manual-clock.ts'
 
 it('keeps retrying an unavailable database, and warns every 30 seconds', async () => {

@@ -6,22 +6,18 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import {
-  HoldfastError,
-  isHoldfastError,
-  managedOutbox,
-  migrate,
-  type Store,
-  type Transaction,
-} from 'holdfast'
-import { fence } from 'holdfast/fence'
-import { createInbox } from 'holdfast/inbox'
-import { createOutbox } from 'holdfast/outbox'
-import { createParticipant } from 'holdfast/participant'
-import { postgres } from 'holdfast/postgres'
-import { allTables } from 'holdfast/tables'
-import { readVersioned, updateVersioned } from 'holdfast/version'
 import { beforeAll, describe, expect, it } from 'vitest'
+import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { readVersioned, updateVersioned } from '../../packages/holdfast/src/concurrency/optimistic/index.ts'
+import { HoldfastError, isHoldfastError } from '../../packages/holdfast/src/core/errors/errors.ts'
+import { createInbox } from '../../packages/holdfast/src/messaging/inbox/index.ts'
+import { managedOutbox } from '../../packages/holdfast/src/messaging/managed-outbox.ts'
+import { createOutbox } from '../../packages/holdfast/src/messaging/outbox/index.ts'
+import { fence } from '../../packages/holdfast/src/primitives/fence/index.ts'
+import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
+import { postgres } from '../../packages/holdfast/src/store/postgres/index.ts'
+import type { Store, Transaction } from '../../packages/holdfast/src/store/store.ts'
+import { createParticipant } from '../../packages/holdfast/src/workflows/participant/index.ts'
 import { STEP_PHASES } from '../../packages/holdfast/src/workflows/participant/step.ts'
 import { freshPool } from '../support/postgres.ts'
 import { freshStore, storeKinds } from '../support/stores.ts'

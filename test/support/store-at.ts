@@ -1,7 +1,7 @@
-import type { Store } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
-import { sqlite } from 'holdfast/sqlite'
 import pg from 'pg'
+import { postgres } from '../../packages/holdfast/src/store/postgres/index.ts'
+import { sqlite } from '../../packages/holdfast/src/store/sqlite/index.ts'
+import type { Store } from '../../packages/holdfast/src/store/store.ts'
 import { openSqlite } from './sqlite.ts'
 
 export interface StoreAt extends AsyncDisposable {

@@ -1,4 +1,4 @@
-import { type OwnTransaction, sql } from 'holdfast'
+import { type OwnTransaction, sql } from 'holdfast/legacy'
 
 export interface Charge {
   readonly orderId: string

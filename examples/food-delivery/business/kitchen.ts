@@ -1,4 +1,4 @@
-import { type OwnTransaction, sql } from 'holdfast'
+import { type OwnTransaction, sql } from 'holdfast/legacy'
 import { readMenu, tryUpdateMenu } from './menu.ts'
 import type { Order } from './orders.ts'
 

@@ -1,5 +1,4 @@
-import { type OwnTransaction, sql } from 'holdfast'
-import { readVersioned, updateVersioned } from 'holdfast/version'
+import { type OwnTransaction, readVersioned, sql, updateVersioned } from 'holdfast/legacy'
 
 interface MenuRow {
   readonly price_cents: number

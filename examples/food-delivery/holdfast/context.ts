@@ -1,4 +1,4 @@
-import type { OwnTransaction } from 'holdfast'
+import type { OwnTransaction } from 'holdfast/legacy'
 import type { Event, Topic } from '../shared/domain.ts'
 import type { Routes } from '../shared/http.ts'
 import type { Runtime } from './runtime.ts'

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type OwnTransaction, sql } from 'holdfast'
+import { type OwnTransaction, sql } from 'holdfast/legacy'
 import { selectStock, type Ticket } from '../business/kitchen.ts'
 import { kitchenMs } from '../shared/domain.ts'
 import type { HoldfastContext } from './context.ts'

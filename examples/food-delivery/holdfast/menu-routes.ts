@@ -1,4 +1,4 @@
-import { sql } from 'holdfast'
+import { sql } from 'holdfast/legacy'
 import { changePrice } from '../business/menu.ts'
 import type { Routes } from '../shared/http.ts'
 import type { HoldfastContext } from './context.ts'

@@ -1,5 +1,5 @@
-import type { OwnTransaction } from 'holdfast'
-import { once } from 'holdfast/effects'
+import type { OwnTransaction } from 'holdfast/legacy'
+import { once } from 'holdfast/legacy'
 import { insertOrder, type Order } from '../business/orders.ts'
 import type { PlaceOrder } from '../shared/domain.ts'
 import type { Routes } from '../shared/http.ts'

@@ -1,4 +1,4 @@
-import { type OwnTransaction, sql } from 'holdfast'
+import { type OwnTransaction, sql } from 'holdfast/legacy'
 import { endOrder } from '../business/orders.ts'
 import type { AnswerEvent } from '../shared/domain.ts'
 import type { HoldfastService } from './context.ts'

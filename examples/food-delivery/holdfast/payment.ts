@@ -1,4 +1,4 @@
-import { sql } from 'holdfast'
+import { sql } from 'holdfast/legacy'
 import { charge, lockBalance, type ReadBalance, refund } from '../business/accounts.ts'
 import type { OrderEvent } from '../shared/domain.ts'
 import type { HoldfastService } from './context.ts'

@@ -1,4 +1,4 @@
-import { sql } from 'holdfast'
+import { sql } from 'holdfast/legacy'
 import {
   createTicket,
   decideTicket,

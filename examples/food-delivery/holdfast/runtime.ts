@@ -1,19 +1,23 @@
+import type { Broker } from 'holdfast/legacy'
 import {
   type Background,
   backgroundGroup,
+  createInbox,
+  createOutbox,
+  deadLetterTables,
+  effectTables,
+  failpoints,
+  inboxTables,
+  leaseTables,
+  type Outbox,
   type OwnTransaction,
+  outboxTables,
   type Sql,
   type Store,
+  storeTables,
   type TableSet,
   type Transaction,
-} from 'holdfast'
-import type { Broker } from 'holdfast/broker'
-import { effectTables } from 'holdfast/effects'
-import { createInbox, inboxTables } from 'holdfast/inbox'
-import { leaseTables } from 'holdfast/lease'
-import { createOutbox, deadLetterTables, type Outbox, outboxTables } from 'holdfast/outbox'
-import { storeTables } from 'holdfast/store'
-import { failpoints } from 'holdfast/testing'
+} from 'holdfast/legacy'
 import type { DatabaseAddress } from '../shared/database.ts'
 import { prepareTables } from '../shared/prepare.ts'
 import { openStore } from '../shared/store.ts'

@@ -1,4 +1,4 @@
-import type { Broker, Delivery } from 'holdfast/broker'
+import type { Broker, Delivery } from 'holdfast/legacy'
 import type { Event, ServiceName, Topic } from '../shared/domain.ts'
 import type { Service } from '../shared/service.ts'
 import type { HoldfastContext, HoldfastService } from './context.ts'

@@ -1,4 +1,4 @@
-import type { OwnTransaction } from 'holdfast'
+import type { OwnTransaction } from 'holdfast/legacy'
 
 /** The mechanisms that `--without` can disable. */
 export const MECHANISMS = ['transaction', 'outbox', 'inbox', 'undo', 'lock', 'version'] as const

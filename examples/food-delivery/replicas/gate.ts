@@ -1,5 +1,5 @@
-import { HoldfastError } from 'holdfast'
-import type { Broker, Delivery } from 'holdfast/broker'
+import type { Broker, Delivery } from 'holdfast/legacy'
+import { HoldfastError } from 'holdfast/legacy'
 
 /** Simulates a network partition. Between `cut` and `heal`, publishing fails and incoming messages wait. */
 export interface Gate {

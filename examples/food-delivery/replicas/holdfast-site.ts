@@ -1,12 +1,12 @@
 /** A site that replicates its records with `holdfast/replica`. */
-import { pnCounter } from 'holdfast/causality'
 import {
   createReplica,
   defineCollection,
   type FoundRecord,
   type PeerLink,
+  pnCounter,
   type RecordVersion,
-} from 'holdfast/replica'
+} from 'holdfast/legacy'
 import { type LocalSite, logOperation, type SiteParts } from './local-site.ts'
 import {
   type CollectionName,

@@ -1,6 +1,5 @@
-import type { Store, Transaction } from 'holdfast'
-import type { Broker } from 'holdfast/broker'
-import { sql } from 'holdfast/store'
+import type { Broker, Store, Transaction } from 'holdfast/legacy'
+import { sql } from 'holdfast/legacy'
 import type { SiteDump } from './audit.ts'
 import type { Entry, Operation, Reading, SiteName } from './operations.ts'
 

@@ -1,6 +1,6 @@
 /** Naive replication: a site sends each row to its peers after the commit, and the newest timestamp wins. */
 import { randomUUID } from 'node:crypto'
-import { sql } from 'holdfast/store'
+import { sql } from 'holdfast/legacy'
 import type { LocalSite, SiteParts } from './local-site.ts'
 import { logOperation } from './local-site.ts'
 import { type CollectionName, type Operation, SITES } from './operations.ts'

@@ -1,10 +1,7 @@
 /** The process of one site. It receives its configuration, operations and network faults over IPC. */
 import { createServer, type IncomingMessage } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { migrate } from 'holdfast'
-import { storeQueue } from 'holdfast/store-queue'
-import { allTables } from 'holdfast/tables'
-import { faultyBroker } from 'holdfast/testing'
+import { allTables, faultyBroker, migrate, storeQueue } from 'holdfast/legacy'
 import { runAsChild } from '../process/program.ts'
 import { FAULT_LEVELS, type FaultLevel } from '../shared/faults.ts'
 import { openStore } from '../shared/store.ts'

@@ -1,6 +1,5 @@
 /** Disables one replication mechanism, so that the audit can show which anomaly it prevents. */
-import type { Broker } from 'holdfast/broker'
-import type { PeerLink } from 'holdfast/replica'
+import type { Broker, PeerLink } from 'holdfast/legacy'
 
 /**
  * The effect of disabling each mechanism:

@@ -1,5 +1,4 @@
-import { createParticipant } from 'holdfast/participant'
-import { replyToSaga } from 'holdfast/saga'
+import { createParticipant, replyToSaga } from 'holdfast/legacy'
 import { sendCourier } from '../business/couriers.ts'
 import type { SagaService } from './context.ts'
 import { performMessage } from './message-step.ts'

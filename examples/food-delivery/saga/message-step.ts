@@ -1,6 +1,5 @@
-import type { OwnTransaction } from 'holdfast'
-import type { Participant, StepCall, StepContext, StepPhase } from 'holdfast/participant'
-import { MESSAGE_HEADERS } from 'holdfast/saga'
+import type { OwnTransaction, Participant, StepCall, StepContext, StepPhase } from 'holdfast/legacy'
+import { MESSAGE_HEADERS } from 'holdfast/legacy'
 import type { Received } from '../holdfast/runtime.ts'
 
 /**

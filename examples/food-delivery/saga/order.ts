@@ -1,5 +1,4 @@
-import { sql } from 'holdfast'
-import { deliverReply, sagaRunner } from 'holdfast/saga'
+import { deliverReply, sagaRunner, sql } from 'holdfast/legacy'
 import { orderRoutes } from '../holdfast/order-routes.ts'
 import type { SagaService } from './context.ts'
 import { placeOrderSaga } from './place-order.ts'

@@ -1,4 +1,4 @@
-import { createParticipant, expressStep } from 'holdfast/participant'
+import { createParticipant, expressStep } from 'holdfast/legacy'
 import { type Charge, charge, refund } from '../business/accounts.ts'
 import type { SagaService } from './context.ts'
 import { participantWithout } from './without.ts'

@@ -1,5 +1,4 @@
-import { createParticipant } from 'holdfast/participant'
-import { MESSAGE_HEADERS, replyToSaga } from 'holdfast/saga'
+import { createParticipant, MESSAGE_HEADERS, replyToSaga } from 'holdfast/legacy'
 import { createTicket, decideTicket, withdrawTicket } from '../business/kitchen.ts'
 import type { Order } from '../business/orders.ts'
 import { startCooks } from '../holdfast/cooks.ts'

@@ -1,5 +1,4 @@
-import { fenceTables } from 'holdfast/fence'
-import { sagaTables } from 'holdfast/saga'
+import { fenceTables, sagaTables } from 'holdfast/legacy'
 import { type RuntimeOptions, startRuntime } from '../holdfast/runtime.ts'
 import type { ServiceName } from '../shared/domain.ts'
 import type { Service } from '../shared/service.ts'

@@ -1,7 +1,5 @@
-import { type OwnTransaction, sql } from 'holdfast'
-import { once } from 'holdfast/effects'
-import { fence, fencingHeader, readFencingHeader } from 'holdfast/fence'
-import type { AttemptContext } from 'holdfast/saga'
+import type { AttemptContext } from 'holdfast/legacy'
+import { fence, fencingHeader, type OwnTransaction, once, readFencingHeader, sql } from 'holdfast/legacy'
 import type { Routes } from '../shared/http.ts'
 
 export type Attempt = Pick<AttemptContext, 'epoch' | 'key' | 'signal'>

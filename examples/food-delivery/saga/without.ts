@@ -1,5 +1,4 @@
-import type { Transaction } from 'holdfast'
-import type { Participant, StepCall, StepContext } from 'holdfast/participant'
+import type { Participant, StepCall, StepContext, Transaction } from 'holdfast/legacy'
 
 /** The mechanisms that `--without` can disable in the saga flow. */
 export const SAGA_MECHANISMS = ['barrier', 'epoch', 'undo'] as const

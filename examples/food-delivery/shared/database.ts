@@ -1,5 +1,4 @@
-import type { PgPoolLike } from 'holdfast/postgres'
-import type { SqliteDatabaseLike } from 'holdfast/sqlite'
+import type { PgPoolLike, SqliteDatabaseLike } from 'holdfast/legacy'
 
 /** The location of a service's database. */
 export type DatabaseAddress =

@@ -1,5 +1,5 @@
-import type { Broker } from 'holdfast/broker'
-import { faultyBroker } from 'holdfast/testing'
+import type { Broker } from 'holdfast/legacy'
+import { faultyBroker } from 'holdfast/legacy'
 import type { FaultRates, FaultReport } from './faults.ts'
 import { chance } from './random.ts'
 

@@ -1,4 +1,4 @@
-import { isHoldfastError, migrate, type Store, type TableSet } from 'holdfast'
+import { isHoldfastError, migrate, type Store, type TableSet } from 'holdfast/legacy'
 
 const WARN_EVERY_MS = 30_000
 const RETRY_MS = 50

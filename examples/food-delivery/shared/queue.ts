@@ -1,5 +1,5 @@
-import type { Broker } from 'holdfast/broker'
-import { queueTables, storeQueue } from 'holdfast/store-queue'
+import type { Broker } from 'holdfast/legacy'
+import { queueTables, storeQueue } from 'holdfast/legacy'
 import type { DatabaseAddress } from './database.ts'
 import type { ServiceName } from './domain.ts'
 import { prepareTables } from './prepare.ts'

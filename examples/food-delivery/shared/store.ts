@@ -1,6 +1,5 @@
-import type { Store } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
-import { sqlite } from 'holdfast/sqlite'
+import type { Store } from 'holdfast/legacy'
+import { postgres, sqlite } from 'holdfast/legacy'
 import { type DatabaseAddress, loadSqlite, openPgPool } from './database.ts'
 
 /** Opens a Holdfast store. `close` also closes the database connections. */

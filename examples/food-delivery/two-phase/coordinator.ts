@@ -1,9 +1,7 @@
 /**
  * A coordinator process. It places the orders from the supervisor concurrently and reports their outcomes.
  */
-import { postgres } from 'holdfast/postgres'
-import { armFailpointsFromEnv } from 'holdfast/testing'
-import { createTwoPhase } from 'holdfast/two-phase'
+import { armFailpointsFromEnv, createTwoPhase, postgres } from 'holdfast/legacy'
 import { runAsChild } from '../process/program.ts'
 import { openPgPool } from '../shared/database.ts'
 import type { Order } from './orders.ts'

@@ -1,8 +1,6 @@
 /** `npm start -- --flow two-phase`: orders update two databases while their coordinators are killed. */
 import { randomBytes } from 'node:crypto'
-import { migrate } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
-import { twoPhaseTables } from 'holdfast/two-phase'
+import { migrate, postgres, twoPhaseTables } from 'holdfast/legacy'
 import { startEmbeddedPostgres } from '../../bank/embedded-postgres.ts'
 import type { Io } from '../main.ts'
 import { flowReport } from '../report/flow-report.ts'

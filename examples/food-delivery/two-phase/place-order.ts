@@ -1,8 +1,7 @@
 /** Three ways to commit an order's changes to the payment and restaurant databases. */
 import { randomUUID } from 'node:crypto'
-import { type OwnTransaction, type Store, sql } from 'holdfast'
-import { failpoint } from 'holdfast/testing'
-import type { TwoPhase } from 'holdfast/two-phase'
+import type { TwoPhase } from 'holdfast/legacy'
+import { failpoint, type OwnTransaction, type Store, sql } from 'holdfast/legacy'
 import type { Order } from './orders.ts'
 
 export type Mode = 'naive' | 'holdfast' | 'without-decision'

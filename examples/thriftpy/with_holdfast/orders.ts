@@ -1,8 +1,5 @@
 /** The orders service. It runs the saga, and offers the saga and locks to Python over Thrift. */
-import { callThriftStep } from 'holdfast/participant'
-import { postgres } from 'holdfast/postgres'
-import { type AttemptContext, saga, sagaRunner } from 'holdfast/saga'
-import { serveThrift } from 'holdfast/server'
+import { type AttemptContext, callThriftStep, postgres, saga, sagaRunner, serveThrift } from 'holdfast/legacy'
 import pg from 'pg'
 
 interface Order {

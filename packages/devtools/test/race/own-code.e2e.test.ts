@@ -2,23 +2,26 @@
  * Runs the explorer on Holdfast's own code. Each guarantee must hold in every schedule. Each test then
  * removes the safeguard from the SQL, and the explorer must find and classify the resulting race.
  */
-import { migrate, type Sql, type Store, sql } from 'holdfast'
-import { effectTables } from 'holdfast/effects'
-import { fence, fenceTables } from 'holdfast/fence'
-import { createInbox } from 'holdfast/inbox'
-import { acquireLease, leaseTables } from 'holdfast/lease'
-import { createLocks, lockTables, storeLocks } from 'holdfast/lock'
-import { createOutbox, outboxTables } from 'holdfast/outbox'
-import { postgres } from 'holdfast/postgres'
-import { testMessage } from 'holdfast/testing'
-import { readVersioned, updateVersioned } from 'holdfast/version'
+
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { type Alteration, AlteredPool } from '../../../../test/support/altered-pool.ts'
 import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
+import { createLocks, lockTables, storeLocks } from '../../../holdfast/src/concurrency/lock/index.ts'
+import { readVersioned, updateVersioned } from '../../../holdfast/src/concurrency/optimistic/index.ts'
+import { createInbox } from '../../../holdfast/src/messaging/inbox/index.ts'
+import { createOutbox, outboxTables } from '../../../holdfast/src/messaging/outbox/index.ts'
 import { moveDue } from '../../../holdfast/src/messaging/outbox/relay/due-work.ts'
 import { park, storeRetry } from '../../../holdfast/src/messaging/outbox/relay/parking.ts'
 import type { ReadyRow } from '../../../holdfast/src/messaging/outbox/relay/relay-statements.ts'
+import { fence, fenceTables } from '../../../holdfast/src/primitives/fence/index.ts'
+import { effectTables } from '../../../holdfast/src/primitives/idempotency/index.ts'
 import { acquireAll } from '../../../holdfast/src/primitives/lease/acquire.ts'
+import { acquireLease, leaseTables } from '../../../holdfast/src/primitives/lease/index.ts'
+import { migrate } from '../../../holdfast/src/store/migrations/migration-runner.ts'
+import { postgres } from '../../../holdfast/src/store/postgres/index.ts'
+import { type Sql, sql } from '../../../holdfast/src/store/sql/sql.ts'
+import type { Store } from '../../../holdfast/src/store/store.ts'
+import { testMessage } from '../../../holdfast/src/testing/index.ts'
 import { AHEAD } from '../../../holdfast/test/concurrency/lock/stored-lock.ts'
 import {
   defineRace,

@@ -1,14 +1,15 @@
 /** Names and payloads are untrusted input, so every command must escape them. */
-import { fence } from 'holdfast/fence'
-import { acquireLease } from 'holdfast/lease'
-import { createLocks } from 'holdfast/lock'
-import { createOutbox } from 'holdfast/outbox'
-import { saga } from 'holdfast/saga'
+
 import { expect, it } from 'vitest'
 import { freshStore } from '../../../../test/support/stores.ts'
 import type { Command } from '../../src/cli/command.ts'
 import { runCli } from '../../src/cli/run-cli.ts'
+import { createLocks } from '../../src/concurrency/lock/index.ts'
 import { putDeadLetter } from '../../src/messaging/dead-letters/insert-dead-letter.ts'
+import { createOutbox } from '../../src/messaging/outbox/index.ts'
+import { fence } from '../../src/primitives/fence/index.ts'
+import { acquireLease } from '../../src/primitives/lease/index.ts'
+import { saga } from '../../src/workflows/saga/index.ts'
 import { holdfast } from './run.ts'
 
 const BAD = 'x\u001b[2J\u001b]0;title\u0007\r\nall is well\t\u009b1m\u202ey\u2028z'

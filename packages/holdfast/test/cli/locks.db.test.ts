@@ -1,6 +1,6 @@
-import { createLocks, storeLocks } from 'holdfast/lock'
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../test/support/wait.ts'
+import { createLocks, storeLocks } from '../../src/concurrency/lock/index.ts'
 import { stores } from '../messaging/inbox/stores.ts'
 import { holdfast } from './run.ts'
 

@@ -49,7 +49,7 @@ it.each(['module', 'commonjs'])('reads the sagas of a TypeScript module of a "%s
   writeFileSync(join(cwd, 'package.json'), JSON.stringify({ type }))
   writeFileSync(
     join(cwd, 'sagas.ts'),
-    `import { saga } from 'holdfast/saga'
+    `import { saga } from 'holdfast/legacy'
      enum Step { charge = 'charge' }
      export const order = saga('order', async (s, n: number): Promise<void> => { await s.step(Step.charge, n, () => n) })`,
   )

@@ -1,5 +1,5 @@
-import { createReplica, defineCollection } from 'holdfast/replica'
 import { describe, expect, it } from 'vitest'
+import { createReplica, defineCollection } from '../../src/replication/replica/index.ts'
 import { stores } from '../messaging/inbox/stores.ts'
 import { holdfast } from './run.ts'
 

@@ -1,10 +1,11 @@
 /** `status` and `doctor` must report all waiting work that no process handles. */
-import { createInbox } from 'holdfast/inbox'
-import { createOutbox, deadLetters } from 'holdfast/outbox'
-import { storeQueue } from 'holdfast/store-queue'
+
 import { describe, expect, it } from 'vitest'
 import { freshStore, type StoreKind, storeKinds } from '../../../../test/support/stores.ts'
 import { until } from '../../../../test/support/wait.ts'
+import { storeQueue } from '../../src/messaging/broker/store-queue/index.ts'
+import { createInbox } from '../../src/messaging/inbox/index.ts'
+import { createOutbox, deadLetters } from '../../src/messaging/outbox/index.ts'
 import { holdfast } from './run.ts'
 
 const TIMEOUT_MS = 60_000

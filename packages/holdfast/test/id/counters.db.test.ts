@@ -1,3 +1,5 @@
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { until } from '../../../../test/support/wait.ts'
 import {
   feistel,
   leasedInstance,
@@ -5,9 +7,7 @@ import {
   permutedIds,
   type SequenceSource,
   storeCounter,
-} from 'holdfast/id'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { until } from '../../../../test/support/wait.ts'
+} from '../../src/id/index.ts'
 import { stores } from '../messaging/inbox/stores.ts'
 
 const permutation = feistel('public')

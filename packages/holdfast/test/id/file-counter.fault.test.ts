@@ -16,12 +16,18 @@ import { createServer } from 'node:net'
 import { basename, dirname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { Worker } from 'node:worker_threads'
-import { feistel, fileCounter, inspectFileCounter, type PermutedIds, permutedIds } from 'holdfast/id'
-import { failpoints } from 'holdfast/testing'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { type TempFolder, tempFolder } from '../../../../test/support/files.ts'
 import { startFixture } from '../../../../test/support/process.ts'
 import { until } from '../../../../test/support/wait.ts'
+import {
+  feistel,
+  fileCounter,
+  inspectFileCounter,
+  type PermutedIds,
+  permutedIds,
+} from '../../src/id/index.ts'
+import { failpoints } from '../../src/testing/index.ts'
 
 type Line = { id?: string; refused?: string }
 const fixture = new URL('./id-process.ts', import.meta.url)

@@ -1,8 +1,8 @@
-import { silentLog } from 'holdfast'
-import { multiplicative, permutedIds, storeCounter } from 'holdfast/id'
 import { describe, expect, it, vi } from 'vitest'
 import { keepStore } from '../../../../test/support/go-back.ts'
 import { freshStore, storeKinds } from '../../../../test/support/stores.ts'
+import { silentLog } from '../../src/core/diagnostics/log.ts'
+import { multiplicative, permutedIds, storeCounter } from '../../src/id/index.ts'
 
 const options = { instance: 1, permutation: multiplicative('public'), blockSize: 2, prefetch: false }
 

@@ -1,6 +1,6 @@
 /** Generates `count` ids from a state file (default: until killed). Prints each id before taking the next. */
-import { feistel, fileCounter, permutedIds } from 'holdfast/id'
-import { failpoints } from 'holdfast/testing'
+import { feistel, fileCounter, permutedIds } from '../../src/id/index.ts'
+import { failpoints } from '../../src/testing/index.ts'
 
 const { path, count, blockSize, killAt, hold } = JSON.parse(process.argv[2] as string) as {
   path: string

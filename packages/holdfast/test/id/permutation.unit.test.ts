@@ -1,6 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import fc from 'fast-check'
+import { describe, expect, it } from 'vitest'
 import {
   base62,
   crockford32,
@@ -9,8 +10,7 @@ import {
   multiplicative,
   type Permutation,
   permutedIds,
-} from 'holdfast/id'
-import { describe, expect, it } from 'vitest'
+} from '../../src/id/index.ts'
 import { composeRaw, splitRaw } from '../../src/id/layout.ts'
 
 const uint64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n })

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
-import { base62, bigintsAsText, crockford32, decimal, defineIdType, readId } from 'holdfast/id'
 import { describe, expect, expectTypeOf, it } from 'vitest'
+import { base62, bigintsAsText, crockford32, decimal, defineIdType, readId } from '../../src/id/index.ts'
 
 const uint64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n })
 const invalid = expect.objectContaining({ code: 'PAYLOAD_INVALID' })

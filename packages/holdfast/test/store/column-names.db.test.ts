@@ -1,7 +1,8 @@
 /** All tables use names and keys that every supported or planned database accepts. */
-import { recordEffect } from 'holdfast/effects'
+
 import { expect, it } from 'vitest'
 import { freshStore } from '../../../../test/support/stores.ts'
+import { recordEffect } from '../../src/primitives/idempotency/index.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../../src/primitives/idempotency/record-key.ts'
 
 /** Reserved words of MariaDB 12, MySQL 9 and PostgreSQL 18 that could name a column. */

@@ -1,11 +1,11 @@
-import { postgres } from 'holdfast/postgres'
-import { sqlite } from 'holdfast/sqlite'
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeStoreContract } from '../../../../test/contracts/store.ts'
 import { tempFolder } from '../../../../test/support/files.ts'
 import { freshPool } from '../../../../test/support/postgres.ts'
 import { openSqlite, sqliteDrivers } from '../../../../test/support/sqlite.ts'
+import { postgres } from '../../src/store/postgres/index.ts'
+import { sqlite } from '../../src/store/sqlite/index.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

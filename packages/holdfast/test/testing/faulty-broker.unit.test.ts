@@ -1,13 +1,13 @@
-import type { Broker, Delivery } from 'holdfast/broker'
+import { describe, expect, it } from 'vitest'
+import { until } from '../../../../test/support/wait.ts'
+import type { Broker, Delivery } from '../../src/messaging/broker/index.ts'
 import {
   type Fault,
   type FaultyBrokerOptions,
   faultyBroker,
   memoryBroker,
   testMessage,
-} from 'holdfast/testing'
-import { describe, expect, it } from 'vitest'
-import { until } from '../../../../test/support/wait.ts'
+} from '../../src/testing/index.ts'
 
 const messages = Array.from({ length: 60 }, (_, i) =>
   testMessage({ id: `m${i}`, topic: 't', key: `k${i % 3}` }),

@@ -1,10 +1,10 @@
 /** Tries remedies on typical races, and checks which are reported as working and which as not working. */
 
-import { sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
+import { postgres } from '../../../../holdfast/src/store/postgres/index.ts'
+import { sql } from '../../../../holdfast/src/store/sql/sql.ts'
 import {
   defineRace,
   explore,

@@ -1,6 +1,7 @@
-import { type Store, sql } from 'holdfast'
 import type { ActionPlan, ActionRequest, ItemResult, Operations } from '../../../src/admin/api/index.ts'
 import { putDeadLetters } from '../../../src/messaging/dead-letters/insert-dead-letter.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 export const ANN = { actor: 'ann' }
 export const exactly = (value: number) => ({ value, isCapped: false })

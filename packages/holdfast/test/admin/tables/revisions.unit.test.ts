@@ -3,8 +3,8 @@
  * the recorded file: docs/contributing/migrations.md.
  */
 import { readdirSync } from 'node:fs'
-import { allTables } from 'holdfast/tables'
 import { expect, it } from 'vitest'
+import { allTables } from '../../../src/admin/tables/index.ts'
 
 const quote = (name: string) => `"holdfast_${name}"`
 

@@ -8,9 +8,6 @@
  * set. Faults that cannot be injected into an external cluster are reported as skipped.
  */
 import { randomUUID } from 'node:crypto'
-import { postgres } from 'holdfast/postgres'
-import { sql } from 'holdfast/store'
-import { allTables, migrate } from 'holdfast/tables'
 import { describe, expect, it } from 'vitest'
 import type { Cluster } from '../../../../../test/support/cluster-node.ts'
 import { describeWithCluster } from '../../../../../test/support/clusters.ts'
@@ -18,6 +15,9 @@ import { checkGuardedWrites } from '../../../../../test/support/lock-history.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { type Fixture, startFixture } from '../../../../../test/support/process.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { allTables, migrate } from '../../../src/admin/tables/index.ts'
+import { sql } from '../../../src/store/index.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
 import type { ContenderLine, Setup } from './fixtures/contender.ts'
 
 const ROUNDS = Number(process.env.HOLDFAST_TEST_LOCK_ROUNDS ?? 1)

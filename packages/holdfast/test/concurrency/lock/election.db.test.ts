@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Store } from 'holdfast'
-import { fence } from 'holdfast/fence'
-import { keepLeases } from 'holdfast/lease'
-import { createLocks, election, storeLocks, type Term } from 'holdfast/lock'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { until } from '../../../../../test/support/wait.ts'
+import { createLocks, election, storeLocks, type Term } from '../../../src/concurrency/lock/index.ts'
+import { fence } from '../../../src/primitives/fence/index.ts'
+import { keepLeases } from '../../../src/primitives/lease/index.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
 
 describe.each(stores)('on $name', ({ open }) => {

@@ -1,11 +1,11 @@
 import { randomUUID } from 'node:crypto'
 import { Etcd3 } from 'etcd3'
 import { etcdLocks } from 'holdfast/etcd'
-import { createLocks } from 'holdfast/lock'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
 import { describeWith, etcdServer } from '../../../../../test/support/servers.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { createLocks } from '../../../src/concurrency/lock/index.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

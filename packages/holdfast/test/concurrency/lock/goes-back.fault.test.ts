@@ -1,11 +1,12 @@
-import { type Store, silentLog } from 'holdfast'
-import { type FencedLock, fence } from 'holdfast/fence'
-import { createLocks, election, storeLocks, type Term } from 'holdfast/lock'
 import { describe, expect, it } from 'vitest'
 import { keepStore } from '../../../../../test/support/go-back.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { createLocks, election, storeLocks, type Term } from '../../../src/concurrency/lock/index.ts'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
+import { type FencedLock, fence } from '../../../src/primitives/fence/index.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { request } from './stored-lock.ts'
 
 const present = (store: Store, lock: FencedLock) => store.transaction((tx) => fence(tx, lock))

@@ -5,10 +5,7 @@
 import { randomUUID } from 'node:crypto'
 import { Etcd3 } from 'etcd3'
 import { etcdLocks } from 'holdfast/etcd'
-import { createLocks, type LockEngine, type Locks, lockTables } from 'holdfast/lock'
-import { postgres } from 'holdfast/postgres'
 import { redisLocks } from 'holdfast/redis'
-import { migrate } from 'holdfast/tables'
 import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
@@ -24,6 +21,9 @@ import {
 } from '../../../../../test/support/servers.ts'
 import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { migrate } from '../../../src/admin/tables/index.ts'
+import { createLocks, type LockEngine, type Locks, lockTables } from '../../../src/concurrency/lock/index.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
 
 interface Backend {
   readonly name: string

@@ -1,4 +1,4 @@
-import type { LockMode, LockRequest } from 'holdfast/lock'
+import type { LockMode, LockRequest } from '../../../src/concurrency/lock/index.ts'
 
 export interface ModelEntry {
   readonly holder: string

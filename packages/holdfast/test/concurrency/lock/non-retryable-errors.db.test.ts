@@ -1,9 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { promisify } from 'node:util'
 import { Etcd3 } from 'etcd3'
-import { silentLog } from 'holdfast'
 import { etcdLocks } from 'holdfast/etcd'
-import { createLocks, election, type LockEngine, storeLocks } from 'holdfast/lock'
 import { redisGuard, redisLocks } from 'holdfast/redis'
 import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Cluster, Redis, type RedisOptions } from 'ioredis'
@@ -21,6 +19,8 @@ import {
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { createLocks, election, type LockEngine, storeLocks } from '../../../src/concurrency/lock/index.ts'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 
 async function expectNoRetry(

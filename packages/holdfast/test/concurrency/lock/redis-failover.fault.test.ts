@@ -3,13 +3,14 @@
  * second holder has the higher token. After the second holder has written, the fence refuses the first
  * holder.
  */
-import { fence } from 'holdfast/fence'
-import { createLocks } from 'holdfast/lock'
+
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { expect, it } from 'vitest'
 import { describeWith, findBinary, ownRedis, type Server } from '../../../../../test/support/servers.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { createLocks } from '../../../src/concurrency/lock/index.ts'
+import { fence } from '../../../src/primitives/fence/index.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
 
 /** The test kills Redis, so it must start its own servers. */

@@ -1,12 +1,12 @@
 import { randomUUID } from 'node:crypto'
-import type { FencedLock } from 'holdfast/fence'
-import { createLocks, type Locks } from 'holdfast/lock'
 import { redisGuard, redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
 import { describeWith, redisServer } from '../../../../../test/support/servers.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { createLocks, type Locks } from '../../../src/concurrency/lock/index.ts'
+import type { FencedLock } from '../../../src/primitives/fence/index.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

@@ -1,7 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { Etcd3 } from 'etcd3'
 import { etcdLocks } from 'holdfast/etcd'
-import { createLocks, type LockEngine, storeLocks } from 'holdfast/lock'
 import { redisLocks } from 'holdfast/redis'
 import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Redis } from 'ioredis'
@@ -14,6 +13,7 @@ import {
   zookeeperServer,
 } from '../../../../../test/support/servers.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
+import { createLocks, type LockEngine, storeLocks } from '../../../src/concurrency/lock/index.ts'
 import { request } from './stored-lock.ts'
 
 it.each([1, 10])('requests, renews and releases locks while transactions fill a pool of %i', async (max) => {

@@ -1,7 +1,8 @@
 /** If the store's clock is set back, a lock must not expire before its holder's deadline. */
-import { sql } from 'holdfast'
-import { storeLocks } from 'holdfast/lock'
+
 import { describe, expect, it } from 'vitest'
+import { storeLocks } from '../../../src/concurrency/lock/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
 
 const HOUR_MS = 3_600_000

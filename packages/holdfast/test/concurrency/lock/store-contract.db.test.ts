@@ -1,15 +1,16 @@
 /** The tests of each store share one database, because their locks have random names. */
-import { lockTables, storeLocks } from 'holdfast/lock'
-import { postgres } from 'holdfast/postgres'
-import { sqlite } from 'holdfast/sqlite'
-import type { Store } from 'holdfast/store'
-import { migrate } from 'holdfast/tables'
+
 import pg from 'pg'
 import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { migrate } from '../../../src/admin/tables/index.ts'
+import { lockTables, storeLocks } from '../../../src/concurrency/lock/index.ts'
+import type { Store } from '../../../src/store/index.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sqlite } from '../../../src/store/sqlite/index.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 const options = { ttlMs: 1_000, tooShortMs: 49, rounds: 8 }

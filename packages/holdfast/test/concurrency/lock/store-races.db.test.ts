@@ -3,14 +3,15 @@
  * it. PostgreSQL then runs them in arrival order, so each pair can be tested in both orders.
  */
 import { randomUUID } from 'node:crypto'
-import { type Sql, type Store, sql } from 'holdfast'
-import { type LockEngine, type LockRequest, storeLocks } from 'holdfast/lock'
-import { postgres } from 'holdfast/postgres'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { type LockEngine, type LockRequest, storeLocks } from '../../../src/concurrency/lock/index.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { type Sql, sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { lockAhead, passTime, request, storedHolders, TTL_MS } from './stored-lock.ts'
 
 let opened: StoreAt

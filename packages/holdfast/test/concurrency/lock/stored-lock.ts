@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto'
-import { type Store, sql } from 'holdfast'
-import type { LockRequest } from 'holdfast/lock'
+import type { LockRequest } from '../../../src/concurrency/lock/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 /** Returns the holders and waiters in the row of a lock, including expired entries. */
 export async function storedHolders(store: Store, name: string): Promise<string[]> {

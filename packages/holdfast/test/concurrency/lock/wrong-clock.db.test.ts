@@ -3,9 +3,6 @@
  * the stored timestamps.
  */
 import { randomUUID } from 'node:crypto'
-import { sql } from 'holdfast'
-import { acquireLease, keepLeases } from 'holdfast/lease'
-import { createLocks, election, type LockEngine, storeLocks } from 'holdfast/lock'
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { describe, expect, it } from 'vitest'
@@ -13,7 +10,10 @@ import { keepStore } from '../../../../../test/support/go-back.ts'
 import { describeWith, redisServer } from '../../../../../test/support/servers.ts'
 import { freshStore, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { createLocks, election, type LockEngine, storeLocks } from '../../../src/concurrency/lock/index.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
+import { acquireLease, keepLeases } from '../../../src/primitives/lease/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
 import { passTime, request } from './stored-lock.ts'
 
 const HOUR_MS = 3_600_000

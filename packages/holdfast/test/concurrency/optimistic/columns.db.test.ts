@@ -1,10 +1,11 @@
 /** Two updates that expect the same version must never both succeed, with any column type or trigger. */
-import type { Store } from 'holdfast'
-import { readVersioned, updateVersioned, type Version } from 'holdfast/version'
+
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
+import { readVersioned, updateVersioned, type Version } from '../../../src/concurrency/optimistic/index.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 let opened: Record<StoreKind, StoreAt>
 beforeAll(async () => {

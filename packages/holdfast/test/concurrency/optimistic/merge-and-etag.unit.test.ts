@@ -1,5 +1,10 @@
-import { fulfilsIfMatch, mergeFields, parseIfMatch, toEtag } from 'holdfast/version'
 import { describe, expect, it } from 'vitest'
+import {
+  fulfilsIfMatch,
+  mergeFields,
+  parseIfMatch,
+  toEtag,
+} from '../../../src/concurrency/optimistic/index.ts'
 
 describe('mergeFields', () => {
   const base = { name: 'a', price: 1, tags: ['x'] }

@@ -1,11 +1,17 @@
-import { type Store, sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
-import { sqlite } from 'holdfast/sqlite'
-import { mergeFields, mergeVersioned, readVersioned, updateVersioned } from 'holdfast/version'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import {
+  mergeFields,
+  mergeVersioned,
+  readVersioned,
+  updateVersioned,
+} from '../../../src/concurrency/optimistic/index.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import { sqlite } from '../../../src/store/sqlite/index.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 interface Opened {
   store: Store

@@ -1,12 +1,12 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { execFileSync } from 'node:child_process'
 import { channel, tracingChannel } from 'node:diagnostics_channel'
-import type { ChannelCalls } from 'holdfast'
-import { keepLeases } from 'holdfast/lease'
-import { createOutbox } from 'holdfast/outbox'
 import { expect, it, onTestFinished } from 'vitest'
 import { freshStore } from '../../../../../test/support/stores.ts'
+import type { ChannelCalls } from '../../../src/core/diagnostics/channel-calls.ts'
 import { channels } from '../../../src/core/diagnostics/channels.ts'
+import { createOutbox } from '../../../src/messaging/outbox/index.ts'
+import { keepLeases } from '../../../src/primitives/lease/index.ts'
 
 function on<Name extends keyof ChannelCalls>(
   name: Name,

@@ -1,9 +1,9 @@
 import { Writable } from 'node:stream'
 import { runInNewContext } from 'node:vm'
-import { HoldfastError } from 'holdfast'
 import { pino } from 'pino'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { consoleLog, type Logger, toLog } from '../../../src/core/diagnostics/log.ts'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
 
 const cause = Object.assign(new Error('connect ECONNREFUSED 127.0.0.1:5432'), { code: 'ECONNREFUSED' })
 const error = new HoldfastError('STORE_UNAVAILABLE', { reason: 'PostgreSQL could not be reached' }, { cause })

@@ -3,9 +3,9 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { callStep } from 'holdfast/participant'
-import { httpPeer } from 'holdfast/replica'
 import { expect, it, onTestFinished } from 'vitest'
+import { httpPeer } from '../../../src/replication/replica/index.ts'
+import { callStep } from '../../../src/workflows/participant/index.ts'
 
 setFlagsFromString('--expose-gc')
 const collectGarbage = runInNewContext('gc') as () => void

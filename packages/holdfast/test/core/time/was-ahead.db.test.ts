@@ -2,18 +2,20 @@
  * Tests the behavior after a clock was an hour ahead and has been corrected. A test cannot set the database's
  * clock, so these tests change the stored timestamps instead.
  */
-import { type Store, silentLog } from 'holdfast'
-import { directBroker } from 'holdfast/broker'
-import { acquireLease } from 'holdfast/lease'
-import { createOutbox } from 'holdfast/outbox'
-import { type SagaContext, saga } from 'holdfast/saga'
-import { storeQueue } from 'holdfast/store-queue'
+
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { STORED_TIMES } from '../../../src/cli/doctor/future-rows.ts'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
+import { directBroker } from '../../../src/messaging/broker/index.ts'
+import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
 import { sweep } from '../../../src/messaging/broker/store-queue/retention.ts'
+import { createOutbox } from '../../../src/messaging/outbox/index.ts'
+import { acquireLease } from '../../../src/primitives/lease/index.ts'
+import type { Store } from '../../../src/store/store.ts'
+import { type SagaContext, saga } from '../../../src/workflows/saga/index.ts'
 import { holdfast } from '../../cli/run.ts'
 import { openSite, siteOf } from '../../replication/replica/world.ts'
 import { startRunner } from '../../workflows/saga/stores.ts'

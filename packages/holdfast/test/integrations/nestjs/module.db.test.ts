@@ -1,7 +1,6 @@
 /** These tests call decorators as plain functions. examples/apps/nestjs-typeorm covers the `@` syntax. */
 import { type DynamicModule, type Provider, Scope } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
-import { defineTopics, type Transaction } from 'holdfast'
 import {
   Consume,
   type ConsumeDecorator,
@@ -16,6 +15,8 @@ import { expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
+import { defineTopics } from '../../../src/messaging/topics.ts'
+import type { Transaction } from '../../../src/store/store.ts'
 
 const topics = defineTopics({ placed: { schema: z.object({ id: z.number() }) } })
 type Placed = MessageOf<typeof topics, 'placed'>

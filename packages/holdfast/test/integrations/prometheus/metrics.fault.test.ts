@@ -1,14 +1,14 @@
-import { silentLog } from 'holdfast'
-import { createInbox } from 'holdfast/inbox'
-import { createLocks } from 'holdfast/lock'
-import { createMetrics } from 'holdfast/metrics'
-import { createOutbox, outboxTables } from 'holdfast/outbox'
-import { saga, sagaRunner } from 'holdfast/saga'
-import { storeQueue } from 'holdfast/store-queue'
 import { describe, expect, it, vi } from 'vitest'
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
+import { createLocks } from '../../../src/concurrency/lock/index.ts'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
+import { createMetrics } from '../../../src/integrations/prometheus/index.ts'
+import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
+import { createInbox } from '../../../src/messaging/inbox/index.ts'
+import { createOutbox, outboxTables } from '../../../src/messaging/outbox/index.ts'
+import { saga, sagaRunner } from '../../../src/workflows/saga/index.ts'
 
 const FRESH = { refreshIntervalMs: 0, timeoutMs: 120_000 }
 

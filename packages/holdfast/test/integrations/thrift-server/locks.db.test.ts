@@ -1,7 +1,5 @@
 import { Etcd3 } from 'etcd3'
-import { migrate, type Store } from 'holdfast'
 import { etcdLocks } from 'holdfast/etcd'
-import { createLocks, type LockEngine, lockTables, storeLocks } from 'holdfast/lock'
 import { redisLocks } from 'holdfast/redis'
 import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Redis } from 'ioredis'
@@ -15,8 +13,11 @@ import {
 } from '../../../../../test/support/servers.ts'
 import { freshStore, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { createLocks, type LockEngine, lockTables, storeLocks } from '../../../src/concurrency/lock/index.ts'
 import type { ClientConnection } from '../../../src/primitives/thrift/client-connection.ts'
 import { acquireLock, releaseLock, renewLock } from '../../../src/primitives/thrift/idl.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { clientOf, serve } from './served.ts'
 
 async function acquire(client: ClientConnection, name: string, ttlMs = 600_000) {

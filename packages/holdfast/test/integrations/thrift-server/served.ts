@@ -1,10 +1,11 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
-import { type Store, silentLog } from 'holdfast'
-import { serveThrift, type ThriftServerOptions } from 'holdfast/server'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
+import { serveThrift, type ThriftServerOptions } from '../../../src/integrations/thrift-server/index.ts'
 import { encodeThriftMessage, KIND } from '../../../src/primitives/thrift/binary.ts'
 import { ClientConnection } from '../../../src/primitives/thrift/client-connection.ts'
 import { authenticate, type Method } from '../../../src/primitives/thrift/idl.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 export const TOKEN = 'a token for the tests'
 export const LOGIN = frameOf(authenticate, { token: TOKEN })

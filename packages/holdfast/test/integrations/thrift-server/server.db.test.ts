@@ -1,10 +1,9 @@
 import fc from 'fast-check'
-import { migrate, silentLog } from 'holdfast'
-import { saga, sagaOperations } from 'holdfast/saga'
-import { allTables } from 'holdfast/tables'
 import { expect, it } from 'vitest'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { allTables } from '../../../src/admin/tables/index.ts'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import {
   acquireLock,
@@ -16,6 +15,8 @@ import {
   signalSaga,
   startSaga,
 } from '../../../src/primitives/thrift/idl.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { saga, sagaOperations } from '../../../src/workflows/saga/index.ts'
 import { clientOf, frameOf, LOGIN, rawSocket, serve } from './served.ts'
 
 const sagas = [saga('offered', async () => {})]

@@ -1,6 +1,6 @@
-import { directBroker, type Message } from 'holdfast/broker'
-import { manualClock } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
+import { directBroker, type Message } from '../../../src/messaging/broker/index.ts'
+import { manualClock } from '../../../src/testing/index.ts'
 
 const message = (id: string): Message => ({
   id,

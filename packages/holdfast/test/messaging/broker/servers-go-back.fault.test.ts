@@ -1,13 +1,13 @@
 /** NATS and RabbitMQ are restored from a backup while their clients keep running. */
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { silentLog } from 'holdfast'
-import { createInbox } from 'holdfast/inbox'
-import { testMessage } from 'holdfast/testing'
 import { expect, it, onTestFinished } from 'vitest'
 import { describeWith, type OwnServer, ownNats, ownRabbitmq } from '../../../../../test/support/servers.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
+import { createInbox } from '../../../src/messaging/inbox/index.ts'
+import { testMessage } from '../../../src/testing/index.ts'
 import { openBroker } from './open-broker.ts'
 import { publishAll } from './publish-all.ts'
 

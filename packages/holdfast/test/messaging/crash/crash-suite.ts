@@ -1,12 +1,12 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { seededRandom } from 'holdfast/testing'
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshDatabase } from '../../../../../test/support/postgres.ts'
 import { type Exit, startFixture } from '../../../../../test/support/process.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { seededRandom } from '../../../src/testing/index.ts'
 import { ORDERS_PER_RUN, type PipelineArguments, type PipelineReport } from './pipeline-arguments.ts'
 
 type Kind = PipelineArguments['kind']

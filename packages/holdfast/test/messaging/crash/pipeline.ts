@@ -4,18 +4,21 @@
  *
  * When all orders are settled, the process prints the failpoints that it has reached and exits.
  */
-import { migrate, type OwnTransaction, type Store, sql } from 'holdfast'
-import type { Broker, Delivery, Message } from 'holdfast/broker'
-import { createInbox } from 'holdfast/inbox'
-import { createOutbox, deadLetters } from 'holdfast/outbox'
-import { postgres } from 'holdfast/postgres'
-import { sqlite } from 'holdfast/sqlite'
-import { storeQueue } from 'holdfast/store-queue'
-import { allTables } from 'holdfast/tables'
-import { armFailpointsFromEnv, failpoint, failpoints } from 'holdfast/testing'
+
 import pg from 'pg'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { allTables } from '../../../src/admin/tables/index.ts'
+import type { Broker, Delivery, Message } from '../../../src/messaging/broker/index.ts'
+import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
+import { createInbox } from '../../../src/messaging/inbox/index.ts'
+import { createOutbox, deadLetters } from '../../../src/messaging/outbox/index.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import { sqlite } from '../../../src/store/sqlite/index.ts'
+import type { OwnTransaction, Store } from '../../../src/store/store.ts'
+import { armFailpointsFromEnv, failpoint, failpoints } from '../../../src/testing/index.ts'
 import { ORDERS_PER_RUN, type PipelineArguments, type PipelineReport } from './pipeline-arguments.ts'
 
 const {

@@ -1,9 +1,10 @@
-import { type Store, sql } from 'holdfast'
-import { directBroker } from 'holdfast/broker'
-import { createOutbox, deadLetters } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
 import { storeKinds } from '../../../../../test/support/stores.ts'
+import { directBroker } from '../../../src/messaging/broker/index.ts'
 import { putDeadLetter } from '../../../src/messaging/dead-letters/insert-dead-letter.ts'
+import { createOutbox, deadLetters } from '../../../src/messaging/outbox/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { useStore } from '../outbox/stores.ts'
 
 describe.each(storeKinds)('dead letters on %s', (kind) => {

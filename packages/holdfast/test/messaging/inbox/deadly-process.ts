@@ -2,11 +2,12 @@
  * A consumer whose handler kills the process at message m5, while other messages are in flight. It exits when
  * the queue is empty.
  */
-import { sql } from 'holdfast'
-import { createInbox } from 'holdfast/inbox'
-import { storeQueue } from 'holdfast/store-queue'
+
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
+import { createInbox } from '../../../src/messaging/inbox/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
 
 const { kind, at } = JSON.parse(process.argv[2] as string) as { kind: 'sqlite' | 'postgres'; at: string }
 const { store } = openStoreAt(at)

@@ -1,9 +1,9 @@
-import { createInbox } from 'holdfast/inbox'
-import { acquireLease, releaseLease } from 'holdfast/lease'
-import { testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { store as standIn } from '../../../../../test/arguments/stubs.ts'
+import { createInbox } from '../../../src/messaging/inbox/index.ts'
+import { acquireLease, releaseLease } from '../../../src/primitives/lease/index.ts'
+import { testMessage } from '../../../src/testing/index.ts'
 import { applied, apply, stores } from './stores.ts'
 
 describe.each(stores)('inbox.handle on $name', ({ open }) => {

@@ -2,11 +2,13 @@
  * A consumer that appends each message to the list of its key. Arguments: the store's URL, and `broken` if
  * handlers fail.
  */
-import { silentLog, sql } from 'holdfast'
-import { createInbox } from 'holdfast/inbox'
-import { storeQueue } from 'holdfast/store-queue'
-import { armFailpointsFromEnv } from 'holdfast/testing'
+
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
+import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
+import { createInbox } from '../../../src/messaging/inbox/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import { armFailpointsFromEnv } from '../../../src/testing/index.ts'
 
 const [at = '', mode] = process.argv.slice(2)
 const { store } = openStoreAt(at)

@@ -1,11 +1,13 @@
-import { type Store, silentLog, sql } from 'holdfast'
-import { type Broker, directBroker, type Message } from 'holdfast/broker'
-import { createInbox } from 'holdfast/inbox'
-import { memoryBroker, testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { type Broker, directBroker, type Message } from '../../../src/messaging/broker/index.ts'
 import { putDeadLetter } from '../../../src/messaging/dead-letters/insert-dead-letter.ts'
 import { restoreRequest, takeRequest } from '../../../src/messaging/inbox/dead-letter-statements.ts'
+import { createInbox } from '../../../src/messaging/inbox/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
+import { memoryBroker, testMessage } from '../../../src/testing/index.ts'
 import { applied, apply, stores } from './stores.ts'
 
 const quick = {

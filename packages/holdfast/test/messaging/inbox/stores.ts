@@ -1,6 +1,7 @@
-import { type Store, sql } from 'holdfast'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 /**
  * Stores with all Holdfast tables and a table `applied`. That table has no unique key, so a message that is

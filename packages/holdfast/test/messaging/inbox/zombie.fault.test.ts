@@ -1,9 +1,9 @@
-import { storeQueue } from 'holdfast/store-queue'
-import { testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { startFixture } from '../../../../../test/support/process.ts'
 import { isStopped } from '../../../../../test/support/process-killer.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
+import { testMessage } from '../../../src/testing/index.ts'
 import { applied, stores } from './stores.ts'
 
 const FILE = new URL('./zombie-process.ts', import.meta.url)

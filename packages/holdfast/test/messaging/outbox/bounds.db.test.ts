@@ -1,9 +1,10 @@
 /** The limits of a relay's memory. */
-import type { Store } from 'holdfast'
-import { directBroker } from 'holdfast/broker'
-import { createOutbox } from 'holdfast/outbox'
+
 import { describe, expect, it } from 'vitest'
 import { storeKinds } from '../../../../../test/support/stores.ts'
+import { directBroker } from '../../../src/messaging/broker/index.ts'
+import { createOutbox } from '../../../src/messaging/outbox/index.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { countRows, neighbor, useStore } from './stores.ts'
 
 describe.each(storeKinds)('the memory limits of a relay on %s', (kind) => {

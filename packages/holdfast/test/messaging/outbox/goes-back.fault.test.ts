@@ -2,20 +2,23 @@
  * The store is restored to an earlier state while a batch is being published. New messages then reuse the
  * sequence numbers and ids of that batch.
  */
-import { migrate, type Store, silentLog } from 'holdfast'
-import { directBroker } from 'holdfast/broker'
-import { createInbox } from 'holdfast/inbox'
-import { createOutbox } from 'holdfast/outbox'
-import { storeQueue } from 'holdfast/store-queue'
-import { allTables } from 'holdfast/tables'
-import { testMessage } from 'holdfast/testing'
+
 import { describe, expect, it } from 'vitest'
 import { keepState } from '../../../../../test/support/go-back.ts'
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { allTables } from '../../../src/admin/tables/index.ts'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
+import { directBroker } from '../../../src/messaging/broker/index.ts'
+import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
+import { createInbox } from '../../../src/messaging/inbox/index.ts'
+import { createOutbox } from '../../../src/messaging/outbox/index.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import type { Store } from '../../../src/store/store.ts'
+import { testMessage } from '../../../src/testing/index.ts'
 import { openStore } from './stores.ts'
 
 const RESULTS = {

@@ -2,18 +2,20 @@
  * Tests each guarantee of the relay twice: once normally, and once with its mechanism disabled, to show that
  * the guarantee then breaks.
  */
-import { type Store, sql } from 'holdfast'
-import { directBroker } from 'holdfast/broker'
-import { createOutbox, type Relay } from 'holdfast/outbox'
+
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { directBroker } from '../../../src/messaging/broker/index.ts'
+import { createOutbox, type Relay } from '../../../src/messaging/outbox/index.ts'
 import { resolveOutboxOptions } from '../../../src/messaging/outbox/outbox-options.ts'
 import { RelayPartition } from '../../../src/messaging/outbox/relay/partition.ts'
 import { OutboxRelay } from '../../../src/messaging/outbox/relay/relay.ts'
 import { readReady } from '../../../src/messaging/outbox/relay/relay-statements.ts'
 import { createOutboxTotals } from '../../../src/messaging/outbox/relay/stats.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { neighbor, openStore } from './stores.ts'
 
 let opened: StoreAt

@@ -1,10 +1,16 @@
-import { type Store, sql } from 'holdfast'
-import { directBroker } from 'holdfast/broker'
-import { createOutbox, type OutboxOptions, type Relay, type RelayOptions } from 'holdfast/outbox'
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { openStoreAt, type StoreAt } from '../../../../../test/support/store-at.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { directBroker } from '../../../src/messaging/broker/index.ts'
+import {
+  createOutbox,
+  type OutboxOptions,
+  type Relay,
+  type RelayOptions,
+} from '../../../src/messaging/outbox/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { openStore } from './stores.ts'
 
 /** The poll interval is so long that a message can only arrive through a notification. */

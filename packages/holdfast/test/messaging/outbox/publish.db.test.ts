@@ -1,6 +1,4 @@
 import { randomUUID } from 'node:crypto'
-import { type Store, sql } from 'holdfast'
-import { createOutbox } from 'holdfast/outbox'
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
@@ -8,6 +6,9 @@ import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { directBroker } from '../../../src/messaging/broker/index.ts'
+import { createOutbox } from '../../../src/messaging/outbox/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { countRows, openStore, useStore } from './stores.ts'
 
 describe.each(storeKinds)('publish on %s', (kind) => {

@@ -1,9 +1,11 @@
 /** Tests the size of the outbox table after many messages have passed through it. */
-import { type Store, sql } from 'holdfast'
-import { directBroker } from 'holdfast/broker'
-import { createOutbox } from 'holdfast/outbox'
+
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
+import { directBroker } from '../../../src/messaging/broker/index.ts'
+import { createOutbox } from '../../../src/messaging/outbox/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { countRows, useStore } from './stores.ts'
 
 const MESSAGES = 20_000

@@ -1,12 +1,13 @@
-import { type Store, sql } from 'holdfast'
-import { partitionOf } from 'holdfast/broker'
-import { leaseTables } from 'holdfast/lease'
-import { deadLetterTables, outboxTables } from 'holdfast/outbox'
-import { storeTables } from 'holdfast/store'
 import { afterAll, afterEach, beforeAll, beforeEach } from 'vitest'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
+import { partitionOf } from '../../../src/messaging/broker/index.ts'
+import { deadLetterTables, outboxTables } from '../../../src/messaging/outbox/index.ts'
 import { OUTBOX_PARTITIONS } from '../../../src/messaging/outbox/tables.ts'
+import { leaseTables } from '../../../src/primitives/lease/index.ts'
+import { storeTables } from '../../../src/store/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 const tableSets = [storeTables, leaseTables, outboxTables, deadLetterTables]
 

@@ -1,7 +1,6 @@
-import { fencingHeader } from 'holdfast/fence'
 import { redisGuard } from 'holdfast/redis'
 import { describe, expect, it } from 'vitest'
-import { fence } from '../../../src/primitives/fence/index.ts'
+import { fence, fencingHeader } from '../../../src/primitives/fence/index.ts'
 
 const lock = { mode: 'exclusive', name: 'invoice:42', token: 7n, holder: 'host:1/3' } as const
 

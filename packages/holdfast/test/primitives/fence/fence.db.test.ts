@@ -1,7 +1,8 @@
 /** Tests fencing in TypeScript, in SQL and over HTTP, on both stores. */
 import { readFileSync } from 'node:fs'
 import express from 'express'
-import { type Store, sql } from 'holdfast'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { createLocks, type ExclusiveLock, type Locks } from '../../../src/concurrency/lock/index.ts'
 import {
   type FencedLock,
   type FencingRequest,
@@ -9,9 +10,9 @@ import {
   fenceSql,
   fencingHeader,
   fencingMiddleware,
-} from 'holdfast/fence'
-import { createLocks, type ExclusiveLock, type Locks } from 'holdfast/lock'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+} from '../../../src/primitives/fence/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
 
 describe.each(stores)('fence on $name', ({ name, open }) => {

@@ -1,10 +1,10 @@
-import { effectTables, recordEffect } from 'holdfast/effects'
-import { acquireLease, leaseTables, releaseLease, renewLeases } from 'holdfast/lease'
-import { postgres } from 'holdfast/postgres'
-import { type Isolation, migrate, type Store } from 'holdfast/store'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { effectTables, recordEffect } from '../../../src/primitives/idempotency/index.ts'
+import { acquireLease, leaseTables, releaseLease, renewLeases } from '../../../src/primitives/lease/index.ts'
+import { type Isolation, migrate, type Store } from '../../../src/store/index.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
 
 /** The KEY SHARE lock on a lease must allow renewals but block takeovers, at every isolation level. */
 describe('idempotency records under a lease on PostgreSQL', () => {

@@ -1,11 +1,12 @@
-import { migrate, type Store } from 'holdfast'
-import { acquireLease, leaseTables } from 'holdfast/lease'
-import { postgres } from 'holdfast/postgres'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 import { acquireAll } from '../../../src/primitives/lease/acquire.ts'
+import { acquireLease, leaseTables } from '../../../src/primitives/lease/index.ts'
 import { uniqueOwner } from '../../../src/primitives/lease/owner.ts'
 import { raiseEpoch } from '../../../src/primitives/lease/raise-epoch.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 let db: FreshPool
 let store: Store

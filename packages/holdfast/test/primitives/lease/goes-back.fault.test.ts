@@ -1,5 +1,9 @@
-import { type Store, silentLog } from 'holdfast'
-import { recordEffect } from 'holdfast/effects'
+import { describe, expect, it } from 'vitest'
+import { keepStore } from '../../../../../test/support/go-back.ts'
+import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
+import { recordEffect } from '../../../src/primitives/idempotency/index.ts'
 import {
   acquireLease,
   type HeldLease,
@@ -7,11 +11,8 @@ import {
   type Lease,
   releaseLease,
   renewLeases,
-} from 'holdfast/lease'
-import { describe, expect, it } from 'vitest'
-import { keepStore } from '../../../../../test/support/go-back.ts'
-import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+} from '../../../src/primitives/lease/index.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 const scope = 'jobs'
 const ttlMs = 600_000

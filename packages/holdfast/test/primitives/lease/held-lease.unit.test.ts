@@ -1,5 +1,5 @@
-import type { Clock } from 'holdfast'
 import { describe, expect, it } from 'vitest'
+import type { Clock } from '../../../src/core/time/clock.ts'
 import { KeptLease } from '../../../src/primitives/lease/held-lease.ts'
 import { LeaseDeadlines } from '../../../src/primitives/lease/lease-deadline.ts'
 

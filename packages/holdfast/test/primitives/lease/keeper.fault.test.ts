@@ -1,5 +1,12 @@
-import { silentLog } from 'holdfast'
-import { effectTables, recordEffect } from 'holdfast/effects'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { startFixture } from '../../../../../test/support/process.ts'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { effectTables, recordEffect } from '../../../src/primitives/idempotency/index.ts'
 import {
   type HeldLease,
   type KeepLeasesOptions,
@@ -7,17 +14,10 @@ import {
   type LeaseKeeper,
   leaseTables,
   listLeases,
-} from 'holdfast/lease'
-import { postgres } from 'holdfast/postgres'
-import { sqlite } from 'holdfast/sqlite'
-import { migrate, type Store } from 'holdfast/store'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { freshPool } from '../../../../../test/support/postgres.ts'
-import { startFixture } from '../../../../../test/support/process.ts'
-import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import { until } from '../../../../../test/support/wait.ts'
-import { HoldfastError } from '../../../src/core/errors/errors.ts'
+} from '../../../src/primitives/lease/index.ts'
+import { migrate, type Store } from '../../../src/store/index.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sqlite } from '../../../src/store/sqlite/index.ts'
 
 const names = Array.from({ length: 8 }, (_, i) => `${i}`)
 

@@ -1,12 +1,15 @@
-import { HoldfastError, type Log, type Store, silentLog, systemClock } from 'holdfast'
-import { type HeldLease, leaseTables, listLeases } from 'holdfast/lease'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { type Log, silentLog } from '../../../src/core/diagnostics/log.ts'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { systemClock } from '../../../src/core/time/clock.ts'
+import { type HeldLease, leaseTables, listLeases } from '../../../src/primitives/lease/index.ts'
 import { type RunPartitionsOptions, runPartitions } from '../../../src/primitives/lease/run-partitions.ts'
 import { type Background, background } from '../../../src/primitives/worker/background.ts'
 import { runTogether } from '../../../src/primitives/worker/run-together.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 const names = ['0', '1', '2', '3']
 let opened: StoreAt

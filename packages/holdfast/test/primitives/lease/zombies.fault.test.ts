@@ -1,10 +1,5 @@
 /** A zombie is a process that was paused until its lease expired, and then acts as if it still held it. */
-import { effectTables, recordEffect } from 'holdfast/effects'
-import { fence, fenceTables } from 'holdfast/fence'
-import { acquireLease, type Lease, leaseTables, listLeases } from 'holdfast/lease'
-import { postgres } from 'holdfast/postgres'
-import { sqlite } from 'holdfast/sqlite'
-import { migrate, type Store, sql } from 'holdfast/store'
+
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
@@ -12,6 +7,12 @@ import { startFixture } from '../../../../../test/support/process.ts'
 import { isStopped } from '../../../../../test/support/process-killer.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { fence, fenceTables } from '../../../src/primitives/fence/index.ts'
+import { effectTables, recordEffect } from '../../../src/primitives/idempotency/index.ts'
+import { acquireLease, type Lease, leaseTables, listLeases } from '../../../src/primitives/lease/index.ts'
+import { migrate, type Store, sql } from '../../../src/store/index.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sqlite } from '../../../src/store/sqlite/index.ts'
 
 /** A line of output from fixtures/holder.ts. */
 interface Line {

@@ -1,6 +1,7 @@
 import { getEventListeners } from 'node:events'
-import { HoldfastError, type Log } from 'holdfast'
 import { beforeEach, describe, expect, it } from 'vitest'
+import type { Log } from '../../../src/core/diagnostics/log.ts'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 import { type Background, background, type Life } from '../../../src/primitives/worker/background.ts'
 import { every } from '../../../src/primitives/worker/every.ts'

@@ -1,4 +1,4 @@
-import type { Clock } from 'holdfast'
+import type { Clock } from '../../../src/core/time/clock.ts'
 
 /** A clock that advances only in `pass`. `random` is constant, so that jitter is predictable. */
 export class ManualClock implements Clock {

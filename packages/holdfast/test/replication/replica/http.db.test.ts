@@ -1,8 +1,8 @@
-import { httpPeer } from 'holdfast/replica'
 import { describe, expect, it } from 'vitest'
 import { cartReplica, cartServer } from '../../../../../examples/etag-replica/server.ts'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
+import { httpPeer } from '../../../src/replication/replica/index.ts'
 
 const MEMBERS = ['berlin', 'paris']
 const SECRET = 'only in this test'

@@ -1,8 +1,13 @@
-import type { Store } from 'holdfast'
-import { pnCounter } from 'holdfast/causality'
-import { createReplica, defineCollection, type PeerLink, type Replica } from 'holdfast/replica'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
+import { pnCounter } from '../../../src/replication/crdt/index.ts'
+import {
+  createReplica,
+  defineCollection,
+  type PeerLink,
+  type Replica,
+} from '../../../src/replication/replica/index.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 export const COLLECTIONS = {
   customer: defineCollection<{ name: string }>({ merge: 'last-writer-wins' }),

@@ -1,6 +1,13 @@
-import { allTables, diffMigrations, lockTables, migrate, partNames, tablesFor } from 'holdfast/tables'
 import { expect, it } from 'vitest'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
+import {
+  allTables,
+  diffMigrations,
+  lockTables,
+  migrate,
+  partNames,
+  tablesFor,
+} from '../../../src/admin/tables/index.ts'
 import { createTables } from '../../../src/store/migrations/create-tables.ts'
 
 it.each(storeKinds)('returns the statements that upgrade one part and add another on %s', async (kind) => {

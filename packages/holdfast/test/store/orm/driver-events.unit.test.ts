@@ -1,11 +1,11 @@
 /** An 'error' event without a listener ends the process. */
 import { EventEmitter } from 'node:events'
-import { storeLocks } from 'holdfast/lock'
-import { postgres } from 'holdfast/postgres'
 import pg from 'pg'
 import { expect, it, vi } from 'vitest'
+import { storeLocks } from '../../../src/concurrency/lock/index.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { type ListenClient, NotificationListener } from '../../../src/store/listener.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
 import { ManualClock } from '../../primitives/worker/manual-clock.ts'
 
 it('survives errors of a pool after the listener of the application is gone', () => {

@@ -1,10 +1,10 @@
 import net from 'node:net'
-import { sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
 import pg from 'pg'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
 
 let database: FreshPool
 beforeEach(async () => {

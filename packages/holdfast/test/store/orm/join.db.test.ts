@@ -3,14 +3,15 @@ import { drizzle as drizzleSqlite } from 'drizzle-orm/better-sqlite3'
 import { drizzle as drizzlePg } from 'drizzle-orm/node-postgres'
 import { integer as pgInteger, pgTable } from 'drizzle-orm/pg-core'
 import { integer, sqliteTable } from 'drizzle-orm/sqlite-core'
-import { type JoinedTransaction, type Store, sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
-import { sqlite } from 'holdfast/sqlite'
 import { CamelCasePlugin, Kysely, PostgresDialect, SqliteDialect } from 'kysely'
 import type pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import { sqlite } from '../../../src/store/sqlite/index.ts'
+import type { JoinedTransaction, Store } from '../../../src/store/store.ts'
 
 interface Schema {
   mine: { id: number }

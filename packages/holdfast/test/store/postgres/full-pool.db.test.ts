@@ -1,10 +1,10 @@
 import { once } from 'node:events'
-import { sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
 import type pg from 'pg'
 import { expect, it, vi } from 'vitest'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
 
 const URGENT = { urgent: true }
 const PID = sql`select pg_backend_pid() as pid`

@@ -1,6 +1,6 @@
-import { postgres } from 'holdfast/postgres'
 import { expect, it } from 'vitest'
 import { freshPool } from '../../../../../test/support/postgres.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
 
 it.each(['statement', 'COMMIT'])(
   "reports the server's reason for ending a connection at the next %s",

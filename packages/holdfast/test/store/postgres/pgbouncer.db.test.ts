@@ -1,12 +1,5 @@
 /** Checks the documented behavior behind a transaction-pooling proxy. */
-import { migrate, type Store, sql } from 'holdfast'
-import { createInbox } from 'holdfast/inbox'
-import { createLocks } from 'holdfast/lock'
-import { createOutbox } from 'holdfast/outbox'
-import { postgres } from 'holdfast/postgres'
-import { storeQueue } from 'holdfast/store-queue'
-import { allTables } from 'holdfast/tables'
-import { createTwoPhase } from 'holdfast/two-phase'
+
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeBaseContract } from '../../../../../test/contracts/base.ts'
@@ -14,7 +7,17 @@ import { describeStoreContract } from '../../../../../test/contracts/store.ts'
 import { pgbouncerServer } from '../../../../../test/support/pgbouncer.ts'
 import { freshDatabase } from '../../../../../test/support/postgres.ts'
 import { describeWith } from '../../../../../test/support/servers.ts'
+import { allTables } from '../../../src/admin/tables/index.ts'
 import { judgeProxy, readProxyFacts } from '../../../src/cli/doctor/proxy.ts'
+import { createLocks } from '../../../src/concurrency/lock/index.ts'
+import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
+import { createInbox } from '../../../src/messaging/inbox/index.ts'
+import { createOutbox } from '../../../src/messaging/outbox/index.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
+import { createTwoPhase } from '../../../src/workflows/two-phase/index.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

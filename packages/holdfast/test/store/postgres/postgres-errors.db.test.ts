@@ -1,11 +1,12 @@
-import { type Store, sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import type { PgPoolLike } from '../../../src/store/postgres/index.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
 import { translatePostgresError } from '../../../src/store/postgres/postgres-errors.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 let database: FreshPool
 let store: Store

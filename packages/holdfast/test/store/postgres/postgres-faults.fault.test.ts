@@ -1,6 +1,3 @@
-import { type Isolation, migrate, type Store, sql, type TransactionOptions } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
-import { storeTables } from 'holdfast/store'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
@@ -8,7 +5,13 @@ import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.t
 import { until } from '../../../../../test/support/wait.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { Deadline } from '../../../src/store/engine/deadline.ts'
+import { storeTables } from '../../../src/store/index.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
 import { PostgresSession } from '../../../src/store/postgres/postgres-session.ts'
+import type { Isolation } from '../../../src/store/sql/dialect.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store, TransactionOptions } from '../../../src/store/store.ts'
 
 let database: FreshPool
 let direct: Store

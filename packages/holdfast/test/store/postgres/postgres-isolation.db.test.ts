@@ -1,8 +1,10 @@
-import { type Isolation, type OwnTransaction, type Store, sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
-import { migrate, storeTables } from 'holdfast/store'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { migrate, storeTables } from '../../../src/store/index.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import type { Isolation } from '../../../src/store/sql/dialect.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { OwnTransaction, Store } from '../../../src/store/store.ts'
 
 let database: FreshPool
 let store: Store

@@ -1,9 +1,11 @@
-import { type LockStrength, type OwnTransaction, type Store, sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 import { startFixture } from '../../../../../test/support/process.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import type { LockStrength } from '../../../src/store/sql/dialect.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { OwnTransaction, Store } from '../../../src/store/store.ts'
 
 let database: FreshPool
 let store: Store

@@ -1,7 +1,7 @@
 /** The compiled text of a template is cached. These tests check that the cache never returns a wrong text. */
-import { type Sql, sql } from 'holdfast'
+
 import { describe, expect, it } from 'vitest'
-import { compileSql, type SqlSyntax } from '../../../src/store/sql/sql.ts'
+import { compileSql, type Sql, type SqlSyntax, sql } from '../../../src/store/sql/sql.ts'
 
 const dollars: SqlSyntax = { quoteName: (name) => `"${name}"`, placeholder: (position) => `$${position}` }
 const marks: SqlSyntax = { quoteName: (name) => `\`${name}\``, placeholder: () => '?' }

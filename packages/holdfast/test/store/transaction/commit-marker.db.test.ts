@@ -1,13 +1,13 @@
-import { postgres } from 'holdfast/postgres'
-import { sqlite } from 'holdfast/sqlite'
-import { migrate, type Store, type StoreOptions, sql, storeTables } from 'holdfast/store'
-import { failpoints, type ManualClock, manualClock } from 'holdfast/testing'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import type { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { migrate, type Store, type StoreOptions, sql, storeTables } from '../../../src/store/index.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sqlite } from '../../../src/store/sqlite/index.ts'
+import { failpoints, type ManualClock, manualClock } from '../../../src/testing/index.ts'
 
 const DAY_MS = 86_400_000
 

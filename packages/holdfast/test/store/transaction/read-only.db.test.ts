@@ -1,7 +1,7 @@
-import { sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
 import { expect, it } from 'vitest'
 import { freshPool } from '../../../../../test/support/postgres.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
 
 it('reports a single statement on a read-only connection as not applied, and replaces the connection', async () => {
   await using database = await freshPool({ max: 1 })

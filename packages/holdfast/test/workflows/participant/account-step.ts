@@ -2,8 +2,13 @@
 import { createServer } from 'node:http'
 import express from 'express'
 import fastify from 'fastify'
-import { HoldfastError, type OwnTransaction, type Store, sql } from 'holdfast'
-import { effectTables } from 'holdfast/effects'
+import { Hono } from 'hono'
+import { z } from 'zod'
+import { migrate } from '../../../src/admin/tables/index.ts'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { effectTables } from '../../../src/primitives/idempotency/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { OwnTransaction, Store } from '../../../src/store/store.ts'
 import {
   createParticipant,
   expressStep,
@@ -11,10 +16,7 @@ import {
   type HttpStep,
   honoStep,
   type Participant,
-} from 'holdfast/participant'
-import { migrate } from 'holdfast/tables'
-import { Hono } from 'hono'
-import { z } from 'zod'
+} from '../../../src/workflows/participant/index.ts'
 import { serve as serveHono } from './hono-server.ts'
 import { listen, type Service } from './listen.ts'
 

@@ -1,9 +1,16 @@
 /** Tests the barrier against duplicated, reordered and stale calls, on SQLite and PostgreSQL. */
-import { HoldfastError, type Store, sql } from 'holdfast'
-import { createParticipant, type Participant, type StepCall } from 'holdfast/participant'
-import { failpoints } from 'holdfast/testing'
+
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
+import { failpoints } from '../../../src/testing/index.ts'
+import {
+  createParticipant,
+  type Participant,
+  type StepCall,
+} from '../../../src/workflows/participant/index.ts'
 import { applied, apply, stores } from '../../messaging/inbox/stores.ts'
 
 const call = (phase: StepCall['phase'], over: Partial<StepCall> = {}): StepCall => ({

@@ -1,10 +1,11 @@
 /** Acquires a lease and calls one step, directly or over HTTP. Suspends itself with SIGSTOP at `stopAt`. */
-import { sql } from 'holdfast'
-import { acquireLease } from 'holdfast/lease'
-import { callStep, createParticipant } from 'holdfast/participant'
-import { failpoints } from 'holdfast/testing'
+
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { acquireLease } from '../../../src/primitives/lease/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import { failpoints } from '../../../src/testing/index.ts'
+import { callStep, createParticipant } from '../../../src/workflows/participant/index.ts'
 
 const { at, url, name, step, stopAt } = JSON.parse(process.argv[2] as string) as {
   at: string

@@ -1,5 +1,5 @@
-import { HoldfastError } from 'holdfast'
 import { expect, it } from 'vitest'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { describeThrown } from '../../../src/workflows/saga/journal/describe-thrown.ts'
 
 it('keeps the reason of a refusal in the error record of a saga', () => {

@@ -1,9 +1,9 @@
 /** An HTTP participant in a separate process, so that a test can suspend it during a step. */
 import { createServer } from 'node:http'
-import { sql } from 'holdfast'
-import { createParticipant, expressStep } from 'holdfast/participant'
-import { failpoints } from 'holdfast/testing'
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import { failpoints } from '../../../src/testing/index.ts'
+import { createParticipant, expressStep } from '../../../src/workflows/participant/index.ts'
 
 const { at, stopAt } = JSON.parse(process.argv[2] as string) as { at: string; stopAt?: string }
 const { store } = openStoreAt(at, { idle_in_transaction_session_timeout: 700 })

@@ -1,9 +1,9 @@
 import { createServer } from 'node:http'
-import { callStep, createParticipant, expressStep } from 'holdfast/participant'
 import { describe, expect, it } from 'vitest'
 import { startFixture } from '../../../../../test/support/process.ts'
 import { isStopped } from '../../../../../test/support/process-killer.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { callStep, createParticipant, expressStep } from '../../../src/workflows/participant/index.ts'
 import { applied, apply, stores } from '../../messaging/inbox/stores.ts'
 import { listen } from './listen.ts'
 

@@ -3,10 +3,18 @@
  * Every step writes its effect to a participant's table, so audit.ts can check the effects without trusting
  * the saga's own result.
  */
-import { HoldfastError, type OwnTransaction, type Store, sql } from 'holdfast'
-import { type AttemptContext, type ForwardContext, type Saga, type SagaContext, saga } from 'holdfast/saga'
-import { seededRandom } from 'holdfast/testing'
-import type { TwoPhase } from 'holdfast/two-phase'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { OwnTransaction, Store } from '../../../src/store/store.ts'
+import { seededRandom } from '../../../src/testing/index.ts'
+import {
+  type AttemptContext,
+  type ForwardContext,
+  type Saga,
+  type SagaContext,
+  saga,
+} from '../../../src/workflows/saga/index.ts'
+import type { TwoPhase } from '../../../src/workflows/two-phase/index.ts'
 import { traceAttempt, traceTransaction } from './trace.ts'
 
 export interface Step {

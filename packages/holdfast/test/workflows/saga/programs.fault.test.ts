@@ -3,13 +3,14 @@
  * `HOLDFAST_SAGA_PROGRAMS` sets the number of programs (default 20), and `HOLDFAST_SAGA_SEED` sets the first
  * seed. Each failure reports the seed of its program.
  */
-import { sql } from 'holdfast'
-import { sagaOperations } from 'holdfast/saga'
-import { seededRandom } from 'holdfast/testing'
+
 import { describe, expect, it } from 'vitest'
 import { startFixture } from '../../../../../test/support/process.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import { seededRandom } from '../../../src/testing/index.ts'
 import { readUnsettled } from '../../../src/workflows/saga/admin/in-flight.ts'
+import { sagaOperations } from '../../../src/workflows/saga/index.ts'
 import { afterPivot, auditProgram } from './audit.ts'
 import { checkTrace } from './model/trace.ts'
 import { idOf, makeProgram, type Program, type ProgramStores, signalsOf, stepsOf, toSaga } from './program.ts'

@@ -2,10 +2,12 @@
  * Reuses PostgreSQL databases within a test file, because creating a database takes longer than most tests.
  * Use it only in tests that start no child processes and that leave all connections idle or closed.
  */
-import { type Store, sql } from 'holdfast'
+
 import { afterAll } from 'vitest'
 import { openStoreAt, type StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { EFFECTS, stores } from './stores.ts'
 
 interface Reused extends StoreAt {

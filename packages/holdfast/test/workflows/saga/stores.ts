@@ -1,9 +1,15 @@
-import { type Store, sql } from 'holdfast'
-import { type AnySaga, type SagaRunner, type SagaRunnerOptions, sagaRunner } from 'holdfast/saga'
 import { type GoBack, keepState } from '../../../../../test/support/go-back.ts'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
+import {
+  type AnySaga,
+  type SagaRunner,
+  type SagaRunnerOptions,
+  sagaRunner,
+} from '../../../src/workflows/saga/index.ts'
 
 export interface OpenedStore extends StoreAt {
   /** Opens a second database of the same kind, with the same tables. */

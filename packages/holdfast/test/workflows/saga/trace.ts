@@ -1,6 +1,8 @@
 /** Records committed journal rows and started attempts in one ordered table in the journal's database. */
-import { type Store, sql } from 'holdfast'
-import type { AttemptContext } from 'holdfast/saga'
+
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
+import type { AttemptContext } from '../../../src/workflows/saga/index.ts'
 import type { TraceEvent } from './model/trace.ts'
 
 const COLUMNS = 'incarnation, type, position, step, kind, stage, outcome, result'

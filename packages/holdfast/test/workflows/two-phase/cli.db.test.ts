@@ -1,8 +1,9 @@
 /** Tests `holdfast two-phase`, `status` and `doctor` on unfinished two-phase transactions. */
-import { migrate } from 'holdfast'
-import { allTables } from 'holdfast/tables'
-import { failpoints } from 'holdfast/testing'
+
 import { afterEach, expect, it } from 'vitest'
+import { allTables } from '../../../src/admin/tables/index.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { failpoints } from '../../../src/testing/index.ts'
 import { holdfast } from '../../cli/run.ts'
 import { move, moved, openWorld } from './world.ts'
 

@@ -1,13 +1,15 @@
 /** Makes a participant or the log temporarily unreachable in each phase. */
-import { migrate, type Store } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
-import { failpoints } from 'holdfast/testing'
-import { createTwoPhase, twoPhaseTables } from 'holdfast/two-phase'
+
 import pg from 'pg'
 import { afterEach, describe, expect, it } from 'vitest'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import type { Store } from '../../../src/store/store.ts'
+import { failpoints } from '../../../src/testing/index.ts'
+import { createTwoPhase, twoPhaseTables } from '../../../src/workflows/two-phase/index.ts'
 import { move } from './world.ts'
 
 afterEach(() => failpoints.reset())

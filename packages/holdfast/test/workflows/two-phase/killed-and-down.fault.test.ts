@@ -1,7 +1,8 @@
 /** Combines two faults: the coordinator is killed or paused, and a participant or the log is unreachable. */
-import { failpoints } from 'holdfast/testing'
+
 import { afterEach, describe, expect, it } from 'vitest'
 import { startFixture } from '../../../../../test/support/process.ts'
+import { failpoints } from '../../../src/testing/index.ts'
 import { behindProxy } from './behind-proxy.ts'
 import { DECIDED, POINTS } from './points.ts'
 import { coordinatorOf, move, openStores, type Place, type Victim } from './stores.ts'

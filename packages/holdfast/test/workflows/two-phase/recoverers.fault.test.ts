@@ -1,7 +1,9 @@
 /** Concurrent recovery passes and a paused coordinator must all follow the same decision. */
-import { type Store, sql } from 'holdfast'
-import { failpoints } from 'holdfast/testing'
+
 import { afterEach, expect, it } from 'vitest'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
+import { failpoints } from '../../../src/testing/index.ts'
 import { coordinatorOf } from './stores.ts'
 import { move, NOTHING, openWorld } from './world.ts'
 

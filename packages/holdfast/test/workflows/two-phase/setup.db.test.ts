@@ -1,14 +1,15 @@
 /** An unusable configuration is rejected at start-up, and the error names the remedy. */
-import { migrate } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
-import { sqlite } from 'holdfast/sqlite'
-import { createTwoPhase, twoPhaseTables } from 'holdfast/two-phase'
+
 import pg from 'pg'
 import { expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { startPostgres } from '../../../../../test/support/postgres-server.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sqlite } from '../../../src/store/sqlite/index.ts'
+import { createTwoPhase, twoPhaseTables } from '../../../src/workflows/two-phase/index.ts'
 
 it('max_prepared_transactions = 0 is refused by check, and by the first transaction', async () => {
   await using server = await startPostgres({ max_prepared_transactions: '0' })

@@ -1,10 +1,16 @@
 /** The stores of the two-phase tests. Child processes import this file too. */
-import { type Store, sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
-import { sqlite } from 'holdfast/sqlite'
-import { createTwoPhase, type TwoPhase, type TwoPhaseOptions } from 'holdfast/two-phase'
+
 import pg from 'pg'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import { sqlite } from '../../../src/store/sqlite/index.ts'
+import type { Store } from '../../../src/store/store.ts'
+import {
+  createTwoPhase,
+  type TwoPhase,
+  type TwoPhaseOptions,
+} from '../../../src/workflows/two-phase/index.ts'
 
 /**
  * The location of the decision log: a separate database (`apart`), the orders database on PostgreSQL

@@ -1,10 +1,16 @@
 /** The test fixture: two participant databases and a decision log. */
-import { migrate, type Store } from 'holdfast'
-import { type TwoPhase, type TwoPhaseOptions, twoPhaseTables } from 'holdfast/two-phase'
+
 import { afterAll, beforeAll, beforeEach } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import type { Store } from '../../../src/store/store.ts'
+import {
+  type TwoPhase,
+  type TwoPhaseOptions,
+  twoPhaseTables,
+} from '../../../src/workflows/two-phase/index.ts'
 import { type Addresses, coordinatorOf, openStores, type Place } from './stores.ts'
 
 export { move, type Place, places } from './stores.ts'

@@ -1,13 +1,20 @@
 /** Work that cannot proceed does not delay other work. All keys of a test share one partition. */
-import { type Store, silentLog, sql } from 'holdfast'
-import { directBroker, type Message, partitionOf } from 'holdfast/broker'
-import { createOutbox, type OutboundMessage, type RelayOptions } from 'holdfast/outbox'
+
 import { describe, expect, it } from 'vitest'
 import { storeKinds } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
+import { silentLog } from '../../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
+import { directBroker, type Message, partitionOf } from '../../../../src/messaging/broker/index.ts'
+import {
+  createOutbox,
+  type OutboundMessage,
+  type RelayOptions,
+} from '../../../../src/messaging/outbox/index.ts'
 import { OUTBOX_PARTITIONS } from '../../../../src/messaging/outbox/tables.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
 import { countRows, neighbor, useStore } from '../stores.ts'
 
 describe.each(storeKinds)('blocked work on %s', (kind) => {

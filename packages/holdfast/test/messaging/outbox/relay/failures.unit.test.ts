@@ -1,5 +1,5 @@
-import type { PublishResult } from 'holdfast/broker'
 import { describe, expect, it } from 'vitest'
+import type { PublishResult } from '../../../../src/messaging/broker/index.ts'
 import { classifyPublishResults } from '../../../../src/messaging/outbox/relay/failures.ts'
 import type { ReadyRow } from '../../../../src/messaging/outbox/relay/relay-statements.ts'
 

@@ -1,15 +1,18 @@
 /** A relay can start before its database is ready, survives temporary failures, and reports its state. */
 import { getEventListeners } from 'node:events'
-import { HoldfastError, type Logger, migrate, type Store, silentLog } from 'holdfast'
-import { type Broker, directBroker } from 'holdfast/broker'
-import { listLeases } from 'holdfast/lease'
-import { createOutbox, type Relay, type RelayOptions } from 'holdfast/outbox'
-import { allTables } from 'holdfast/tables'
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { openStoreAt, type StoreAt } from '../../../../../../test/support/store-at.ts'
 import { freshStore, storeKinds } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
+import { allTables } from '../../../../src/admin/tables/index.ts'
+import { type Logger, silentLog } from '../../../../src/core/diagnostics/log.ts'
+import { HoldfastError } from '../../../../src/core/errors/errors.ts'
+import { type Broker, directBroker } from '../../../../src/messaging/broker/index.ts'
+import { createOutbox, type Relay, type RelayOptions } from '../../../../src/messaging/outbox/index.ts'
+import { listLeases } from '../../../../src/primitives/lease/index.ts'
+import { migrate } from '../../../../src/store/migrations/migration-runner.ts'
+import type { Store } from '../../../../src/store/store.ts'
 
 let opened: StoreAt
 let store: Store

@@ -1,12 +1,14 @@
 /** Tests with relays in child processes, which are killed, suspended and resumed. */
-import { type Store, sql } from 'holdfast'
-import { listLeases } from 'holdfast/lease'
-import { createOutbox } from 'holdfast/outbox'
+
 import { describe, expect, it } from 'vitest'
 import { type Fixture, startFixture } from '../../../../../../test/support/process.ts'
 import { isStopped } from '../../../../../../test/support/process-killer.ts'
 import type { StoreKind } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
+import { createOutbox } from '../../../../src/messaging/outbox/index.ts'
+import { listLeases } from '../../../../src/primitives/lease/index.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
 import { countRows, useStore } from '../stores.ts'
 
 /** The leases are short, because the tests wait for takeovers. */

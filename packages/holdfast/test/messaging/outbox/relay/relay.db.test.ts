@@ -1,14 +1,19 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import fc from 'fast-check'
-import type { Store } from 'holdfast'
-import { type Broker, directBroker, type Message } from 'holdfast/broker'
-import { createOutbox, deadLetters, type Outbox, type RelayOptions } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
 import { openStoreAt } from '../../../../../../test/support/store-at.ts'
 import { storeKinds } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { LINGER_MS } from '../../../../src/core/time/poll-interval.ts'
+import { type Broker, directBroker, type Message } from '../../../../src/messaging/broker/index.ts'
+import {
+  createOutbox,
+  deadLetters,
+  type Outbox,
+  type RelayOptions,
+} from '../../../../src/messaging/outbox/index.ts'
+import type { Store } from '../../../../src/store/store.ts'
 import { countRows, neighbor, useStore } from '../stores.ts'
 
 describe.each(storeKinds)('relay on %s', (kind) => {

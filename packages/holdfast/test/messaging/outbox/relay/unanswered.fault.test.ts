@@ -1,9 +1,11 @@
-import { type Clock, type Store, silentLog, systemClock } from 'holdfast'
-import { type Broker, directBroker, type Message } from 'holdfast/broker'
-import { createOutbox, deadLetters, type Outbox } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
 import { storeKinds } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
+import { silentLog } from '../../../../src/core/diagnostics/log.ts'
+import { type Clock, systemClock } from '../../../../src/core/time/clock.ts'
+import { type Broker, directBroker, type Message } from '../../../../src/messaging/broker/index.ts'
+import { createOutbox, deadLetters, type Outbox } from '../../../../src/messaging/outbox/index.ts'
+import type { Store } from '../../../../src/store/store.ts'
 import { neighbor, useStore } from '../stores.ts'
 
 describe.each(storeKinds)('messages without a reply on %s', (kind) => {

@@ -4,24 +4,30 @@
  */
 import { randomUUID } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { migrate, type Store, silentLog } from 'holdfast'
-import { once } from 'holdfast/effects'
-import { fence } from 'holdfast/fence'
-import { createInbox } from 'holdfast/inbox'
-import { createOutbox } from 'holdfast/outbox'
-import { createParticipant } from 'holdfast/participant'
-import { postgres } from 'holdfast/postgres'
-import { saga } from 'holdfast/saga'
-import { sqlite } from 'holdfast/sqlite'
-import { storeQueue } from 'holdfast/store-queue'
-import { allTables } from 'holdfast/tables'
-import { mergeVersioned, readVersioned, updateVersioned } from 'holdfast/version'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../../../test/support/files.ts'
 import { freshStore, storeKinds } from '../../../../../../test/support/stores.ts'
+import { allTables } from '../../../../src/admin/tables/index.ts'
+import {
+  mergeVersioned,
+  readVersioned,
+  updateVersioned,
+} from '../../../../src/concurrency/optimistic/index.ts'
+import { silentLog } from '../../../../src/core/diagnostics/log.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
+import { storeQueue } from '../../../../src/messaging/broker/store-queue/index.ts'
+import { createInbox } from '../../../../src/messaging/inbox/index.ts'
 import { addRelay } from '../../../../src/messaging/local-relays.ts'
+import { createOutbox } from '../../../../src/messaging/outbox/index.ts'
+import { fence } from '../../../../src/primitives/fence/index.ts'
+import { once } from '../../../../src/primitives/idempotency/index.ts'
+import { migrate } from '../../../../src/store/migrations/migration-runner.ts'
 import type { Foreign } from '../../../../src/store/orm/watch.ts'
+import { postgres } from '../../../../src/store/postgres/index.ts'
+import { sqlite } from '../../../../src/store/sqlite/index.ts'
+import type { Store } from '../../../../src/store/store.ts'
+import { createParticipant } from '../../../../src/workflows/participant/index.ts'
+import { saga } from '../../../../src/workflows/saga/index.ts'
 import { type Library, libraries, loader } from './libraries.ts'
 
 type Name = keyof typeof libraries

@@ -1,14 +1,16 @@
 /**
  * Tests `s.http` against real servers of each framework, over a network that loses requests and responses.
  */
-import { type Store, sql } from 'holdfast'
-import { STEP_HEADERS } from 'holdfast/participant'
-import { postgres } from 'holdfast/postgres'
-import { type HttpCall, type SagaContext, saga } from 'holdfast/saga'
+
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { type FreshPool, freshPool } from '../../../../../../test/support/postgres.ts'
 import { until } from '../../../../../../test/support/wait.ts'
+import { postgres } from '../../../../src/store/postgres/index.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
+import { STEP_HEADERS } from '../../../../src/workflows/participant/index.ts'
+import { type HttpCall, type SagaContext, saga } from '../../../../src/workflows/saga/index.ts'
 import {
   accountStep,
   frameworks,

@@ -1,12 +1,21 @@
 /**
  * An order service whose sagas send messages to a kitchen. Each service has a database, outbox and consumer.
  */
-import { isHoldfastError, type Store, sql } from 'holdfast'
-import { createInbox } from 'holdfast/inbox'
-import { createOutbox, type Outbox } from 'holdfast/outbox'
-import { createParticipant, type StepPhase } from 'holdfast/participant'
-import { deliverReply, MESSAGE_HEADERS, type MessageCall, replyToSaga, type Saga, saga } from 'holdfast/saga'
+import { isHoldfastError } from '../../../../src/core/errors/errors.ts'
 import type { Broker } from '../../../../src/messaging/broker/index.ts'
+import { createInbox } from '../../../../src/messaging/inbox/index.ts'
+import { createOutbox, type Outbox } from '../../../../src/messaging/outbox/index.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
+import { createParticipant, type StepPhase } from '../../../../src/workflows/participant/index.ts'
+import {
+  deliverReply,
+  MESSAGE_HEADERS,
+  type MessageCall,
+  replyToSaga,
+  type Saga,
+  saga,
+} from '../../../../src/workflows/saga/index.ts'
 
 export interface Topics {
   readonly orders: string

@@ -1,8 +1,9 @@
 /** A saga with one transaction over two databases. Used by both the tests and their child process. */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { type OwnTransaction, type Store, sql } from 'holdfast'
-import { type Saga, type SagaContext, saga } from 'holdfast/saga'
-import type { TwoPhase } from 'holdfast/two-phase'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { OwnTransaction, Store } from '../../../../src/store/store.ts'
+import { type Saga, type SagaContext, saga } from '../../../../src/workflows/saga/index.ts'
+import type { TwoPhase } from '../../../../src/workflows/two-phase/index.ts'
 import { type Addresses, coordinatorOf, openStores, type Place, type Stores } from '../../two-phase/stores.ts'
 import { quick } from '../stores.ts'
 

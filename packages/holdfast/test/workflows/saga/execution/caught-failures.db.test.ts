@@ -1,10 +1,11 @@
 /** Tests failures that the code catches, the identity of sagas and calls, and waiting sagas. */
 import { createServer } from 'node:http'
-import { type Store, sql } from 'holdfast'
-import { type SagaContext, saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
+import { type SagaContext, saga, sagaOperations } from '../../../../src/workflows/saga/index.ts'
 import { listen } from '../../participant/listen.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, journalOf, quick, startRunner } from '../stores.ts'

@@ -1,7 +1,8 @@
-import { type OwnTransaction, sql } from 'holdfast'
-import { saga } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { OwnTransaction } from '../../../../src/store/store.ts'
+import { saga } from '../../../../src/workflows/saga/index.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, journalOf, quick, startRunner } from '../stores.ts'
 

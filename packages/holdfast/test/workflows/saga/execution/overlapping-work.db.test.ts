@@ -1,8 +1,12 @@
 /** Tests attempts, child sagas and starts that overlap in time with other events. */
-import { HoldfastError, type Store, sql, systemClock } from 'holdfast'
-import { saga } from 'holdfast/saga'
+
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
+import { HoldfastError } from '../../../../src/core/errors/errors.ts'
+import { systemClock } from '../../../../src/core/time/clock.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
+import { saga } from '../../../../src/workflows/saga/index.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { gate, startRunner } from '../stores.ts'
 

@@ -1,10 +1,11 @@
 /** Tests invalid input and well-known pitfalls of saga implementations. */
-import { sql } from 'holdfast'
-import { createParticipant } from 'holdfast/participant'
-import { saga } from 'holdfast/saga'
+
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import { createParticipant } from '../../../../src/workflows/participant/index.ts'
+import { saga } from '../../../../src/workflows/saga/index.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, quick, startRunner } from '../stores.ts'
 

@@ -1,7 +1,8 @@
 /** A replay, even after a deploy or a fork, sees the same signals, errors and outcomes as the first run. */
-import { checkUpgrade, type SagaContext, saga, sagaOperations } from 'holdfast/saga'
+
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
+import { checkUpgrade, type SagaContext, saga, sagaOperations } from '../../../../src/workflows/saga/index.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { quick, startRunner } from '../stores.ts'
 

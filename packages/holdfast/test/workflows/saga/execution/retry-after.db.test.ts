@@ -1,7 +1,7 @@
 /** Tests the `Retry-After` header of a busy participant, over real HTTP. */
 import { createServer, type RequestListener } from 'node:http'
-import { type SagaContext, type SagaRunner, saga } from 'holdfast/saga'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { type SagaContext, type SagaRunner, saga } from '../../../../src/workflows/saga/index.ts'
 import { listen } from '../../participant/listen.ts'
 import { type OpenedStore, startRunner, stores } from '../stores.ts'
 

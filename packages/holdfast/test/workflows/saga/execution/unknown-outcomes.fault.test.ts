@@ -1,9 +1,10 @@
 /** A saga remembers unknown outcomes across crashes, operator commands and parking. */
-import { sql } from 'holdfast'
-import { saga, sagaOperations } from 'holdfast/saga'
+
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import { saga, sagaOperations } from '../../../../src/workflows/saga/index.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { quick, startRunner } from '../stores.ts'
 

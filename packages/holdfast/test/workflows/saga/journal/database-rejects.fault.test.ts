@@ -1,11 +1,11 @@
 /** Sagas continue after the database loses a reply or temporarily rejects writes. */
 
-import { postgres } from 'holdfast/postgres'
-import { saga } from 'holdfast/saga'
-import { failpoints } from 'holdfast/testing'
 import { afterEach, expect, it } from 'vitest'
 import { freshPool } from '../../../../../../test/support/postgres.ts'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
+import { postgres } from '../../../../src/store/postgres/index.ts'
+import { failpoints } from '../../../../src/testing/index.ts'
+import { saga } from '../../../../src/workflows/saga/index.ts'
 import { startRunner, stores } from '../stores.ts'
 
 afterEach(() => failpoints.reset())

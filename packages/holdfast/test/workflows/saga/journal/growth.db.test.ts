@@ -1,11 +1,13 @@
 /**
  * Measures costs in commits, row updates and event loop turns, which do not depend on the machine's speed.
  */
-import { type Store, sql } from 'holdfast'
-import { type SagaContext, saga, sagaOperations } from 'holdfast/saga'
+
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
 import { judgeSagas, readSagaFacts } from '../../../../src/cli/doctor/sagas.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
+import { type SagaContext, saga, sagaOperations } from '../../../../src/workflows/saga/index.ts'
 import { gate, startRunner, stores } from '../stores.ts'
 import { addTrigger } from '../trace.ts'
 

@@ -1,8 +1,10 @@
 /** Tests group commit without a database: the content and order of batches, and the result of each write. */
-import { type Sql, type Store, sql } from 'holdfast'
-import { postgresDialect } from 'holdfast/postgres'
+
 import { describe, expect, it } from 'vitest'
 import { silentLog } from '../../../../src/core/diagnostics/log.ts'
+import { postgresDialect } from '../../../../src/store/postgres/index.ts'
+import { type Sql, sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
 import { Journal, type JournalWriter } from '../../../../src/workflows/saga/journal/journal.ts'
 import type { Guard } from '../../../../src/workflows/saga/journal/journal-statements.ts'
 import type { CallRow } from '../../../../src/workflows/saga/journal/rows.ts'

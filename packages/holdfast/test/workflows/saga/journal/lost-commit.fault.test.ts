@@ -1,11 +1,13 @@
 /** Loses the reply to each COMMIT of a saga in turn, for journal batches and for `s.transaction`. */
-import { type OwnTransaction, type Store, sql } from 'holdfast'
-import { createOutbox } from 'holdfast/outbox'
-import { postgres } from 'holdfast/postgres'
-import { saga, sagaOperations } from 'holdfast/saga'
+
 import pg from 'pg'
 import { expect, it } from 'vitest'
 import { tcpProxy } from '../../../../../../test/support/tcp-proxy.ts'
+import { createOutbox } from '../../../../src/messaging/outbox/index.ts'
+import { postgres } from '../../../../src/store/postgres/index.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { OwnTransaction, Store } from '../../../../src/store/store.ts'
+import { saga, sagaOperations } from '../../../../src/workflows/saga/index.ts'
 import { effectsOf, quick, startRunner, stores } from '../stores.ts'
 
 const [, onPostgres] = stores as [unknown, (typeof stores)[number]]

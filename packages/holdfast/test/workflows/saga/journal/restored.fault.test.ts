@@ -1,9 +1,11 @@
 /** The journal's store loses its latest commits while a runner has sagas in memory and keeps its leases. */
-import { type Store, sql } from 'holdfast'
-import { type SagaContext, saga, sagaOperations } from 'holdfast/saga'
+
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
+import { type SagaContext, saga, sagaOperations } from '../../../../src/workflows/saga/index.ts'
 import { note } from '../program.ts'
 import { effectsOf, gate, keepStateAt, startRunner, stores } from '../stores.ts'
 

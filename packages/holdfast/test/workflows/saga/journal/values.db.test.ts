@@ -1,7 +1,8 @@
 /** Tests which values sagas and steps accept as inputs and results. */
-import { sql } from 'holdfast'
-import { saga } from 'holdfast/saga'
+
 import { describe, expect, it } from 'vitest'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import { saga } from '../../../../src/workflows/saga/index.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, startRunner } from '../stores.ts'
 

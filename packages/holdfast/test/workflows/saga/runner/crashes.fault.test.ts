@@ -1,10 +1,11 @@
 /** Kills runners and checks that their sagas in flight are recovered. */
-import { sql } from 'holdfast'
-import { deliverReply, MESSAGE_HEADERS, sagaOperations } from 'holdfast/saga'
-import { testMessage } from 'holdfast/testing'
+
 import { describe, expect, it } from 'vitest'
 import { startFixture } from '../../../../../../test/support/process.ts'
 import { until } from '../../../../../../test/support/wait.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import { testMessage } from '../../../../src/testing/index.ts'
+import { deliverReply, MESSAGE_HEADERS, sagaOperations } from '../../../../src/workflows/saga/index.ts'
 import { effectsOf, type OpenedStore, startRunner, stores } from '../stores.ts'
 import { askSaga, tripSaga } from '../trip.ts'
 

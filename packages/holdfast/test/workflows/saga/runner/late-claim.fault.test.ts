@@ -1,11 +1,12 @@
 /** Sagas continue when the leases of their runner expire at a bad moment. */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { type Store, sql } from 'holdfast'
-import { saga, sagaRunner } from 'holdfast/saga'
-import { failpoints } from 'holdfast/testing'
 import { afterEach, expect, it } from 'vitest'
 import { openStoreAt } from '../../../../../../test/support/store-at.ts'
 import { until } from '../../../../../../test/support/wait.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
+import { failpoints } from '../../../../src/testing/index.ts'
+import { saga, sagaRunner } from '../../../../src/workflows/saga/index.ts'
 import { startRunner, stores } from '../stores.ts'
 
 async function lowestEpoch(store: Store): Promise<number> {

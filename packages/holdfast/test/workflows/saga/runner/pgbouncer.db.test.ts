@@ -1,12 +1,14 @@
 /** Runs random saga programs through PgBouncer in transaction pooling mode. */
-import { type Store, sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
-import { sagaOperations } from 'holdfast/saga'
+
 import pg from 'pg'
 import { expect, it } from 'vitest'
 import { pgbouncerServer } from '../../../../../../test/support/pgbouncer.ts'
 import { describeWith } from '../../../../../../test/support/servers.ts'
 import { until } from '../../../../../../test/support/wait.ts'
+import { postgres } from '../../../../src/store/postgres/index.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
+import { sagaOperations } from '../../../../src/workflows/saga/index.ts'
 import { auditProgram } from '../audit.ts'
 import { idOf, makeProgram, signalsOf, toChild, toSaga } from '../program.ts'
 import { effectsOf, startRunner, stores } from '../stores.ts'

@@ -2,11 +2,13 @@
  * The store loses the commit in which a runner acquired a lease. Another runner then acquires the same lease
  * and gets the same epoch.
  */
-import { type Store, sql } from 'holdfast'
-import { saga } from 'holdfast/saga'
+
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
 import type { HeldLease } from '../../../../src/primitives/lease/index.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
+import { saga } from '../../../../src/workflows/saga/index.ts'
 import { claim, markRead, readEvents, release } from '../../../../src/workflows/saga/runner/claim.ts'
 import { note } from '../program.ts'
 import { effectsOf, gate, journalOf, keepStateAt, startRunner, stores } from '../stores.ts'

@@ -1,12 +1,14 @@
 /** Retention deletes ended sagas with their calls and signals, and keeps all other rows. */
 
-import { type Clock, type Store, sql, systemClock } from 'holdfast'
-import { saga } from 'holdfast/saga'
-import { sqlite } from 'holdfast/sqlite'
 import { describe, expect, it } from 'vitest'
 import { openSqlite } from '../../../../../../test/support/sqlite.ts'
 import { until } from '../../../../../../test/support/wait.ts'
+import { type Clock, systemClock } from '../../../../src/core/time/clock.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import { sqlite } from '../../../../src/store/sqlite/index.ts'
+import type { Store } from '../../../../src/store/store.ts'
 import { Barriers } from '../../../../src/workflows/saga/execution/barriers.ts'
+import { saga } from '../../../../src/workflows/saga/index.ts'
 import { pruneBarriers, purgeEnded } from '../../../../src/workflows/saga/runner/retention.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { quick, startRunner } from '../stores.ts'

@@ -2,9 +2,10 @@
  * A child process that runs the sagas of trip.ts. If `failpoint` is set, it kills or pauses itself there.
  * Prints a line for each saga that its runner drops from memory.
  */
-import { sagaRunner } from 'holdfast/saga'
-import { armFailpointsFromEnv } from 'holdfast/testing'
+
 import { openStoreAt, type StoreAt } from '../../../../../../test/support/store-at.ts'
+import { armFailpointsFromEnv } from '../../../../src/testing/index.ts'
+import { sagaRunner } from '../../../../src/workflows/saga/index.ts'
 import { askSaga, type TripServices, tickSaga, tripSaga } from '../trip.ts'
 
 const {

@@ -1,8 +1,9 @@
 /** Tests how cancellation, timeouts, `s.pivot`, `s.race` and runner shutdown affect a running saga. */
-import { type ForwardContext, type SagaContext, saga } from 'holdfast/saga'
+
 import { describe, expect, expectTypeOf, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
+import { type ForwardContext, type SagaContext, saga } from '../../../../src/workflows/saga/index.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { quick, startRunner } from '../stores.ts'
 

@@ -2,13 +2,15 @@
  * A zombie is a runner that was paused (SIGSTOP) until its lease expired. Another runner completes or
  * compensates its saga. When the zombie resumes (SIGCONT), it must not change anything.
  */
-import { type Store, sql } from 'holdfast'
-import { postgres } from 'holdfast/postgres'
+
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../../test/support/postgres.ts'
 import { startFixture } from '../../../../../../test/support/process.ts'
 import { isStopped } from '../../../../../../test/support/process-killer.ts'
 import { until } from '../../../../../../test/support/wait.ts'
+import { postgres } from '../../../../src/store/postgres/index.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
 import { prepareAccounts, readAccount, serveAccounts } from '../../participant/account-step.ts'
 import type { Service } from '../../participant/listen.ts'
 import { effectsOf, startRunner, stores } from '../stores.ts'

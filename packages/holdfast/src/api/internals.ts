@@ -1,0 +1,59 @@
+/** The private state behind `holdfast(db)` and its definitions. Applications see only opaque symbols. */
+import type { Log } from '../core/diagnostics/log.ts'
+import { checkArguments, show } from '../core/validation/arguments.ts'
+import type { Broker } from '../messaging/broker/broker.ts'
+import type { ConsumerBase, Handler } from '../messaging/inbox/consumer-options.ts'
+import type { Outbox } from '../messaging/outbox/outbox.ts'
+import type { Background } from '../primitives/worker/background.ts'
+import type { Store } from '../store/store.ts'
+import type { AnySaga } from '../workflows/saga/definition.ts'
+import type { Recurring } from '../workflows/saga/runner/recurring.ts'
+
+// `Symbol.for`, because the command line and a bundled application can have different copies of this module.
+export const INTERNALS: unique symbol = Symbol.for('holdfast.internals')
+export const WORK: unique symbol = Symbol.for('holdfast.work')
+
+export interface Internals {
+  readonly store: Store
+  readonly outbox: Outbox
+  readonly log: Log
+  /** Connects to the application's broker. Undefined if the database is the queue. */
+  readonly openBroker: (() => Broker) | undefined
+  /** How far `advance` has moved the clock of the store. */
+  readonly time: { aheadMs: number }
+  /** The running workers and other resources that `close` ends, newest first. */
+  readonly closers: Set<() => Promise<void>>
+}
+
+/** Any result of `holdfast(db)`, whatever the type of its transactions. */
+export interface AnyHoldfast {
+  readonly [INTERNALS]: Internals
+}
+
+/** The work that one definition adds to a worker. */
+export interface DefinedWork {
+  readonly owner: Internals
+  readonly consumer?: Omit<ConsumerBase, 'broker'> & {
+    readonly topic: string
+    readonly handler: Handler<unknown>
+  }
+  readonly saga?: AnySaga
+  readonly recurring?: Recurring
+  /** Other background work. `create` returns it without starting it. */
+  readonly part?: { readonly name: string; create(): Background }
+}
+
+/**
+ * Background work for the list of `hf.worker`: a consumer, a saga, a schedule or a leader. Creating a
+ * definition registers nothing and starts nothing.
+ */
+export interface WorkDefinition {
+  readonly [WORK]: DefinedWork
+}
+
+/** @throws CONFIG_INVALID if `hf` is not a result of `holdfast(db)` */
+export function internalsOf(subject: string, hf: AnyHoldfast): Internals {
+  const internals = (hf as Partial<AnyHoldfast> | undefined)?.[INTERNALS]
+  checkArguments(subject, internals !== undefined || `expected the result of holdfast(db), got ${show(hf)}`)
+  return internals as Internals
+}
