@@ -15,7 +15,7 @@ const LAYERS = {
     ['api'],
     ['integrations'],
     ['cli'],
-    ['index.ts', 'internal.ts', 'legacy.ts', 'testing'],
+    ['index.ts', 'internal.ts', 'legacy.ts'],
   ],
   devtools: [['sql', 'html'], ['race', 'check'], ['hunt'], ['index.ts', 'cli']],
 }

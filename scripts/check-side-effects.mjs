@@ -15,7 +15,7 @@ const PROGRAMS = /^packages\/\w+\/src\/(cli\/|hunt\/agent\/main\.ts|admin\/studi
  * stops in the same way. The files in TIMING_FILES are exempt, because they only retry or time out a single
  * call.
  */
-const TIMING_FOLDERS = /^(core|primitives\/worker|testing)\//
+const TIMING_FOLDERS = /^(core|primitives\/worker|api\/testing)\//
 const TIMING_FILES = {
   'store/transaction/run-transaction.ts': 'retries one transaction',
   'store/engine/deadline.ts': 'limits one transaction',

@@ -6,6 +6,12 @@
 import { redisGuard } from 'holdfast/redis'
 import { TransactionHistoryBuilder } from 'holdfast-devtools/check'
 import { afterAll, describe, expect, it } from 'vitest'
+import {
+  failpoints,
+  faultyBroker,
+  manualClock,
+  memoryBroker,
+} from '../../packages/holdfast/src/api/testing/index.ts'
 import { createLocks, election } from '../../packages/holdfast/src/concurrency/lock/index.ts'
 import {
   defineIdType,
@@ -30,12 +36,6 @@ import {
   observedRemoveSet,
 } from '../../packages/holdfast/src/replication/crdt/index.ts'
 import { createReplica } from '../../packages/holdfast/src/replication/replica/index.ts'
-import {
-  failpoints,
-  faultyBroker,
-  manualClock,
-  memoryBroker,
-} from '../../packages/holdfast/src/testing/index.ts'
 import {
   ConformanceClient,
   createParticipant,

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { describeParticipantConformance } from '../../packages/holdfast/src/testing/index.ts'
+import { describeParticipantConformance } from '../../packages/holdfast/src/api/testing/index.ts'
 import { freshStore, storeKinds } from '../support/stores.ts'
 import { python } from './python.ts'
 

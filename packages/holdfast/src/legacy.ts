@@ -3,6 +3,7 @@
 
 export * from './admin/studio/index.ts'
 export * from './admin/tables/index.ts'
+export * from './api/testing/index.ts'
 export * from './concurrency/lock/index.ts'
 export * from './concurrency/optimistic/index.ts'
 // Events of the diagnostics channels.
@@ -54,7 +55,6 @@ export type {
   Transaction,
   TransactionOptions,
 } from './store/store.ts'
-export * from './testing/index.ts'
 export * from './workflows/participant/index.ts'
 export * from './workflows/saga/index.ts'
 export * from './workflows/two-phase/index.ts'

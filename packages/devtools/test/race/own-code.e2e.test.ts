@@ -6,6 +6,7 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { type Alteration, AlteredPool } from '../../../../test/support/altered-pool.ts'
 import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
+import { testMessage } from '../../../holdfast/src/api/testing/index.ts'
 import { createLocks, lockTables, storeLocks } from '../../../holdfast/src/concurrency/lock/index.ts'
 import { readVersioned, updateVersioned } from '../../../holdfast/src/concurrency/optimistic/index.ts'
 import { createInbox } from '../../../holdfast/src/messaging/inbox/index.ts'
@@ -21,7 +22,6 @@ import { migrate } from '../../../holdfast/src/store/migrations/migration-runner
 import { postgres } from '../../../holdfast/src/store/postgres/index.ts'
 import { type Sql, sql } from '../../../holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../../holdfast/src/store/store.ts'
-import { testMessage } from '../../../holdfast/src/testing/index.ts'
 import { AHEAD } from '../../../holdfast/test/concurrency/lock/stored-lock.ts'
 import {
   defineRace,

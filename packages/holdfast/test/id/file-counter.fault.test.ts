@@ -20,6 +20,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { type TempFolder, tempFolder } from '../../../../test/support/files.ts'
 import { startFixture } from '../../../../test/support/process.ts'
 import { until } from '../../../../test/support/wait.ts'
+import { failpoints } from '../../src/api/testing/index.ts'
 import {
   feistel,
   fileCounter,
@@ -27,7 +28,6 @@ import {
   type PermutedIds,
   permutedIds,
 } from '../../src/id/index.ts'
-import { failpoints } from '../../src/testing/index.ts'
 
 type Line = { id?: string; refused?: string }
 const fixture = new URL('./id-process.ts', import.meta.url)

@@ -1,6 +1,7 @@
 /** Generates `count` ids from a state file (default: until killed). Prints each id before taking the next. */
+
+import { failpoints } from '../../src/api/testing/index.ts'
 import { feistel, fileCounter, permutedIds } from '../../src/id/index.ts'
-import { failpoints } from '../../src/testing/index.ts'
 
 const { path, count, blockSize, killAt, hold } = JSON.parse(process.argv[2] as string) as {
   path: string

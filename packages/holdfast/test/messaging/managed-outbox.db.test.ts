@@ -3,13 +3,13 @@ import { z } from 'zod'
 import { store as standIn } from '../../../../test/arguments/stubs.ts'
 import { freshStore, storeKinds } from '../../../../test/support/stores.ts'
 import { until } from '../../../../test/support/wait.ts'
+import { memoryBroker } from '../../src/api/testing/index.ts'
 import { silentLog } from '../../src/core/diagnostics/log.ts'
 import { createInbox } from '../../src/messaging/inbox/index.ts'
 import { managedOutbox } from '../../src/messaging/managed-outbox.ts'
 import { createOutbox, deadLetters } from '../../src/messaging/outbox/index.ts'
 import { defineTopics } from '../../src/messaging/topics.ts'
 import type { OwnTransaction, Store } from '../../src/store/store.ts'
-import { memoryBroker } from '../../src/testing/index.ts'
 
 const topics = defineTopics({
   placed: { schema: z.object({ id: z.string(), count: z.number().default(1) }), maxAttempts: 2 },

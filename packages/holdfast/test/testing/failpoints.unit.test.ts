@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import { spawnProcess } from '../../../../test/support/process-killer.ts'
-import { type ArmOptions, armFailpointsFromEnv, failpoint, failpoints } from '../../src/testing/index.ts'
+import { type ArmOptions, armFailpointsFromEnv, failpoint, failpoints } from '../../src/api/testing/index.ts'
 
 afterEach(() => failpoints.reset())
 

@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../test/support/wait.ts'
-import type { Broker, Delivery } from '../../src/messaging/broker/index.ts'
 import {
   type Fault,
   type FaultyBrokerOptions,
   faultyBroker,
   memoryBroker,
   testMessage,
-} from '../../src/testing/index.ts'
+} from '../../src/api/testing/index.ts'
+import type { Broker, Delivery } from '../../src/messaging/broker/index.ts'
 
 const messages = Array.from({ length: 60 }, (_, i) =>
   testMessage({ id: `m${i}`, topic: 't', key: `k${i % 3}` }),

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { manualClock, seededRandom } from '../../src/testing/index.ts'
+import { manualClock, seededRandom } from '../../src/api/testing/index.ts'
 
 describe('manualClock', () => {
   it('resolves sleeps in order, including sleeps that start during advance', async () => {

@@ -1,8 +1,8 @@
 /** Fuzz test: a corrupted history must produce a verdict or a HoldfastError, never another exception. */
 import { expect, it } from 'vitest'
 import { casesOf, SEED } from '../../../../../test/support/random-cases.ts'
+import { seededRandom } from '../../../../holdfast/src/api/testing/seeded-random.ts'
 import { isHoldfastError } from '../../../../holdfast/src/core/errors/errors.ts'
-import { seededRandom } from '../../../../holdfast/src/testing/seeded-random.ts'
 import { MODELS } from '../../../src/check/check-history.ts'
 import { checkHistory } from '../../../src/check/index.ts'
 import { LEVELS } from '../../../src/check/transactions/levels.ts'

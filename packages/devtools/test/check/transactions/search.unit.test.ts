@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { casesOf, SEED } from '../../../../../test/support/random-cases.ts'
-import { seededRandom } from '../../../../holdfast/src/testing/seeded-random.ts'
+import { seededRandom } from '../../../../holdfast/src/api/testing/seeded-random.ts'
 import { type Alternatives, chooseAcyclic } from '../../../src/check/transactions/acyclic-solver.ts'
 import { checkIsolationLevel } from '../../../src/check/transactions/check-isolation-level.ts'
 import { Edges, outgoing, topologicalOrder } from '../../../src/check/transactions/graph.ts'

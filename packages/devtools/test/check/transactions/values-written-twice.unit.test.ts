@@ -1,7 +1,7 @@
 /** If several transactions write the same value, the verdict may be `unknown`, but it must never be wrong. */
 import { describe, expect, it } from 'vitest'
 import { casesOf, SEED } from '../../../../../test/support/random-cases.ts'
-import { seededRandom } from '../../../../holdfast/src/testing/seeded-random.ts'
+import { seededRandom } from '../../../../holdfast/src/api/testing/seeded-random.ts'
 import { checkTransactions } from '../../../src/check/transactions/check-transactions.ts'
 import { FAIL, INFO, OK, TransactionHistoryBuilder } from '../../../src/check/transactions/history.ts'
 

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
+import { seededRandom } from '../../../src/api/testing/index.ts'
 import { type LockEngine, type LockRequest, storeLocks } from '../../../src/concurrency/lock/index.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { seededRandom } from '../../../src/testing/index.ts'
 import { type ModelEntry, ModelLock } from './model-lock.ts'
 import { AHEAD, lockAhead, passTime, request, storedHolders, TTL_MS } from './stored-lock.ts'
 

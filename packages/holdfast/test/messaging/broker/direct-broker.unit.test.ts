@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
+import { manualClock } from '../../../src/api/testing/index.ts'
 import { directBroker, type Message } from '../../../src/messaging/broker/index.ts'
-import { manualClock } from '../../../src/testing/index.ts'
 
 const message = (id: string): Message => ({
   id,

@@ -1,6 +1,7 @@
 /** Tests the lifecycle of a subscription with a fake server consumer. */
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../test/support/wait.ts'
+import { manualClock } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { BrokerConnection } from '../../../src/messaging/broker/connection.ts'
 import type { Delivery, Message } from '../../../src/messaging/broker/index.ts'
@@ -11,7 +12,6 @@ import {
   type ServerConsumerEvents,
   type ServerSubscription,
 } from '../../../src/messaging/broker/subscription.ts'
-import { manualClock } from '../../../src/testing/index.ts'
 
 const MESSAGE: Message = { id: 'm', topic: 't', key: null, payload: '{}', headers: {}, publishedAtMs: 0 }
 

@@ -6,7 +6,7 @@ import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshDatabase } from '../../../../../test/support/postgres.ts'
 import { type Exit, startFixture } from '../../../../../test/support/process.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import { seededRandom } from '../../../src/testing/index.ts'
+import { seededRandom } from '../../../src/api/testing/index.ts'
 import { ORDERS_PER_RUN, type PipelineArguments, type PipelineReport } from './pipeline-arguments.ts'
 
 type Kind = PipelineArguments['kind']

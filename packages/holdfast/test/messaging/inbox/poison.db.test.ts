@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { memoryBroker, testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { type Broker, directBroker, type Message } from '../../../src/messaging/broker/index.ts'
@@ -7,7 +8,6 @@ import { restoreRequest, takeRequest } from '../../../src/messaging/inbox/dead-l
 import { createInbox } from '../../../src/messaging/inbox/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { memoryBroker, testMessage } from '../../../src/testing/index.ts'
 import { applied, apply, stores } from './stores.ts'
 
 const quick = {

@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest'
 import { startFixture } from '../../../../../test/support/process.ts'
 import { isStopped } from '../../../../../test/support/process-killer.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { testMessage } from '../../../src/api/testing/index.ts'
 import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
-import { testMessage } from '../../../src/testing/index.ts'
 import { applied, stores } from './stores.ts'
 
 const FILE = new URL('./zombie-process.ts', import.meta.url)

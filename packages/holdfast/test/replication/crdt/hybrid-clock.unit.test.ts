@@ -1,5 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { manualClock } from '../../../src/api/testing/index.ts'
 import { nextStamp } from '../../../src/replication/crdt/hybrid-clock.ts'
 import {
   compareHlcTimestamps,
@@ -9,7 +10,6 @@ import {
   type HlcTimestamp,
   lastWriterWins,
 } from '../../../src/replication/crdt/index.ts'
-import { manualClock } from '../../../src/testing/index.ts'
 
 const stamps: fc.Arbitrary<HlcTimestamp> = fc.record({
   wallMs: fc.oneof(

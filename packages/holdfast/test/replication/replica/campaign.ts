@@ -1,5 +1,5 @@
+import { seededRandom } from '../../../src/api/testing/index.ts'
 import { pnCounter } from '../../../src/replication/crdt/index.ts'
-import { seededRandom } from '../../../src/testing/index.ts'
 import { expectedReading, type Known, Model, type Op, type Policy } from './model.ts'
 import { Network } from './network.ts'
 import { MEMBERS, type Member, type Site } from './world.ts'

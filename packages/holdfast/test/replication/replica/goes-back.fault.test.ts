@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest'
 import { keepStore } from '../../../../../test/support/go-back.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { memoryBroker } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
-import { memoryBroker } from '../../../src/testing/index.ts'
 import { openSite, type Site, siteOf } from './world.ts'
 
 const put = ({ store, replica }: Site, key: string, value: string) =>

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
 import type { StoreKind } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { memoryBroker } from '../../../src/api/testing/index.ts'
 import { decodeContext, encodeContext } from '../../../src/replication/replica/context.ts'
 import { PRUNE_MARGIN_MS, pruneBefore } from '../../../src/replication/replica/prune.ts'
-import { memoryBroker } from '../../../src/testing/index.ts'
 import { openSite, type Site } from './world.ts'
 
 const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']

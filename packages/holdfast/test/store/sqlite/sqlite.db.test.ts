@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { type TempFolder, tempFolder } from '../../../../../test/support/files.ts'
 import { startFixture } from '../../../../../test/support/process.ts'
 import { openSqlite, sqliteDrivers } from '../../../../../test/support/sqlite.ts'
+import { failpoints } from '../../../src/api/testing/index.ts'
 import type { HoldfastError } from '../../../src/core/errors/errors.ts'
 import {
   type JoinedTransaction,
@@ -14,7 +15,6 @@ import {
 } from '../../../src/store/index.ts'
 import { sqlite } from '../../../src/store/sqlite/index.ts'
 import type { SqliteDatabaseLike } from '../../../src/store/sqlite/sqlite-client.ts'
-import { failpoints } from '../../../src/testing/index.ts'
 
 type Options = Partial<Parameters<typeof sqlite>[0]>
 const worker = new URL('../fixtures/sqlite-worker.ts', import.meta.url)

@@ -3,11 +3,11 @@ import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { failpoints, type ManualClock, manualClock } from '../../../src/api/testing/index.ts'
 import type { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { migrate, type Store, type StoreOptions, sql, storeTables } from '../../../src/store/index.ts'
 import { postgres } from '../../../src/store/postgres/index.ts'
 import { sqlite } from '../../../src/store/sqlite/index.ts'
-import { failpoints, type ManualClock, manualClock } from '../../../src/testing/index.ts'
 
 const DAY_MS = 86_400_000
 

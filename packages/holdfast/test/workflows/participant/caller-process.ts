@@ -2,9 +2,9 @@
 
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { failpoints } from '../../../src/api/testing/index.ts'
 import { acquireLease } from '../../../src/primitives/lease/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
-import { failpoints } from '../../../src/testing/index.ts'
 import { callStep, createParticipant } from '../../../src/workflows/participant/index.ts'
 
 const { at, url, name, step, stopAt } = JSON.parse(process.argv[2] as string) as {

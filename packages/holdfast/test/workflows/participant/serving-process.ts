@@ -1,8 +1,8 @@
 /** An HTTP participant in a separate process, so that a test can suspend it during a step. */
 import { createServer } from 'node:http'
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
+import { failpoints } from '../../../src/api/testing/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
-import { failpoints } from '../../../src/testing/index.ts'
 import { createParticipant, expressStep } from '../../../src/workflows/participant/index.ts'
 
 const { at, stopAt } = JSON.parse(process.argv[2] as string) as { at: string; stopAt?: string }

@@ -3,10 +3,11 @@
  * Every step writes its effect to a participant's table, so audit.ts can check the effects without trusting
  * the saga's own result.
  */
+
+import { seededRandom } from '../../../src/api/testing/index.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../src/store/store.ts'
-import { seededRandom } from '../../../src/testing/index.ts'
 import {
   type AttemptContext,
   type ForwardContext,

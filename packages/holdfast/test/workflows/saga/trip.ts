@@ -1,9 +1,9 @@
 /** The sagas of the crash tests. `trip` has steps in the journal's store, in another store and over HTTP. */
 
+import { failpoint } from '../../../src/api/testing/index.ts'
 import { createOutbox } from '../../../src/messaging/outbox/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../src/store/store.ts'
-import { failpoint } from '../../../src/testing/index.ts'
 import { type Saga, saga } from '../../../src/workflows/saga/index.ts'
 
 export interface TripServices {

@@ -5,7 +5,7 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { failpoints } from '../../../src/testing/index.ts'
+import { failpoints } from '../../../src/api/testing/index.ts'
 import { behindProxy } from './behind-proxy.ts'
 import { type Addresses, coordinatorOf, move, openStores, type Victim } from './stores.ts'
 

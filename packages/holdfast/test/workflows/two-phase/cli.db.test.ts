@@ -2,8 +2,8 @@
 
 import { afterEach, expect, it } from 'vitest'
 import { allTables } from '../../../src/admin/tables/index.ts'
+import { failpoints } from '../../../src/api/testing/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { failpoints } from '../../../src/testing/index.ts'
 import { holdfast } from '../../cli/run.ts'
 import { move, moved, openWorld } from './world.ts'
 

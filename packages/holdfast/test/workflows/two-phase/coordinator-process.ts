@@ -5,7 +5,7 @@
  * - `stop`: suspends itself at one failpoint, and prints the outcome after it is resumed.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { failpoints } from '../../../src/testing/index.ts'
+import { failpoints } from '../../../src/api/testing/index.ts'
 import { type Addresses, coordinatorOf, move, openStores } from './stores.ts'
 
 const { at, mode, points } = JSON.parse(process.argv[2] as string) as {

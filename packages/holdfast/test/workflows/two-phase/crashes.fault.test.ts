@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import { startFixture } from '../../../../../test/support/process.ts'
 import { isStopped } from '../../../../../test/support/process-killer.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { failpoints } from '../../../src/testing/index.ts'
+import { failpoints } from '../../../src/api/testing/index.ts'
 import { DECIDED, POINTS } from './points.ts'
 import { move, moved, openWorld, places, recoverAll, type World } from './world.ts'
 

@@ -2,7 +2,7 @@
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { startFixture } from '../../../../../test/support/process.ts'
-import { failpoints } from '../../../src/testing/index.ts'
+import { failpoints } from '../../../src/api/testing/index.ts'
 import { behindProxy } from './behind-proxy.ts'
 import { DECIDED, POINTS } from './points.ts'
 import { coordinatorOf, move, openStores, type Place, type Victim } from './stores.ts'

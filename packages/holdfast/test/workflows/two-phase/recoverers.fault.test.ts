@@ -1,9 +1,9 @@
 /** Concurrent recovery passes and a paused coordinator must all follow the same decision. */
 
 import { afterEach, expect, it } from 'vitest'
+import { failpoints } from '../../../src/api/testing/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { failpoints } from '../../../src/testing/index.ts'
 import { coordinatorOf } from './stores.ts'
 import { move, NOTHING, openWorld } from './world.ts'
 

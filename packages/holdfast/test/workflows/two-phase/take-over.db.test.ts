@@ -1,7 +1,7 @@
 /** `takeOver` immediately recovers earlier attempts with the same `attemptOf`, and no other transactions. */
 
 import { afterEach, describe, expect, it } from 'vitest'
-import { failpoints } from '../../../src/testing/index.ts'
+import { failpoints } from '../../../src/api/testing/index.ts'
 import { moved, NOTHING, openWorld, places, useWorld, type World } from './world.ts'
 
 afterEach(() => failpoints.reset())

@@ -2,7 +2,7 @@
  * A child process that runs two-phase sagas and then fails. In mode `crash`, it blocks one saga at each
  * failpoint and then kills itself. In mode `stop`, it pauses itself at one failpoint.
  */
-import { failpoints } from '../../../../src/testing/index.ts'
+import { failpoints } from '../../../../src/api/testing/index.ts'
 import type { Addresses } from '../../two-phase/stores.ts'
 import { startRunner } from '../stores.ts'
 import { moveSaga, openTwoPhase, running } from './two-phase-saga.ts'

@@ -1,7 +1,7 @@
 import { setMaxListeners } from 'node:events'
 import * as v from 'valibot'
-import { type Clock, systemClock } from '../core/time/clock.ts'
-import { checkArguments, hasMethods, isObject } from '../core/validation/arguments.ts'
+import { type Clock, systemClock } from '../../core/time/clock.ts'
+import { checkArguments, hasMethods, isObject } from '../../core/validation/arguments.ts'
 import {
   clock,
   durationMs,
@@ -10,7 +10,7 @@ import {
   oneOf,
   resolveOptions,
   valueThat,
-} from '../core/validation/option-schemas.ts'
+} from '../../core/validation/option-schemas.ts'
 import type {
   Broker,
   Delivery,
@@ -19,7 +19,7 @@ import type {
   PublishResult,
   SubscribeOptions,
   Subscription,
-} from '../messaging/broker/index.ts'
+} from '../../messaging/broker/index.ts'
 import { seededRandom, seedOption } from './seeded-random.ts'
 
 export interface FaultyBrokerOptions {

@@ -1,5 +1,5 @@
-export { failpoint } from '../core/diagnostics/failpoint.ts'
-export { failpointNames } from '../core/diagnostics/failpoint-names.ts'
+export { failpoint } from '../../core/diagnostics/failpoint.ts'
+export { failpointNames } from '../../core/diagnostics/failpoint-names.ts'
 export {
   type ArmedFailpoint,
   type ArmOptions,

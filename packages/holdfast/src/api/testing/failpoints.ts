@@ -1,8 +1,8 @@
 import * as v from 'valibot'
-import { setFailpointHook } from '../core/diagnostics/failpoint.ts'
-import { HoldfastError } from '../core/errors/errors.ts'
-import { checkArguments, isName, isText, show } from '../core/validation/arguments.ts'
-import { count, type EntriesOf, resolveOptions } from '../core/validation/option-schemas.ts'
+import { setFailpointHook } from '../../core/diagnostics/failpoint.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments, isName, isText, show } from '../../core/validation/arguments.ts'
+import { count, type EntriesOf, resolveOptions } from '../../core/validation/option-schemas.ts'
 
 /**
  * The action that runs when the code reaches an armed failpoint.

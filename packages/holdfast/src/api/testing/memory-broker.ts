@@ -1,10 +1,16 @@
 import { randomUUID } from 'node:crypto'
 import * as v from 'valibot'
-import { HoldfastError } from '../core/errors/errors.ts'
-import { checkArguments, isName, isObject } from '../core/validation/arguments.ts'
-import { count, resolveOptions, storedName } from '../core/validation/option-schemas.ts'
-import type { Broker, Delivery, Message, SubscribeOptions, Subscription } from '../messaging/broker/index.ts'
-import { partitionOf } from '../messaging/broker/index.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
+import { count, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
+import type {
+  Broker,
+  Delivery,
+  Message,
+  SubscribeOptions,
+  Subscription,
+} from '../../messaging/broker/index.ts'
+import { partitionOf } from '../../messaging/broker/index.ts'
 
 /** An in-memory broker for tests. Its messages are lost when the process exits. */
 export interface MemoryBroker extends Broker {

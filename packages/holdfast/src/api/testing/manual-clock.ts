@@ -1,7 +1,7 @@
 import * as v from 'valibot'
-import type { Clock } from '../core/time/clock.ts'
-import { checkArguments, show } from '../core/validation/arguments.ts'
-import { resolveOptions, valueThat } from '../core/validation/option-schemas.ts'
+import type { Clock } from '../../core/time/clock.ts'
+import { checkArguments, show } from '../../core/validation/arguments.ts'
+import { resolveOptions, valueThat } from '../../core/validation/option-schemas.ts'
 import { seededRandom, seedOption } from './seeded-random.ts'
 
 /** A clock that advances only when a test moves it. */

@@ -1,6 +1,6 @@
 import * as v from 'valibot'
-import { checkArguments, isCount } from '../core/validation/arguments.ts'
-import { count } from '../core/validation/option-schemas.ts'
+import { checkArguments, isCount } from '../../core/validation/arguments.ts'
+import { count } from '../../core/validation/option-schemas.ts'
 
 const SEED_MAX = 2 ** 32 - 1
 
