@@ -63,13 +63,15 @@ export function assembleHoldfast<Tx>(
     openBroker: options.broker,
     time: { aheadMs: 0 },
     closers: new Set(),
+    requireBackground() {},
   }
   return {
     [INTERNALS]: internals,
     topic: (name, definition) => defineTopic(internals, name, definition),
     saga: (name, code, given) => defineSaga(internals, name, code, given),
     cron: (name, schedule, work, given) => defineCron(internals, name, schedule, work, given),
-    transaction: (work, given) => store.transaction(async (open) => work(applicationTx<Tx>(open)), given),
+    transaction: (work, given) =>
+      store.transaction(async (open) => work(applicationTx<Tx>(open)), { ...given, application: true }),
     worker: (definitions) => createWorker(internals, definitions),
     async migrate() {
       await migrate(store, allTables)

@@ -23,6 +23,11 @@ export interface Internals {
   readonly time: { aheadMs: number }
   /** The running workers and other resources that `close` ends, newest first. */
   readonly closers: Set<() => Promise<void>>
+  /**
+   * Call this before you start a worker or acquire a lock.
+   * @throws CONFIG_INVALID if the adapter needs the option `pool` for background work, and it is missing
+   */
+  requireBackground(subject: string): void
 }
 
 /** Any result of `holdfast(db)`, whatever the type of its transactions. */

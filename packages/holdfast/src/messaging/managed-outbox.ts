@@ -34,7 +34,6 @@ import type { Broker } from './broker/index.ts'
 import { storeQueue } from './broker/store-queue/index.ts'
 import { queueTables } from './broker/store-queue/tables.ts'
 import { deadLetterTables } from './dead-letters/tables.ts'
-import type { WithTransaction } from './inbox/consumer-options.ts'
 import { type ConsumerWork, inboxEntries } from './inbox/inbox.ts'
 import { type Consumer, type ConsumerBase, createInbox, type InboxOptions } from './inbox/index.ts'
 import { inboxTables } from './inbox/tables.ts'
@@ -79,10 +78,6 @@ export interface ManagedOutbox<T extends Topics = any> extends Outbox<T>, Backgr
    * messages again.
    * @throws CONFIG_INVALID if an option is invalid or a topic is not declared
    */
-  consumer<Name extends TopicName<T>, Tx = unknown>(
-    name: string,
-    options: ManagedConsumerOptions<T, Name, Tx> & WithTransaction,
-  ): Consumer
   consumer<Name extends TopicName<T>>(name: string, options: ManagedConsumerOptions<T, Name>): Consumer
 
   /**

@@ -36,6 +36,11 @@ export interface TransactionOptions {
    * other waiting writers.
    */
   readonly urgent?: boolean | undefined
+  /**
+   * True if the transaction runs a callback of the application. With an adapter, the application's database
+   * library then opens the transaction, and `applicationTx` returns the library's object.
+   */
+  readonly application?: boolean | undefined
 }
 
 /** Runs transactions on one database. Create a store with `postgres(pool)` or `sqlite({ open })`. */
@@ -237,7 +242,7 @@ export interface SyncTransaction {
   executeSync(statement: Sql | string, values?: readonly SqlValue[]): number
 }
 
-export interface PrepareOptions {
+export interface PrepareOptions extends Pick<TransactionOptions, 'application'> {
   readonly isolation?: Isolation
   /** The time limit from requesting a connection until the reply to PREPARE. Default 30,000. */
   readonly timeoutMs?: number

@@ -9,7 +9,7 @@ import { createInbox } from '../../src/messaging/inbox/index.ts'
 import { managedOutbox } from '../../src/messaging/managed-outbox.ts'
 import { createOutbox, deadLetters } from '../../src/messaging/outbox/index.ts'
 import { defineTopics } from '../../src/messaging/topics.ts'
-import type { OwnTransaction, Store } from '../../src/store/store.ts'
+import type { Store } from '../../src/store/store.ts'
 
 const topics = defineTopics({
   placed: { schema: z.object({ id: z.string(), count: z.number().default(1) }), maxAttempts: 2 },
@@ -120,23 +120,6 @@ it('refuses an undeclared topic at compile time and at run time', async () => {
   // @ts-expect-error
   await expect(outbox.check(standIn, { topic: 'plcaed', payload: { id: '' } })).rejects.toThrow('declared')
   await createOutbox(standIn, { topics, otherTopics: 'allow' }).check(standIn, { topic: 'other', payload: 1 })
-})
-
-it('infers the type of tx from the handler only if the transaction option is set', () => {
-  const outbox = managedOutbox(standIn, { topics })
-  const ofLibrary = async (_tx: { save(): void }) => {}
-  outbox.consumer('a', {
-    topic: 'placed',
-    handler: async (tx) => expectTypeOf(tx).toEqualTypeOf<OwnTransaction>(),
-  })
-  outbox.consumer('b', {
-    topic: 'placed',
-    transaction: (work) => work({}),
-    handler: async (tx) => expectTypeOf(tx).toBeUnknown(),
-  })
-  outbox.consumer('c', { topic: 'placed', transaction: (work) => work({}), handler: ofLibrary })
-  // @ts-expect-error
-  outbox.consumer('d', { topic: 'placed', handler: ofLibrary })
 })
 
 it('validates a topic named "constructor"', () => {

@@ -49,24 +49,7 @@ export type BatchHandler<Payload, Tx = OwnTransaction> = (
   context: HandlerContext,
 ) => Promise<unknown>
 
-/**
- * Calls `work` in a new transaction of your library. Commits if `work` resolves, and rolls back if it
- * rejects.
- */
-export type OpenTransaction = (work: (tx: unknown) => Promise<unknown>) => PromiseLike<unknown>
-
-/** If the option `transaction` is set, the type of `tx` is inferred from the handler's first parameter. */
-export interface WithTransaction {
-  readonly transaction: OpenTransaction
-}
-
 export interface ConsumerBase {
-  /**
-   * Opens the transaction of each attempt with your library: `(work) => prisma.$transaction(work)`. The
-   * handler then receives that transaction. Annotate the handler's first parameter with its type. Default:
-   * `store.transaction`.
-   */
-  readonly transaction?: OpenTransaction | undefined
   readonly broker: Broker
   /** Processes of one group share the messages. Each message takes effect once per group. */
   readonly group: string
@@ -129,7 +112,6 @@ const Options = v.pipe(
     handler: v.optional(functionOf<Handler<unknown, unknown>>()),
     batchHandler: v.optional(functionOf<BatchHandler<unknown, unknown>>()),
     batch: v.optional(v.object({ maxSize: v.optional(count(1, 10_000)) })),
-    transaction: v.optional(functionOf<OpenTransaction>()),
     broker: objectWith<Broker>('a broker', 'subscribe'),
     group: storedName(150),
     concurrency: v.optional(count(1, 10_000), 16),
@@ -157,17 +139,12 @@ function contradictions({
   batchHandler,
   batch,
   group,
-  transaction,
-  isolation,
 }: UntypedConsumerOptions): string[] {
   const names = Array.isArray(topics) ? topics : [topic]
   return [
     (topic === undefined) === (topics === undefined) && 'give either topic or topics',
     (handler === undefined) === (batchHandler === undefined) && 'give either handler or batchHandler',
     batch !== undefined && batchHandler === undefined && 'the option batch needs a batchHandler',
-    transaction !== undefined &&
-      isolation !== undefined &&
-      'the options isolation and transaction cannot be combined; set the isolation level inside the transaction option',
     // The name of the lease scope contains both the group and the topic, and is limited to 200 characters.
     names.some((name) => typeof name === 'string' && name.length + String(group).length > 180) &&
       'group and topic must have at most 180 characters together',

@@ -28,7 +28,6 @@ import {
   type ConsumerBase,
   type Handler,
   resolveConsumerOptions,
-  type WithTransaction,
 } from './consumer-options.ts'
 import { type Handled, handleMessage } from './handle.ts'
 import type { ReceivedMessage, ReceivedPayloadOf } from './received-message.ts'
@@ -111,9 +110,6 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
    * until then.
    * @throws CONFIG_INVALID with a list of all invalid options
    */
-  consumer<Name extends keyof Topics & string, Tx = unknown>(
-    options: ConsumerOptions<Topics, Name, Tx> & WithTransaction,
-  ): Consumer
   consumer<Name extends keyof Topics & string>(options: ConsumerOptions<Topics, Name>): Consumer
 
   /**
@@ -121,10 +117,6 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
    * jobs. Messages that arrive later wait for the next call.
    * @throws DRAIN_TIMEOUT after `deadlineMs`; unfinished messages wait for the next call
    */
-  drainOnce<Name extends keyof Topics & string, Tx = unknown>(
-    options: ConsumerOptions<Topics, Name, Tx> & WithTransaction,
-    drain?: DrainUntilIdleOptions,
-  ): Promise<ConsumerStats>
   drainOnce<Name extends keyof Topics & string>(
     options: ConsumerOptions<Topics, Name>,
     drain?: DrainUntilIdleOptions,

@@ -4,7 +4,6 @@ export type {
   ConsumerBase,
   Handler,
   HandlerContext,
-  OpenTransaction,
 } from './consumer-options.ts'
 export type { Handled } from './handle.ts'
 export {

@@ -1,11 +1,10 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Life } from '../../primitives/worker/background.ts'
-import type { OwnTransaction, Store, Transaction } from '../../store/index.ts'
+import type { OwnTransaction, Store } from '../../store/index.ts'
 import type { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import { runSteps } from '../../store/transaction/steps.ts'
 import { describeError } from '../dead-letters/insert-dead-letter.ts'
-import { type Attempt, inApplicationTransaction } from './application-transaction.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { countAttempt, deleteAttempts } from './crash-records.ts'
 import { storeDeadLetter } from './dead-letter-statements.ts'
@@ -57,8 +56,8 @@ export class HandlerRunner {
         })
       }
       if (work.fault !== undefined) throw new HoldfastError('MESSAGE_INVALID', { reason: work.fault })
-      const handled = await this.#attempt(source, [work], async (tx, handle, signal) => {
-        const result = await this.#handle(tx, handle, signal, source, work)
+      const handled = await this.#attempt(source, [work], async (tx) => {
+        const result = await this.#handle(tx, source, work)
         if (work.hasRow) await deleteAttempts(tx, idempotencyRecordOf(this.#options.group, work.message))
         if (work.isParked) await deleteParked(tx, source.parking.place, [work.message.id])
         return result
@@ -77,13 +76,13 @@ export class HandlerRunner {
   async runBatch(source: MessageSource, works: readonly Work[]): Promise<Disposition> {
     const { group, batchHandler } = this.#options
     try {
-      const handled = await this.#attempt(source, works, async (tx, handle, signal) => {
+      const handled = await this.#attempt(source, works, async (tx) => {
         const count = await handleBatch(
           tx,
           works.map((work) => work.message),
           async (messages) => {
             try {
-              await batchHandler?.(handle, messages, { signal, attempt: 1 })
+              await batchHandler?.(tx, messages, { signal: tx.signal, attempt: 1 })
             } catch (error) {
               throw wrapHandlerError(error)
             }
@@ -120,22 +119,16 @@ export class HandlerRunner {
     }
   }
 
-  async #handle(
-    tx: Transaction,
-    handle: unknown,
-    signal: AbortSignal,
-    source: MessageSource,
-    work: Work,
-  ): Promise<Handled<unknown>> {
+  async #handle(tx: OwnTransaction, source: MessageSource, work: Work): Promise<Handled<unknown>> {
     const { group, handler, batchHandler } = this.#options
-    const context = { signal, attempt: work.attempt }
+    const context = { signal: tx.signal, attempt: work.attempt }
     const steps = handleMessage(
       tx,
       work.message,
       async (message) => {
         try {
-          if (handler !== undefined) await handler(handle, message, context)
-          else await batchHandler?.(handle, [message], context)
+          if (handler !== undefined) await handler(tx, message, context)
+          else await batchHandler?.(tx, [message], context)
         } catch (error) {
           throw wrapHandlerError(error)
         }
@@ -146,27 +139,15 @@ export class HandlerRunner {
     return runSteps(steps)
   }
 
-  async #handlerTransaction<T>(source: MessageSource, run: Attempt<T>): Promise<T> {
-    const { transaction, handlerTimeoutMs: timeoutMs } = this.#options
-    if (transaction === undefined) return this.#transaction(source, (tx) => run(tx, tx, tx.signal))
-    const leave = this.#turns.tryEnter() ?? (await waitForTurn(this.#turns, source.signal))
-    try {
-      const result = await inApplicationTransaction(this.#store, transaction, run, {
-        timeoutMs,
-        signal: source.signal,
-      })
-      if (source.handling.failures > 0) source.handling.succeeded()
-      return result
-    } finally {
-      leave()
-    }
-  }
-
   /**
    * Runs a transaction of the store. Errors of `afterCommit` hooks are only logged, because the transaction
    * has already committed.
    */
-  async #transaction<T>(source: MessageSource, run: (tx: OwnTransaction) => Promise<T>): Promise<T> {
+  async #transaction<T>(
+    source: MessageSource,
+    run: (tx: OwnTransaction) => Promise<T>,
+    application = false,
+  ): Promise<T> {
     const { handlerTimeoutMs, isolation } = this.#options
     let committed: { readonly result: T } | undefined
     const leave = this.#turns.tryEnter() ?? (await waitForTurn(this.#turns, source.signal))
@@ -182,6 +163,7 @@ export class HandlerRunner {
         {
           signal: source.signal,
           timeoutMs: handlerTimeoutMs,
+          application,
           ...(isolation === undefined ? {} : { isolation }),
         },
       )
@@ -306,9 +288,9 @@ export class HandlerRunner {
     try {
       if (!(await retried.begin())) return { kind: 'settled' }
       await failpoint('inbox.retry.begun')
-      const handled = await this.#attempt(source, [work], async (tx, handle, signal) => {
+      const handled = await this.#attempt(source, [work], async (tx) => {
         if (!(await retried.claim(tx))) return { kind: 'duplicate' } as const
-        return this.#handle(tx, handle, signal, source, work)
+        return this.#handle(tx, source, work)
       })
       this.#add(handled)
       await failpoint('inbox.retry.committed')
@@ -335,12 +317,12 @@ export class HandlerRunner {
   #attempt<T extends Handled<unknown> | number>(
     source: MessageSource,
     works: readonly Work[],
-    run: Attempt<T>,
+    run: (tx: OwnTransaction) => Promise<T>,
   ): Promise<T> {
     const { group, broker } = this.#options
     const messages = works.map((work) => work.message)
     const call = { group, topic: source.topic, messages, broker: broker.name, attempt: works[0]?.attempt }
-    return traceHandling(call, () => this.#handlerTransaction(source, run))
+    return traceHandling(call, () => this.#transaction(source, run, true))
   }
 
   #add({ kind }: Handled<unknown>): void {

@@ -39,6 +39,7 @@ const Options = v.pipe(
     signal: v.optional(abortSignal),
     commitMarker: v.optional(flag),
     urgent: v.optional(flag),
+    application: v.optional(flag),
   } satisfies EntriesOf<TransactionOptions>),
   v.check(
     ({ readOnly, commitMarker }) => !(readOnly && commitMarker),

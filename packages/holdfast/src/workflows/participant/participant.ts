@@ -232,7 +232,7 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
             given.signal?.throwIfAborted()
             return work(tx, context)
           }),
-        given,
+        { ...given, application: true },
       )
     } catch (error) {
       if (!isHoldfastError(error, 'STEP_REFUSED') || error.details.repeated || !isForward(call.phase))

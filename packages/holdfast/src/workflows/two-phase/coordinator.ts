@@ -154,7 +154,7 @@ class TwoPhaseAttempt {
         await this.#worked.promise
         await failpoint('two-phase.preparing')
       },
-      this.#limits,
+      { ...this.#limits, application: true },
     )
   }
 
@@ -166,7 +166,7 @@ class TwoPhaseAttempt {
         await this.#allPrepared.promise
         await this.#decideCommit(tx)
       },
-      { ...this.#limits, retry: { maxAttempts: 1 } },
+      { ...this.#limits, retry: { maxAttempts: 1 }, application: true },
     )
   }
 

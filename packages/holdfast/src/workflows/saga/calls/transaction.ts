@@ -119,7 +119,7 @@ async function withRow(
           throw staleEpochError(run.author)
         }
       },
-      { signal: context.signal },
+      { signal: context.signal, application: true },
     )
     run.writer.wrote(written as CallRow, premises)
     return new RecordedByAttempt(written as CallRow)
