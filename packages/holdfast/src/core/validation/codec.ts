@@ -1,0 +1,237 @@
+/**
+ * The codec for values that Holdfast stores and hands back to TypeScript: inputs, results and signals of
+ * sagas, and results of `once` and of participants. Design note 0029 has the reasons.
+ *
+ * A value that JSON can hold is stored as that JSON. Any other value is stored in its place as
+ * `{ "$holdfast": KIND, "value": … }`. An object of the application that has the key `$holdfast` is stored as a
+ * list of entries, so it is never taken for a tag.
+ *
+ * A result may describe an effect that has already happened, so the codec accepts every kind of value. Callers
+ * return the decoded value on the first run too, so that a replay cannot differ from it.
+ */
+
+import { types } from 'node:util'
+import { HoldfastError } from '../errors/errors.ts'
+
+/**
+ * The type of a value after Holdfast has stored it. Data stays as it is, including Date, bigint, bytes, Map and
+ * Set. An object with `toJSON`, such as Prisma's Decimal, becomes the result of that method. Other instances of
+ * classes become plain objects without methods.
+ */
+export type Stored<T> = unknown extends T
+  ? T
+  : T extends Unchanged
+    ? T
+    : T extends Method | symbol
+      ? undefined
+      : T extends { toJSON(): infer Json }
+        ? Stored<Json>
+        : T extends ReadonlyMap<infer Key, infer Value>
+          ? Map<Stored<Key>, Stored<Value>>
+          : T extends ReadonlySet<infer Item>
+            ? Set<Stored<Item>>
+            : T extends readonly unknown[]
+              ? StoredList<T>
+              : { [Key in keyof T as IsMethod<T[Key]> extends true ? never : Key]: Stored<T[Key]> }
+
+// biome-ignore lint/suspicious/noConfusingVoidType: a callback without a result keeps its type
+type Unchanged = string | number | boolean | bigint | null | undefined | void | Bytes | Date
+type Bytes = ArrayBufferView | ArrayBuffer
+type Method = (...args: never[]) => unknown
+type IsMethod<T> = unknown extends T ? false : [T] extends [Method] ? true : false
+type StoredList<T extends readonly unknown[]> = T extends { count: infer Count; command: infer Command }
+  ? Stored<T[number]>[] & { count: Count; command: Command }
+  : { [Index in keyof T]: Stored<T[Index]> }
+
+const TAG = '$holdfast'
+
+/**
+ * Encodes a value as JSON text, or as null if it is `undefined`. See `Stored` for what `decodeResult` returns.
+ * @throws PAYLOAD_INVALID if the text exceeds `maxBytes`, or if a getter or `toJSON` of the value throws
+ */
+export function encodeResult(subject: string, value: unknown, maxBytes: number): string | null {
+  if (value === undefined) return null
+  const refusal = (message: string, options?: { cause: unknown }) =>
+    new HoldfastError('PAYLOAD_INVALID', { subject, issues: [{ path: '$', message }] }, options)
+  let text: string
+  try {
+    text = JSON.stringify(toJson(value, maxBytes))
+  } catch (cause) {
+    if (cause === TOO_LARGE) throw refusal(`the value has more than ${maxBytes} bytes as JSON`)
+    const problem = cause instanceof RangeError ? 'is nested too deeply' : 'threw an error when it was read'
+    throw refusal(`the value ${problem}`, { cause })
+  }
+  const bytes = Buffer.byteLength(text)
+  if (bytes > maxBytes) throw refusal(`the value has ${bytes} bytes as JSON; the limit is ${maxBytes}`)
+  return text
+}
+
+/** Decodes the result of `encodeResult`, or JSON that a program in another language wrote. */
+export function decodeResult(text: string | null): unknown {
+  if (text === null) return undefined
+  const json: unknown = JSON.parse(text)
+  return text.includes(TAG) ? fromJson(json, []) : json
+}
+
+const TOO_LARGE = Symbol('too large')
+const CIRCULAR = Symbol('circular')
+
+function toJson(value: unknown, maxValues: number): unknown {
+  if (typeof value !== 'object' || value === null) return primitiveToJson(value)
+  try {
+    return new Encoder(maxValues, false).encode(value)
+  } catch (error) {
+    if (error !== CIRCULAR) throw error
+    return new Encoder(maxValues, true).encode(value)
+  }
+}
+
+const tagged = (kind: string, value?: unknown) => ({ [TAG]: kind, value })
+const isPlainText = (text: string) => !text.includes('\0') && text.isWellFormed()
+const isData = (value: unknown) =>
+  value !== undefined && typeof value !== 'function' && typeof value !== 'symbol'
+
+function primitiveToJson(value: unknown): unknown {
+  if (!isData(value)) return tagged('undefined')
+  if (typeof value === 'bigint') return tagged('bigint', String(value))
+  if (typeof value === 'number' && !Number.isFinite(value)) return tagged('number', String(value))
+  // PostgreSQL's JSON functions refuse these characters even as escapes, so they are escaped twice.
+  if (typeof value === 'string' && !isPlainText(value)) return tagged('string', JSON.stringify(value))
+  return value
+}
+
+/**
+ * Repeats an object that occurs twice, as JSON does. If the value has a cycle, as entities with relations in
+ * both directions do, a second pass numbers all containers and writes each of them once.
+ */
+class Encoder {
+  readonly #seen = new Map<object, number>()
+  readonly #usesReferences: boolean
+  #valuesLeft: number
+
+  constructor(maxValues: number, usesReferences: boolean) {
+    this.#valuesLeft = maxValues
+    this.#usesReferences = usesReferences
+  }
+
+  encode(given: unknown): unknown {
+    if (this.#valuesLeft-- < 0) throw TOO_LARGE
+    if (typeof given !== 'object' || given === null) return primitiveToJson(given)
+    const number = this.#seen.get(given)
+    if (number !== undefined) {
+      if (!this.#usesReferences) throw CIRCULAR
+      return tagged('reference', number)
+    }
+    const value = isLeaf(given) ? given : dataOf(given)
+    if (typeof value !== 'object' || value === null) return primitiveToJson(value)
+    if (isLeaf(value)) return leafToJson(value)
+    this.#seen.set(given, this.#seen.size)
+    const json = this.#container(value)
+    if (!this.#usesReferences) this.#seen.delete(given)
+    return json
+  }
+
+  #container(value: object): unknown {
+    if (types.isMap(value)) return tagged('Map', this.#entries([...value]))
+    if (types.isSet(value)) return tagged('Set', this.#items([...value]))
+    if (Array.isArray(value)) {
+      const items = this.#items(value)
+      const named = namedEntries(value)
+      return named.length === 0 ? items : tagged('Array', [items, this.#entries(named)])
+    }
+    const entries = Object.entries(value).filter(([, member]) => isData(member))
+    if (entries.some(([key]) => key === TAG || !isPlainText(key)))
+      return tagged('Object', this.#entries(entries))
+    return Object.fromEntries(entries.map(([key, member]) => [key, this.encode(member)]))
+  }
+
+  #items(items: readonly unknown[]): unknown[] {
+    return Array.from(items, (item) => this.encode(item))
+  }
+
+  #entries(entries: readonly (readonly unknown[])[]): unknown[] {
+    return entries.map((entry) => this.#items(entry))
+  }
+}
+
+/** Returns the part of an object that is data. */
+function dataOf(value: object): unknown {
+  const { toJSON } = value as { toJSON?: unknown }
+  if (typeof toJSON === 'function') return toJSON.call(value)
+  if (types.isNativeError(value)) return { ...value, name: value.name, message: value.message }
+  // A result of pg also holds the type parsers of its connection.
+  if ('_parsers' in value && 'rows' in value) {
+    const { command, rowCount, oid, rows, fields } = value as Record<string, unknown>
+    return { command, rowCount, oid, rows, fields }
+  }
+  return value
+}
+
+function namedEntries(list: unknown[]): [string, unknown][] {
+  const keys = Object.keys(list)
+  const names = keys.slice(keys.findLastIndex((key) => /^\d+$/.test(key)) + 1)
+  // A result of postgres.js has these two, and does not enumerate them.
+  for (const name of ['count', 'command']) if (name in list && !names.includes(name)) names.push(name)
+  return names.map((name): [string, unknown] => [name, Reflect.get(list, name)]).filter(([, v]) => isData(v))
+}
+
+const isLeaf = (value: object) =>
+  types.isDate(value) || types.isArrayBuffer(value) || ArrayBuffer.isView(value)
+
+function leafToJson(value: object): unknown {
+  if (types.isDate(value)) return tagged('Date', value.toJSON())
+  const bytes = ArrayBuffer.isView(value)
+    ? Buffer.from(value.buffer, value.byteOffset, value.byteLength)
+    : Buffer.from(value as ArrayBuffer)
+  const kind = Buffer.isBuffer(value) ? 'Buffer' : Reflect.get(value, Symbol.toStringTag)
+  return tagged(kind, bytes.toString('base64'))
+}
+
+/** `containers` holds the containers in the order in which the encoder numbered them. */
+function fromJson(json: unknown, containers: object[]): unknown {
+  if (typeof json !== 'object' || json === null) return json
+  const decode = (member: unknown) => fromJson(member, containers)
+  const open = <T extends object>(container: T) => containers[containers.push(container) - 1] as T
+  const list = (items: unknown[]) => {
+    const array = open<unknown[]>([])
+    for (const item of items) array.push(decode(item))
+    return array
+  }
+  const fill = (target: object, entries: unknown[][]) => {
+    // An assignment to `__proto__` would change the prototype.
+    for (const [key, member] of entries) {
+      const property = { enumerable: true, writable: true, configurable: true }
+      Object.defineProperty(target, decode(key) as string, { ...property, value: decode(member) })
+    }
+    return target
+  }
+  if (Array.isArray(json)) return list(json)
+  const { [TAG]: kind, value } = json as Record<string, unknown>
+  if (kind === 'undefined') return undefined
+  if (kind === 'reference') return containers[value as number]
+  if (kind === 'Date') return new Date((value as string | null) ?? Number.NaN)
+  if (typeof kind === 'string' && typeof value === 'string') {
+    const leaf = leafFromText(kind, value)
+    if (leaf !== undefined) return leaf
+  }
+  if (Array.isArray(value)) {
+    if (kind === 'Object') return fill(open({}), value)
+    if (kind === 'Array') return fill(list(value[0]), value[1])
+    if (kind === 'Set') return value.reduce((set, item) => set.add(decode(item)), open(new Set()))
+    if (kind === 'Map') return value.reduce((map, [k, v]) => map.set(decode(k), decode(v)), open(new Map()))
+  }
+  return fill(open({}), Object.entries(json))
+}
+
+const VIEW = /^(?:DataView|(?:Big)?(?:Int|Uint|Float)\d+(?:Clamped)?Array)$/
+
+function leafFromText(kind: string, text: string): unknown {
+  if (kind === 'bigint') return BigInt(text)
+  if (kind === 'number') return Number(text)
+  if (kind === 'string') return JSON.parse(text)
+  const bytes = Buffer.from(text, 'base64')
+  if (kind === 'Buffer') return bytes
+  const { buffer } = Uint8Array.from(bytes)
+  if (kind === 'ArrayBuffer') return buffer
+  return VIEW.test(kind) ? new (Reflect.get(globalThis, kind))(buffer) : undefined
+}
