@@ -22,7 +22,7 @@ function book(s: SagaContext, name: string, store: Store, what: string): Promise
       await tx.execute(sql`insert into bookings (trip, what) values (${s.sagaId}, ${what})`)
       return what
     },
-    { undo: (tx) => tx.execute(sql`delete from bookings where trip = ${s.sagaId}`) },
+    { compensate: (tx) => tx.execute(sql`delete from bookings where trip = ${s.sagaId}`) },
   )
 }
 

@@ -65,7 +65,7 @@ async function placeOrders({ store, place }: Shop) {
       throw Object.assign(new Error('the certificate of the tracking service has expired'), { final: true })
     }
   const bankIsDown: Fault = (service, request) =>
-    service === 'payment' && !request.includes('undo') ? new Response(null, { status: 503 }) : undefined
+    service === 'payment' && !request.includes('compensate') ? new Response(null, { status: 503 }) : undefined
 
   const orders = {
     withoutCourier,

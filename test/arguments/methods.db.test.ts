@@ -414,11 +414,11 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       list: [options(), options()],
       count: [options()],
-      show: [must('i')],
+      get: [must('i')],
       figures: NOTHING,
       retry: [must('i')],
       skipStep: [must('i'), options({}, 'result')],
-      forceUndo: [must('i')],
+      forceCompensate: [must('i')],
       fork: [must('i'), required({ from: 'a', newId: 'j' })],
       cancel: [must('i')],
       purge: [must({ name: 'n' }, 'an empty object', 'a bare object')],

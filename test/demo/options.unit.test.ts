@@ -28,7 +28,7 @@ it.each([
   [['--seed', '-1'], /--seed needs a value that does not start with "-"/],
   [['--faults', 'some'], /--faults must be one of none, default, heavy/],
   [['--only', 'both'], /--only must be one of holdfast, naive/],
-  [['--without', 'luck'], /--without must be one of transaction, outbox, inbox, undo, lock, version/],
+  [['--without', 'luck'], /--without must be one of transaction, outbox, inbox, compensate, lock, version/],
   [['--without', 'inbox', '--only', 'naive'], /remove --only naive/],
   [['--ablation', '--without', 'inbox'], /remove --only and --without/],
   [['--ablation', '--html', 'x.html'], /--html cannot be combined with --ablation/],

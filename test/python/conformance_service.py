@@ -96,7 +96,7 @@ class Bridge(BaseHTTPRequestHandler):
 
 
 logging.disable()  # the suite causes failures on purpose
-step = Step(do=change(1), undo=change(-1), try_=change(0, 1), confirm=change(1, -1), cancel=change(0, -1))
+step = Step(do=change(1), compensate=change(-1), try_=change(0, 1), confirm=change(1, -1), cancel=change(0, -1))
 thrift = make_server(ParticipantHandler(Participant("accounts"), connect, {"account": step}), port=0)
 threading.Thread(target=thrift.serve, daemon=True).start()
 ThreadingHTTPServer.request_queue_size = 64

@@ -39,14 +39,14 @@ async function startParticipant(...tls: string[]) {
 it('compensates all steps of a saga, including a step that timed out', async () => {
   await using service = await startParticipant()
   await using db = await freshStore('sqlite')
-  const step = { url: service.url, token, undo: true }
+  const step = { url: service.url, token, compensate: true }
   const order = saga('order', async (s) => {
     await s.thrift('a', { ...step, input: 'ü😀', schema: z.object({ input: z.literal('ü😀') }) })
     await s.thrift('b', { ...step, input: 'slow', timeoutMs: 700, retry: { maxAttempts: 1 } })
   })
   await using _ = sagaRunner(db.store, { sagas: [order] })
   await expect(order.run(db.store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
-  expect(await service.seen()).toEqual(['do a', 'do b', 'undo b', 'undo a'])
+  expect(await service.seen()).toEqual(['do a', 'do b', 'compensate b', 'compensate a'])
 })
 
 it('reports each failure with its outcome', async () => {

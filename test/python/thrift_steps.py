@@ -37,7 +37,7 @@ context = None
 if tls:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*tls)
-steps = ParticipantHandler(Participant(), connect, {"work": Step(do=work, undo=work)}, token=token)
+steps = ParticipantHandler(Participant(), connect, {"work": Step(do=work, compensate=work)}, token=token)
 server = make_server(steps, port=0, ssl_context=context)
 threading.Thread(target=server.serve).start()
 print(server.port, flush=True)

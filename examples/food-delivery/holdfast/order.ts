@@ -45,7 +45,7 @@ export const order: HoldfastService = (context) => {
     if (refund && returnStock) {
       await tx.execute(sql`update orders set status = 'confirmed' where id = ${id}`)
       await publish(tx, 'dispatch', { kind: 'confirmed', orderId: id })
-    } else if ((refund || returnStock) && without !== 'undo') {
+    } else if ((refund || returnStock) && without !== 'compensate') {
       await tx.execute(sql`update orders set status = 'cancelling' where id = ${id}`)
       await publish(tx, 'orders', { kind: 'cancelled', orderId: id, refund, returnStock })
     } else {

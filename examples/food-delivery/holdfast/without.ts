@@ -1,7 +1,7 @@
 import type { OwnTransaction } from 'holdfast/legacy'
 
 /** The mechanisms that `--without` can disable. */
-export const MECHANISMS = ['transaction', 'outbox', 'inbox', 'undo', 'lock', 'version'] as const
+export const MECHANISMS = ['transaction', 'outbox', 'inbox', 'compensate', 'lock', 'version'] as const
 export type Mechanism = (typeof MECHANISMS)[number]
 
 /** The anomaly that must appear when each mechanism is disabled. */
@@ -9,7 +9,7 @@ export const PREVENTS = {
   transaction: 'moneyCreatedOrLost',
   outbox: 'eventsLost',
   inbox: 'chargedTwice',
-  undo: 'halfDone',
+  compensate: 'halfDone',
   lock: 'dishesOversold',
   version: 'outdatedPrice',
 } as const satisfies Record<Mechanism, string>

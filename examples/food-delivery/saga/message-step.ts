@@ -19,7 +19,7 @@ export async function performMessage(
   }
 }
 
-const IGNORED_CODES = new Set(['STEP_UNDONE', 'STALE_EPOCH'])
+const IGNORED_CODES = new Set(['STEP_COMPENSATED', 'STALE_EPOCH'])
 
 function callOf({ headers }: Received<unknown>): StepCall {
   return {

@@ -15,7 +15,7 @@ export const payment: SagaService = ({ store, without, injectCommitFault }) => {
           injectCommitFault(tx)
           return { kind }
         },
-        undo: async (tx, input) => {
+        compensate: async (tx, input) => {
           await refund(tx, (input as Charge).orderId)
           injectCommitFault(tx)
         },

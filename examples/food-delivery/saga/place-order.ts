@@ -21,18 +21,18 @@ const RETRY = { maxAttempts: 500, initialDelayMs: 20, maxDelayMs: 400 }
  * lose it. Either all four services complete their steps, or the completed steps are compensated.
  */
 export function placeOrderSaga({ store, outbox, fetch, without }: PlaceOrderOptions): Saga<Order, void> {
-  const compensates = without !== 'undo'
+  const compensates = without !== 'compensate'
   const showStatus = (orderId: string, status: string) => (attempt: Attempt) =>
     sendStatus(fetch, orderId, status, attempt)
 
   return saga('place-order', async (s, order: Order) => {
     const { orderId, customer, totalCents } = order
     await s.transaction('begin', store, (tx) => setStatus(tx, orderId, 'asked'), {
-      undo: (tx) => endOrder(tx, orderId, 'cancelled'),
+      compensate: (tx) => endOrder(tx, orderId, 'cancelled'),
       ...retried,
     })
     await s.step('show status asked', showStatus(orderId, 'asked'), {
-      undo: showStatus(orderId, 'cancelled'),
+      compensate: showStatus(orderId, 'cancelled'),
       ...retried,
     })
     const answers = await s.all('ask', {
@@ -41,7 +41,7 @@ export function placeOrderSaga({ store, outbox, fetch, without }: PlaceOrderOpti
           url: 'http://payment/charge',
           input: { orderId, customer, totalCents },
           schema: answerOf('charged', 'declined'),
-          undo: compensates,
+          compensate: compensates,
           fetch,
           ...retried,
         }),
@@ -51,7 +51,7 @@ export function placeOrderSaga({ store, outbox, fetch, without }: PlaceOrderOpti
           topic: 'tickets',
           payload: order,
           reply: { schema: answerOf<KitchenAnswer>('accepted', 'sold-out', 'price-changed') },
-          ...(compensates ? { undo: { payload: order } } : {}),
+          ...(compensates ? { compensate: { payload: order } } : {}),
         }),
     })
     const [payment, kitchen] = [answers.payment.kind, answers.kitchen.kind]
@@ -69,7 +69,7 @@ export function placeOrderSaga({ store, outbox, fetch, without }: PlaceOrderOpti
   })
 }
 
-const retried = { retry: RETRY, undoRetry: RETRY }
+const retried = { retry: RETRY, compensateRetry: RETRY }
 
 async function setStatus(tx: Parameters<typeof endOrder>[0], orderId: string, status: string): Promise<void> {
   await tx.execute(sql`update orders set status = ${status} where id = ${orderId}`)

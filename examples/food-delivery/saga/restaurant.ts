@@ -13,7 +13,7 @@ export const restaurant: SagaService = (context) => {
   const participant = participantWithout(without, createParticipant(store))
   on<Order>('tickets', 'restaurant', (tx, message) =>
     performMessage(participant, tx, message, async ({ phase, step }) => {
-      if (phase === 'undo') return withdrawTicket(tx, message.payload.orderId)
+      if (phase === 'compensate') return withdrawTicket(tx, message.payload.orderId)
       await createTicket(tx, message.payload, step)
       tx.afterCommit(() => cooks.wake())
     }),

@@ -1,14 +1,14 @@
 import type { Participant, StepCall, StepContext, Transaction } from 'holdfast/legacy'
 
 /** The mechanisms that `--without` can disable in the saga flow. */
-export const SAGA_MECHANISMS = ['barrier', 'epoch', 'undo'] as const
+export const SAGA_MECHANISMS = ['barrier', 'epoch', 'compensate'] as const
 export type SagaMechanism = (typeof SAGA_MECHANISMS)[number]
 
 /** The anomaly that must appear when each mechanism is disabled. */
 export const SAGA_PREVENTS = {
   barrier: 'chargedTwice',
   epoch: 'servicesDisagree',
-  undo: 'halfDone',
+  compensate: 'halfDone',
 } as const satisfies Record<SagaMechanism, string>
 
 /** Wraps a participant to disable `mechanism`. */

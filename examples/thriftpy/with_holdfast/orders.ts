@@ -16,13 +16,17 @@ const { STOCK_PORT, ACCOUNTS_PORT, SHIPPING_PORT, ORDERS_PORT, ORDERS_DATABASE_U
  * If a service refuses, the earlier steps are compensated. Otherwise the transfer is confirmed at the end.
  */
 const placeOrder = saga('place-order', async (s, order: Order) => {
-  await s.thrift('reserve', { url: `thrift://127.0.0.1:${STOCK_PORT}/reserve`, input: order, undo: true })
+  await s.thrift('reserve', {
+    url: `thrift://127.0.0.1:${STOCK_PORT}/reserve`,
+    input: order,
+    compensate: true,
+  })
   await s.tcc('transfer', {
     try: transfer('try', order),
     confirm: transfer('confirm', order),
     cancel: transfer('cancel', order),
   })
-  await s.thrift('ship', { url: `thrift://127.0.0.1:${SHIPPING_PORT}/ship`, input: order, undo: true })
+  await s.thrift('ship', { url: `thrift://127.0.0.1:${SHIPPING_PORT}/ship`, input: order, compensate: true })
 })
 
 function transfer(phase: 'try' | 'confirm' | 'cancel', input: Order) {

@@ -15,7 +15,7 @@ def recall(cursor, order, context):
     shipping.recall(cursor, order)
 
 
-STEPS = {"ship": Step(do=ship, undo=recall)}
+STEPS = {"ship": Step(do=ship, compensate=recall)}
 
 if __name__ == "__main__":
     with open_pool("shipping") as pool:

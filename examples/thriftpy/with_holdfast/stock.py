@@ -15,7 +15,7 @@ def release(cursor, order, context):
     stock.release(cursor, order)
 
 
-STEPS = {"reserve": Step(do=reserve, undo=release)}
+STEPS = {"reserve": Step(do=reserve, compensate=release)}
 
 
 class Catalog:

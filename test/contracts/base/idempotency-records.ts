@@ -29,7 +29,7 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
         await storeEffectResult(tx, key, '{"a":1}')
       })
       expect(await record(fixture.other, key)).toEqual({ kind: 'repeated', result: '{"a":1}', epoch: 0n })
-      expect(await record(fixture.other, { ...key, phase: 'undo' })).toEqual({ kind: 'first' })
+      expect(await record(fixture.other, { ...key, phase: 'compensate' })).toEqual({ kind: 'first' })
       expect(await record(fixture.other, { ...key, scope: 'inbox/ship' })).toEqual({ kind: 'first' })
     })
 
@@ -43,7 +43,7 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
     it('writes an idempotency record again after a rollback', async () => {
       const failed = fixture.store.transaction(async (tx) => {
         await recordEffect(tx, key)
-        throw new Error('undo')
+        throw new Error('compensate')
       })
       await failed.catch(() => {})
       expect(await record(fixture.other, key)).toEqual({ kind: 'first' })

@@ -35,7 +35,7 @@ class Saga:
 
     id: str
     name: str
-    state: Literal["running", "undoing", "stuck", "completed", "failed", "cancelled"]
+    state: Literal["running", "compensating", "stuck", "completed", "failed", "cancelled"]
     output: Any
     reason: str | None
 

@@ -17,7 +17,7 @@ exception Unavailable { 1: required string code, 2: required string message, 3: 
 exception Failed { 1: required string code, 2: required string message }
 /** SAGA_NOT_FOUND */
 exception NotFound { 1: required string code, 2: required string message }
-/** SAGA_ID_TAKEN, LOCK_NOT_ACQUIRED, LOCK_QUEUE_FULL, LOCK_LOST, STEP_UNDONE, STEP_CONFIRMED or STEP_NOT_TRIED */
+/** SAGA_ID_TAKEN, LOCK_NOT_ACQUIRED, LOCK_QUEUE_FULL, LOCK_LOST, STEP_COMPENSATED, STEP_CONFIRMED or STEP_NOT_TRIED */
 exception Conflict { 1: required string code, 2: required string message }
 /** The step is refused for a business reason, so the saga compensates. `reason` is a machine-readable word. */
 exception Refused { 1: required string reason, 2: optional string message, 3: optional string detailsJson }
@@ -29,7 +29,7 @@ struct StepCall {
   1: required string action
   2: required string saga
   3: required string step
-  /** "do", "undo", "try", "confirm" or "cancel" */
+  /** "do", "compensate", "try", "confirm" or "cancel" */
   4: required string phase
   5: required i64 epoch
   6: required string inputJson
@@ -50,7 +50,7 @@ service Participant {
 struct Saga {
   1: required string id
   2: required string name
-  /** "running", "undoing", "stuck", "completed", "failed" or "cancelled" */
+  /** "running", "compensating", "stuck", "completed", "failed" or "cancelled" */
   3: required string state
   /** Set if the saga has completed. */
   4: optional string outputJson

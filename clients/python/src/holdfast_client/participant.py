@@ -3,8 +3,8 @@
 Each saga has one gate row, which serves as its lock. The row's phase is the empty string, and it stores the
 highest epoch seen so far. Every call locks the gate row first, so the calls of a saga run one after the
 other. The call then inserts the row `<step>/<phase>`, whose primary key detects duplicates. A compensation
-also inserts the row of the phase that it reverses (`do` or `try`), marked `!undone`. Without that marker, a
-delayed `do` could take effect after its `undo` had found nothing to compensate.
+also inserts the row of the phase that it reverses (`do` or `try`), marked `!compensated`. Without that marker, a
+delayed `do` could take effect after its `compensate` had found nothing to compensate.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from ._prune import prune_idempotency_records
 from .errors import HoldfastError, StepRefusedError
 from .tables import DEFAULT_TABLES, Tables
 
-StepPhase = Literal["do", "undo", "try", "confirm", "cancel"]
+StepPhase = Literal["do", "compensate", "try", "confirm", "cancel"]
 
-_FORWARD = {"do": "do", "undo": "do", "try": "try", "confirm": "try", "cancel": "try"}
-_UNDONE = "!undone"
+_FORWARD = {"do": "do", "compensate": "do", "try": "try", "confirm": "try", "cancel": "try"}
+_COMPENSATED = "!compensated"
 _REFUSED = "!refused "
 _RESULT_LIMIT_BYTES = 1_000_000
 _REFUSAL_LIMIT_BYTES = 16_000
@@ -58,7 +58,7 @@ class StepCall:
 class StepContext(StepCall):
     """The context that a step's callback receives.
 
-    In the phases `undo`, `confirm` and `cancel`, `forward` holds the result of the earlier `do` or `try`.
+    In the phases `compensate`, `confirm` and `cancel`, `forward` holds the result of the earlier `do` or `try`.
     """
 
     forward: Any = None
@@ -98,7 +98,7 @@ class Participant:
 
         If `work` raises, its writes and the record of the call are rolled back, even if you catch the error.
         A refusal of `do` or `try` is kept only if you catch it and commit, as `transaction` does.
-        Raises STALE_EPOCH, STEP_UNDONE, STEP_CONFIRMED, STEP_NOT_TRIED, STEP_REFUSED or PAYLOAD_INVALID.
+        Raises STALE_EPOCH, STEP_COMPENSATED, STEP_CONFIRMED, STEP_NOT_TRIED, STEP_REFUSED or PAYLOAD_INVALID.
         """
         check("Participant.run", isinstance(call, StepCall) or "call must be a StepCall")
         layer = layer_of(cursor, self._tables)
@@ -174,8 +174,8 @@ class Participant:
     def _enter(self, db: Driver, call: StepCall, refusal: str | None = None) -> StepContext | StepOutcome:
         """Records the call. Returns a context if the work must run."""
         rows: dict[str, str | None] = {"": None}
-        if call.phase in ("undo", "cancel"):
-            rows[_key_of(call, _FORWARD[call.phase])] = _UNDONE
+        if call.phase in ("compensate", "cancel"):
+            rows[_key_of(call, _FORWARD[call.phase])] = _COMPENSATED
         rows[_key_of(call, call.phase)] = refusal
         written = self._pass_gate(db, call, rows)
         if "" not in written:
@@ -236,8 +236,8 @@ def _decide(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> 
     if not is_first and phase not in found:  # the row was pruned between the insert and the read
         raise store_error("SERIALIZATION_FAILURE")
     if phase in ("do", "try", "confirm"):
-        if forward == _UNDONE or ("undo" if phase == "do" else "cancel") in found:
-            raise HoldfastError("STEP_UNDONE", f"{_name_of(call)}: the step was already undone or cancelled")
+        if forward == _COMPENSATED or ("compensate" if phase == "do" else "cancel") in found:
+            raise HoldfastError("STEP_COMPENSATED", f"{_name_of(call)}: the step was already compensated or cancelled")
     if phase in ("do", "try") and forward.startswith(_REFUSED):
         raise StepRefusedError(**json.loads(forward.removeprefix(_REFUSED)), repeated=True)
     if not is_first:
@@ -245,8 +245,8 @@ def _decide(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> 
     has_effect = _FORWARD[phase] in found and not forward.startswith("!")
     if phase == "confirm" and not has_effect:
         raise HoldfastError("STEP_NOT_TRIED", f'{_name_of(call)}: no successful "try" is recorded')
-    if phase in ("undo", "cancel"):
-        if forward != _UNDONE and "confirm" in found:
+    if phase in ("compensate", "cancel"):
+        if forward != _COMPENSATED and "confirm" in found:
             raise HoldfastError("STEP_CONFIRMED", f"{_name_of(call)}: the step was already confirmed")
         if not has_effect:
             return StepOutcome("nothing")

@@ -44,7 +44,7 @@ class Step:
     """
 
     do: Work | None = None
-    undo: Work | None = None
+    compensate: Work | None = None
     try_: Work | None = None
     confirm: Work | None = None
     cancel: Work | None = None
@@ -55,7 +55,7 @@ class Step:
             "Step",
             all(f is None or callable(f) for f in vars(self).values()) or "all arguments must be functions",
             bool(self.do or self.try_) or "pass do or try_",
-            bool(self.do or not self.undo) or "undo needs do",
+            bool(self.do or not self.compensate) or "compensate needs do",
             bool(self.try_) == bool(self.confirm) == bool(self.cancel) or "try_ needs confirm and cancel",
         )
 
@@ -134,7 +134,7 @@ class ParticipantHandler:
         if isinstance(error, HoldfastError):
             if error.code == "STALE_EPOCH":
                 return idl.Stale(error.details.get("current"))
-            if error.code in ("STEP_UNDONE", "STEP_CONFIRMED", "STEP_NOT_TRIED"):
+            if error.code in ("STEP_COMPENSATED", "STEP_CONFIRMED", "STEP_NOT_TRIED"):
                 return idl.Conflict(error.code, error.message)
             if error.code == "STEP_INVALID":
                 return idl.Invalid(error.code, error.message)

@@ -59,7 +59,9 @@ const busy: Status = {
     overdue: 1,
     oldestDueMs: 65_000,
     stepMs: { p50: 4, p95: 20 },
-    stuckSagas: [{ id: 'order-17', name: 'place-order', ageMs: 90_000, reason: 'undo of step "pay": no' }],
+    stuckSagas: [
+      { id: 'order-17', name: 'place-order', ageMs: 90_000, reason: 'compensate of step "pay": no' },
+    ],
   },
 }
 
@@ -93,7 +95,7 @@ prepared transactions: 2, the oldest for 61 s
 sagas: 7 in flight, 1 stuck, the oldest is 90 s old, a step takes 4 ms (95th percentile: 20 ms)
 
 stuck saga   id        age   reason
-place-order  order-17  90 s  undo of step "pay": no
+place-order  order-17  90 s  compensate of step "pay": no
 
 WARNING: 1 message waits; read it
 WARNING: sagas in partitions that no runner holds: 2; is a runner of their group running?

@@ -53,7 +53,7 @@ export const CONFLICTS: EntriesOf<ConflictSelection> = { collection: field, key:
 export const SAGAS: EntriesOf<SagaSelection> = {
   ids,
   name: field,
-  state: v.optional(oneOf('running', 'undoing', 'stuck', 'completed', 'failed', 'cancelled')),
+  state: v.optional(oneOf('running', 'compensating', 'stuck', 'completed', 'failed', 'cancelled')),
   waitsFor: v.optional(
     oneOf('operator', 'retry', 'timer', 'signal', 'reply', 'child', 'queue', 'runner', 'step'),
   ),

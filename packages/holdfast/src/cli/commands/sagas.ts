@@ -68,7 +68,7 @@ const showCommand: Command = {
   ],
   run: (invocation) =>
     withStore(invocation, async ({ store }) => {
-      const saga = await sagaOperations(store).show(invocation.positionals[0] as string)
+      const saga = await sagaOperations(store).get(invocation.positionals[0] as string)
       return { exitCode: EXIT.ok, text: printSagaTimeline(saga), data: saga }
     }),
 }
@@ -132,7 +132,7 @@ const retry = bulkCommand({
 const skipStepCommand: Command = {
   name: 'sagas skip-step',
   summary: 'mark the failed call of a stuck saga as done, and resume the saga',
-  description: 'The step, undo or confirm does not run again, so do its work by hand first.',
+  description: 'The step, compensation or confirm does not run again, so do its work by hand first.',
   positionals: ['ID'],
   options: {
     ...STORE_OPTIONS,
@@ -150,16 +150,18 @@ const skipStepCommand: Command = {
   },
 }
 
-const forceUndoCommand: Command = {
-  name: 'sagas force-undo',
+const forceCompensateCommand: Command = {
+  name: 'sagas force-compensate',
   summary: 'compensate a stuck saga, even if it has passed its pivot',
-  description: 'The pivot and later steps have no undo, so they keep their effects.',
+  description: 'The pivot and later steps have no compensation, so they keep their effects.',
   positionals: ['ID'],
   options: STORE_OPTIONS,
-  examples: [{ line: 'holdfast sagas force-undo order-17', does: 'reverse all steps that have an undo' }],
+  examples: [
+    { line: 'holdfast sagas force-compensate order-17', does: 'reverse all steps that have a compensation' },
+  ],
   run: (invocation) =>
     actOnOneSaga(invocation, 'sagas.compensate', 'compensation requested', (operations, id) =>
-      operations.forceUndo(id),
+      operations.forceCompensate(id),
     ),
 }
 
@@ -259,7 +261,7 @@ export const sagaCommands: readonly Command[] = [
   cancel,
   retry,
   skipStepCommand,
-  forceUndoCommand,
+  forceCompensateCommand,
   forkCommand,
   purgeCommand,
   checkUpgradeCommand,

@@ -25,7 +25,7 @@ export function judgeSagas(facts: SagaFacts | undefined): DoctorFinding[] {
       warning(
         'sagas-stuck',
         `${stuck} ${stuck === 1 ? 'saga is' : 'sagas are'} stuck, the oldest is ${printAge(first.ageMs)} old: "${first.id}", ${first.reason ?? 'no reason is recorded'}`,
-        'see "holdfast sagas list --state stuck"; fix the cause, then use "holdfast sagas retry", skip-step or force-undo',
+        'see "holdfast sagas list --state stuck"; fix the cause, then use "holdfast sagas retry", skip-step or force-compensate',
       ),
     )
   }

@@ -13,7 +13,7 @@ import { STORE_OPTIONS } from '../open-store.ts'
 
 export const FILTER_STATES: readonly SagaState[] = [
   'running',
-  'undoing',
+  'compensating',
   'stuck',
   'completed',
   'failed',

@@ -53,7 +53,7 @@ export interface ChannelCalls {
     readonly saga: string
     readonly id: string
     readonly step: string
-    readonly phase: 'do' | 'undo' | 'try' | 'confirm' | 'cancel'
+    readonly phase: 'do' | 'compensate' | 'try' | 'confirm' | 'cancel'
     readonly attempt: number
   }
   'holdfast:lock': Call<{ readonly acquired: boolean }> & {

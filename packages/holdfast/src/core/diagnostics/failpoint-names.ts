@@ -37,7 +37,7 @@ export const failpointNames: readonly string[] = [
   'saga.journal.before',
   'saga.journal.after',
   'saga.turn',
-  'saga.undone',
+  'saga.compensated',
   'participant.begun',
   'participant.recorded',
   'participant.worked',

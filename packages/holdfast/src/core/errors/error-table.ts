@@ -586,7 +586,7 @@ const sagaErrors = {
   SAGA_FAILED: {
     outcome: 'not-applied',
     message: (d: { readonly sagaId: string; readonly error: ErrorRecord }) =>
-      `saga "${d.sagaId}" failed and was undone: ${d.error.message}`,
+      `saga "${d.sagaId}" failed and was compensated: ${d.error.message}`,
     cause: 'The saga function threw `error`, and its completed steps were compensated.',
     remedy: 'Fix the cause, and start the saga with another id.',
   },
@@ -641,7 +641,7 @@ const sagaErrors = {
     message: (d: { readonly callsMax: number }) =>
       `the saga has reached the limit of ${d.callsMax} calls; divide its work among child sagas`,
     cause: 'The saga has made too many calls. It is stuck.',
-    remedy: 'Run `holdfast sagas force-undo`, and divide the work among child sagas.',
+    remedy: 'Run `holdfast sagas force-compensate`, and divide the work among child sagas.',
   },
   SAGA_STEP_FAILED: {
     outcome: 'unknown',
@@ -690,10 +690,11 @@ const participantErrors = {
     cause: 'The application refused the step for a business `reason`, such as `sold_out`.',
     remedy: 'Do not retry. A saga compensates its completed steps.',
   },
-  STEP_UNDONE: {
+  STEP_COMPENSATED: {
     outcome: 'not-applied',
-    message: (d: { readonly subject: string }) => `${d.subject}: the step was already undone or cancelled`,
-    cause: 'A `do`, `try` or `confirm` arrived after the `undo` or `cancel` of its step.',
+    message: (d: { readonly subject: string }) =>
+      `${d.subject}: the step was already compensated or cancelled`,
+    cause: 'A `do`, `try` or `confirm` arrived after the `compensate` or `cancel` of its step.',
     remedy: 'No action is needed. The call arrived too late and must not run.',
   },
   STEP_CONFIRMED: {

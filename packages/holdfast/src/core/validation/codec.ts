@@ -3,20 +3,20 @@
  * sagas, and results of `once` and of participants. Design note 0029 has the reasons.
  *
  * A value that JSON can hold is stored as that JSON. Any other value is stored in its place as
- * `{ "$holdfast": KIND, "value": … }`. An object of the application that has the key `$holdfast` is stored as a
- * list of entries, so it is never taken for a tag.
+ * `{ "$holdfast": KIND, "value": … }`. An object of the application that has the key `$holdfast` is stored as
+ * a list of entries, so it is never taken for a tag.
  *
- * A result may describe an effect that has already happened, so the codec accepts every kind of value. Callers
- * return the decoded value on the first run too, so that a replay cannot differ from it.
+ * A result may describe an effect that has already happened, so the codec accepts every kind of value.
+ * Callers return the decoded value on the first run too, so that a replay cannot differ from it.
  */
 
 import { types } from 'node:util'
 import { HoldfastError } from '../errors/errors.ts'
 
 /**
- * The type of a value after Holdfast has stored it. Data stays as it is, including Date, bigint, bytes, Map and
- * Set. An object with `toJSON`, such as Prisma's Decimal, becomes the result of that method. Other instances of
- * classes become plain objects without methods.
+ * The type of a value after Holdfast has stored it. Data stays as it is, including Date, bigint, bytes, Map
+ * and Set. An object with `toJSON`, such as Prisma's Decimal, becomes the result of that method. Other
+ * instances of classes become plain objects without methods.
  */
 export type Stored<T> = unknown extends T
   ? T
@@ -46,7 +46,8 @@ type StoredList<T extends readonly unknown[]> = T extends { count: infer Count; 
 const TAG = '$holdfast'
 
 /**
- * Encodes a value as JSON text, or as null if it is `undefined`. See `Stored` for what `decodeResult` returns.
+ * Encodes a value as JSON text, or as null if it is `undefined`. See `Stored` for what `decodeResult`
+ * returns.
  * @throws PAYLOAD_INVALID if the text exceeds `maxBytes`, or if a getter or `toJSON` of the value throws
  */
 export function encodeResult(subject: string, value: unknown, maxBytes: number): string | null {

@@ -1,18 +1,18 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { OutOfOrderCode } from './errors.ts'
-import { decodeRefusal, decodeResult, decodeStepState, UNDONE_MARK } from './result-encoding.ts'
+import { COMPENSATED_MARK, decodeRefusal, decodeResult, decodeStepState } from './result-encoding.ts'
 import { describeStepCall, forwardOf, type StepCall, type StepPhase } from './step.ts'
 
 /**
  * Returns the rows that a call tries to insert. A compensation also tries to insert the row of the original
- * step, marked as undone. That row blocks the step if it arrives late.
+ * step, marked as compensated. That row blocks the step if it arrives late.
  */
 export function stepRowsToInsert(
   phase: StepPhase,
 ): readonly { readonly phase: StepPhase; readonly result: string | null }[] {
   const own = { phase, result: null }
-  return phase === 'undo' || phase === 'cancel'
-    ? [{ phase: forwardOf(phase), result: UNDONE_MARK }, own]
+  return phase === 'compensate' || phase === 'cancel'
+    ? [{ phase: forwardOf(phase), result: COMPENSATED_MARK }, own]
     : [own]
 }
 
@@ -21,7 +21,7 @@ export type BarrierVerdict =
   | { readonly kind: 'run'; readonly forward: unknown }
   /** The call is a duplicate. */
   | { readonly kind: 'repeated'; readonly result: unknown }
-  /** There is nothing to undo. */
+  /** There is nothing to compensate. */
   | { readonly kind: 'nothing' }
   | { readonly kind: 'refuse'; readonly error: Error }
   /** The conflicting row was pruned between the insert and the read. The transaction must be retried. */
@@ -55,7 +55,7 @@ export function decideStepCall(
     case 'do':
     case 'try':
       return decideForward(call, own, found)
-    case 'undo':
+    case 'compensate':
     case 'cancel':
       return inserted.has(phase)
         ? decideCompensation(call, found.get(forwardOf(phase)), found)
@@ -73,8 +73,8 @@ function decideForward(
   const { phase } = call
   if (own === undefined) return { kind: 'again' }
   const stored = decodeStepState(own)
-  if (stored.kind === 'undone' || found.has(phase === 'do' ? 'undo' : 'cancel')) {
-    return outOfOrder('STEP_UNDONE', call)
+  if (stored.kind === 'compensated' || found.has(phase === 'do' ? 'compensate' : 'cancel')) {
+    return outOfOrder('STEP_COMPENSATED', call)
   }
   if (stored.kind === 'refused') return { kind: 'refuse', error: decodeRefusal(stored.text) }
   return { kind: 'repeated', result: decodeResult(stored.text) }
@@ -94,8 +94,8 @@ function decideCompensation(
 function decideConfirmation(call: StepCall, found: ReadonlyMap<StepPhase, string | null>): BarrierVerdict {
   const tried = found.get('try')
   const stored = tried === undefined ? undefined : decodeStepState(tried)
-  if (found.has('cancel') || stored?.kind === 'undone') {
-    return outOfOrder('STEP_UNDONE', call)
+  if (found.has('cancel') || stored?.kind === 'compensated') {
+    return outOfOrder('STEP_COMPENSATED', call)
   }
   if (stored?.kind !== 'result') return outOfOrder('STEP_NOT_TRIED', call)
   return { kind: 'run', forward: decodeResult(stored.text) }

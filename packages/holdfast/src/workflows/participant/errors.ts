@@ -1,7 +1,7 @@
 /** Additional information about a refusal. It is stored and sent as JSON, so keep it small. */
 export type RefusalDetails = Readonly<Record<string, unknown>>
 
-const OUT_OF_ORDER_CODES = ['STEP_UNDONE', 'STEP_CONFIRMED', 'STEP_NOT_TRIED'] as const
+const OUT_OF_ORDER_CODES = ['STEP_COMPENSATED', 'STEP_CONFIRMED', 'STEP_NOT_TRIED'] as const
 
 /** The error codes for phases of a step that arrive in an invalid order. */
 export type OutOfOrderCode = (typeof OUT_OF_ORDER_CODES)[number]

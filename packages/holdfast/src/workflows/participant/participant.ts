@@ -10,12 +10,13 @@
  * - A step row, one per step and phase, stores the result. A duplicate finds the row and returns that result.
  *
  * The row of a forward phase (`do` or `try`) is written once, in one of three states: applied, refused, or
- * undone before the call arrived. barrier-rules.ts decides how each later call reacts to that state.
+ * compensated before the call arrived. barrier-rules.ts decides how each later call reacts to that state.
  *
  * Simpler designs fail in these cases:
  *
- * - An `undo` arrives before its `do`. If the `undo` wrote nothing, the delayed `do` would be applied and
- *   never compensated. So the `undo` inserts the row of the `do` too, marked as undone.
+ * - A `compensate` arrives before its `do`. If the `compensate` wrote nothing, the delayed `do` would be
+ *   applied and never compensated. So the `compensate` inserts the row of the `do` too, marked as
+ *   compensated.
  * - Two duplicates arrive together. If they read before they insert, both could see no row and both would
  *   run. So a call inserts first.
  * - A new runner has called step A, and a stale runner then calls step B. An epoch per step would accept that
@@ -79,7 +80,7 @@ export interface StepOutcome<Result> {
 }
 
 export interface StepContext extends StepCall {
-  /** The result of the step's first phase. Available in the phases `undo`, `confirm` and `cancel`. */
+  /** The result of the step's first phase. Available in the phases `compensate`, `confirm` and `cancel`. */
   readonly forward: unknown
   readonly signal: AbortSignal
 }
@@ -97,13 +98,13 @@ export interface Participant {
    * Runs `work` in your open transaction, unless the call was already handled.
    *
    * Among all calls with the same saga, step and phase, at most one commits the writes of `work`. Duplicates
-   * receive the stored result. A step that arrives after its undo is rejected. A call is also rejected if its
-   * epoch is older than the highest epoch seen for the saga. Other calls of the saga wait until this
-   * transaction ends.
+   * receive the stored result. A step that arrives after its compensation is rejected. A call is also
+   * rejected if its epoch is older than the highest epoch seen for the saga. Other calls of the saga wait
+   * until this transaction ends.
    *
    * If `work` throws, the call is not recorded and the error is rethrown. Let the error roll your transaction
    * back. In the phases `do` and `try`, a new call adds one SQL statement, or two if it returns a result.
-   * @throws STALE_EPOCH, STEP_UNDONE, STEP_CONFIRMED, STEP_NOT_TRIED
+   * @throws STALE_EPOCH, STEP_COMPENSATED, STEP_CONFIRMED, STEP_NOT_TRIED
    * @throws STEP_REFUSED if the step was refused earlier
    * @throws PAYLOAD_INVALID if the result cannot be encoded as JSON or exceeds 1,000,000 bytes
    */

@@ -1,14 +1,14 @@
 /**
- * The encoding of a step row's `result` column. A result is JSON text. The markers for undone and refused
- * steps start with `!`, so they cannot be confused with JSON.
+ * The encoding of a step row's `result` column. A result is JSON text. The markers for compensated and
+ * refused steps start with `!`, so they cannot be confused with JSON.
  */
 
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
 import { encodeJson } from '../../core/validation/json.ts'
 
-/** Marks a step as undone if its compensation arrives before the step itself. */
-export const UNDONE_MARK = '!undone'
+/** Marks a step as compensated if its compensation arrives before the step itself. */
+export const COMPENSATED_MARK = '!compensated'
 const REFUSED_PREFIX = '!refused '
 
 const RESULT_LIMIT_BYTES = 1_000_000
@@ -16,11 +16,11 @@ const REFUSAL_LIMIT_BYTES = 16_000
 
 type StoredStepState =
   | { readonly kind: 'result'; readonly text: string | null }
-  | { readonly kind: 'undone' }
+  | { readonly kind: 'compensated' }
   | { readonly kind: 'refused'; readonly text: string }
 
 export function decodeStepState(text: string | null): StoredStepState {
-  if (text === UNDONE_MARK) return { kind: 'undone' }
+  if (text === COMPENSATED_MARK) return { kind: 'compensated' }
   if (text?.startsWith(REFUSED_PREFIX)) return { kind: 'refused', text: text.slice(REFUSED_PREFIX.length) }
   return { kind: 'result', text }
 }

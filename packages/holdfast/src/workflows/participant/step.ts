@@ -1,7 +1,9 @@
-/** An ordinary step has the phases `do` and `undo`. A reservation has `try`, then `confirm` or `cancel`. */
-export type StepPhase = 'do' | 'undo' | 'try' | 'confirm' | 'cancel'
+/**
+ * An ordinary step has the phases `do` and `compensate`. A reservation has `try`, then `confirm` or `cancel`.
+ */
+export type StepPhase = 'do' | 'compensate' | 'try' | 'confirm' | 'cancel'
 
-export const STEP_PHASES: readonly StepPhase[] = ['do', 'undo', 'try', 'confirm', 'cancel']
+export const STEP_PHASES: readonly StepPhase[] = ['do', 'compensate', 'try', 'confirm', 'cancel']
 
 /** Identifies a call. A later call with the same saga, step and phase is a duplicate. */
 export interface StepCall {
@@ -19,7 +21,7 @@ export const STEP_MAX = 150
 
 /** Returns the step's first phase: `do` for an ordinary step, or `try` for a reservation. */
 export function forwardOf(phase: StepPhase): 'do' | 'try' {
-  return phase === 'do' || phase === 'undo' ? 'do' : 'try'
+  return phase === 'do' || phase === 'compensate' ? 'do' : 'try'
 }
 
 export function isForward(phase: StepPhase): phase is 'do' | 'try' {

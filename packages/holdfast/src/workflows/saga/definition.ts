@@ -66,7 +66,7 @@ export interface StartOptions {
   readonly timeoutMs?: number
 }
 
-export interface UndoContext<Input, Result> extends AttemptContext {
+export interface CompensationContext<Input, Result> extends AttemptContext {
   /** The step's declared input, or undefined if it has none. */
   readonly input: Input
   /** The step's result, converted to JSON and back. Undefined if the step's outcome is unknown. */
@@ -78,36 +78,42 @@ export interface StepOptions<Input, Result> {
    * Compensates the step. Runs only if the step succeeded or its outcome is unknown. It can run more than
    * once, always with the same idempotency key.
    */
-  readonly undo?: (context: UndoContext<Input, Result>) => unknown
+  readonly compensate?: (context: CompensationContext<Input, Result>) => unknown
   /**
    * If a step fails with an unknown outcome, it is normally compensated before it throws. The next step can
    * then safely use the same resource, such as a seat. Set this option to throw immediately and compensate in
    * the background.
    */
-  readonly undoLater?: boolean
+  readonly compensateLater?: boolean
   readonly retry?: RetryPolicy
-  readonly undoRetry?: RetryPolicy
+  readonly compensateRetry?: RetryPolicy
   /** The time limit per attempt (default 60,000). A timeout has an unknown outcome and causes a retry. */
   readonly timeoutMs?: number
 }
 
 /** Options of a step after the pivot. Such steps are never compensated. */
-export type ForwardOptions = Omit<StepOptions<unknown, unknown>, 'undo' | 'undoLater' | 'undoRetry'>
+export type ForwardOptions = Omit<
+  StepOptions<unknown, unknown>,
+  'compensate' | 'compensateLater' | 'compensateRetry'
+>
 
-export interface TransactionStepOptions<Result> extends Omit<StepOptions<undefined, Result>, 'undo'> {
-  readonly undo?: (tx: OwnTransaction, context: UndoContext<undefined, Result>) => Promise<unknown>
+export interface TransactionStepOptions<Result> extends Omit<StepOptions<undefined, Result>, 'compensate'> {
+  readonly compensate?: (
+    tx: OwnTransaction,
+    context: CompensationContext<undefined, Result>,
+  ) => Promise<unknown>
 }
 
 /** Options of a two-phase step after the pivot. */
 export type TwoPhaseForwardOptions = ForwardOptions & Pick<RunOptions, 'isolation'>
 
 export interface TwoPhaseStepOptions<Stores extends readonly Store[], Result>
-  extends Omit<StepOptions<undefined, Result>, 'undo'>,
+  extends Omit<StepOptions<undefined, Result>, 'compensate'>,
     Pick<RunOptions, 'isolation'> {
   /** Compensates the step in a transaction over the same stores. Takes effect exactly once. */
-  readonly undo?: (
+  readonly compensate?: (
     transactions: TransactionsOf<Stores>,
-    context: UndoContext<undefined, Result>,
+    context: CompensationContext<undefined, Result>,
   ) => Promise<unknown>
 }
 
@@ -116,14 +122,14 @@ export interface Tcc<Tried> {
   readonly try: (context: AttemptContext) => Tried | Promise<Tried>
   /**
    * Makes the reservation final. Runs after the pivot. In a saga without a pivot, runs when the saga's
-   * function returns. The option `undoRetry` controls the retries.
+   * function returns. The option `compensateRetry` controls the retries.
    */
-  readonly confirm: (context: UndoContext<undefined, Tried>) => unknown
+  readonly confirm: (context: CompensationContext<undefined, Tried>) => unknown
   /** Releases the reservation. */
-  readonly cancel: (context: UndoContext<undefined, Tried>) => unknown
-  readonly undoLater?: boolean
+  readonly cancel: (context: CompensationContext<undefined, Tried>) => unknown
+  readonly compensateLater?: boolean
   readonly retry?: RetryPolicy
-  readonly undoRetry?: RetryPolicy
+  readonly compensateRetry?: RetryPolicy
   readonly timeoutMs?: number
 }
 
@@ -134,11 +140,11 @@ export interface HttpCall<Result> {
   readonly headers?: Readonly<Record<string, string>>
   /** Validates the result. An invalid result fails the step. */
   readonly schema?: StandardSchemaV1<unknown, Result>
-  /** If true, the step is compensated by calling the same URL with the phase `undo`. */
-  readonly undo?: boolean
-  readonly undoLater?: boolean
+  /** If true, the step is compensated by calling the same URL with the phase `compensate`. */
+  readonly compensate?: boolean
+  readonly compensateLater?: boolean
   readonly retry?: RetryPolicy
-  readonly undoRetry?: RetryPolicy
+  readonly compensateRetry?: RetryPolicy
   readonly timeoutMs?: number
   readonly fetch?: typeof fetch
 }
@@ -159,7 +165,7 @@ export interface MessageCall<Reply> {
   /** If set, the call waits for a reply. */
   readonly reply?: { readonly schema?: StandardSchemaV1<unknown, Reply>; readonly timeoutMs?: number }
   /** The message that compensates the step. The saga does not wait for a reply to it. */
-  readonly undo?: { readonly topic?: string; readonly payload: unknown }
+  readonly compensate?: { readonly topic?: string; readonly payload: unknown }
 }
 
 export interface ReceiveOptions<Payload> {
@@ -262,13 +268,13 @@ export interface SagaContext extends Common<SagaContext> {
   message<Reply = unknown>(name: string, call: MessageCall<Reply>): Promise<Reply>
   /**
    * Runs a child saga and waits for its result. If the parent compensates, it cancels the child. If the child
-   * has already completed, the parent calls `undo` instead.
+   * has already completed, the parent calls `compensate` instead.
    */
   child<Input, Output>(
     name: string,
     saga: Saga<Input, Output>,
     input: Input,
-    options?: Pick<StepOptions<Input, Output>, 'undo' | 'undoRetry' | 'undoLater'>,
+    options?: Pick<StepOptions<Input, Output>, 'compensate' | 'compensateRetry' | 'compensateLater'>,
   ): Promise<Output>
   /**
    * Runs the pivot step. Once it succeeds, the saga no longer compensates. Use the returned context for all
@@ -309,12 +315,12 @@ export interface ForwardContext extends Common<ForwardContext> {
   ): Promise<Result>
   http<Result = unknown>(
     name: string,
-    call: Omit<HttpCall<Result>, 'undo' | 'undoLater' | 'undoRetry'>,
+    call: Omit<HttpCall<Result>, 'compensate' | 'compensateLater' | 'compensateRetry'>,
   ): Promise<Result>
   thrift<Result = unknown>(
     name: string,
-    call: Omit<ThriftCall<Result>, 'undo' | 'undoLater' | 'undoRetry'>,
+    call: Omit<ThriftCall<Result>, 'compensate' | 'compensateLater' | 'compensateRetry'>,
   ): Promise<Result>
-  message<Reply = unknown>(name: string, call: Omit<MessageCall<Reply>, 'undo'>): Promise<Reply>
+  message<Reply = unknown>(name: string, call: Omit<MessageCall<Reply>, 'compensate'>): Promise<Reply>
   child<Input, Output>(name: string, saga: Saga<Input, Output>, input: Input): Promise<Output>
 }

@@ -11,6 +11,7 @@ export type { RetryPolicy } from './attempts/retry-policy.ts'
 export type { AttemptContext } from './attempts/single-attempt.ts'
 export type {
   AnySaga,
+  CompensationContext,
   ForwardContext,
   ForwardOptions,
   HttpCall,
@@ -25,7 +26,6 @@ export type {
   TransactionStepOptions,
   TwoPhaseForwardOptions,
   TwoPhaseStepOptions,
-  UndoContext,
 } from './definition.ts'
 export { type SagaHandle, sagaHandle } from './handle.ts'
 export type { ErrorRecord } from './journal/describe-thrown.ts'

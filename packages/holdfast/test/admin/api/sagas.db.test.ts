@@ -96,7 +96,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     const headers = { 'holdfast-saga': 'o', 'holdfast-step': 'cook' }
     await store.transaction((tx) => deliverReply(tx, { id: 'r', headers, payload: 1 }))
     await handle.result()
-    for (const shown of [await operations.saga('o'), await sagaOperations(store).show('o')])
+    for (const shown of [await operations.saga('o'), await sagaOperations(store).get('o')])
       expect(shown?.signals.map(({ received }) => received)).toEqual([false, true, true])
   })
 
@@ -181,14 +181,14 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     })
     const request = { action: 'sagas.skip', filter: { state: 'stuck' } } as const
     const [first, second] = [await operations.plan(request, ANN), await operations.plan(request, ANN)]
-    const undo = await operations.plan({ ...request, action: 'sagas.compensate' }, ANN)
+    const compensate = await operations.plan({ ...request, action: 'sagas.compensate' }, ANN)
     const retry = await operations.plan({ ...request, action: 'sagas.retry' }, ANN)
     expect(first.count).toEqual(exactly(1))
     await old.signal('go')
     await stuck('old', 'pack')
     expect(await finish(operations, first)).toMatchObject([{ id: 'new', outcome: 'done' }])
     await stuck('new', 'ship')
-    for (const stale of [second, undo, retry])
+    for (const stale of [second, compensate, retry])
       expect(await finish(operations, stale)).toMatchObject([{ id: 'new', outcome: 'skipped' }])
     expect(await run(operations, { action: 'sagas.compensate', filter: { ids: ['old'] } })).toEqual(['done'])
     await expect(old.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })

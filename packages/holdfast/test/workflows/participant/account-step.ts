@@ -56,7 +56,7 @@ async function change(
 export const accountStep: HttpStep<Input> = {
   schema: input,
   do: (tx, i) => change(tx, i, { balance: i.amount, applied: 1 }),
-  undo: (tx, i) => change(tx, i as Input, { balance: -(i as Input).amount, applied: -1 }),
+  compensate: (tx, i) => change(tx, i as Input, { balance: -(i as Input).amount, applied: -1 }),
   try: async (tx, i) => void (await change(tx, i, { held: i.amount })),
   confirm: (tx, i) => {
     const { amount } = i as Input

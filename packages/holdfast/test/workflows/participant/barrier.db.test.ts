@@ -65,35 +65,38 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(starts).toBe(0)
   })
 
-  it('rejects a step whose undo arrived first (null compensation)', async () => {
+  it('rejects a step whose compensation arrived first (null compensation)', async () => {
     const { store } = opened
     const p = createParticipant(store)
-    expect(await step(p, call('undo'))).toEqual({ kind: 'nothing', result: undefined })
-    expect(await step(p, call('undo'))).toMatchObject({ kind: 'repeated' })
-    await expect(step(p, call('do'))).rejects.toMatchObject({ code: 'STEP_UNDONE', outcome: 'not-applied' })
+    expect(await step(p, call('compensate'))).toEqual({ kind: 'nothing', result: undefined })
+    expect(await step(p, call('compensate'))).toMatchObject({ kind: 'repeated' })
+    await expect(step(p, call('do'))).rejects.toMatchObject({
+      code: 'STEP_COMPENSATED',
+      outcome: 'not-applied',
+    })
     expect(await applied(store)).toEqual([])
-    expect((await rows(store)).map((r) => r.phase)).toEqual(['charge/do', 'charge/undo'])
+    expect((await rows(store)).map((r) => r.phase)).toEqual(['charge/do', 'charge/compensate'])
   })
 
   it('rejects a try that arrives after its cancel (hanging try)', async () => {
     const p = createParticipant(opened.store)
     await step(p, call('cancel'))
-    await expect(step(p, call('try'))).rejects.toMatchObject({ code: 'STEP_UNDONE' })
-    await expect(step(p, call('confirm'))).rejects.toMatchObject({ code: 'STEP_UNDONE' })
+    await expect(step(p, call('try'))).rejects.toMatchObject({ code: 'STEP_COMPENSATED' })
+    await expect(step(p, call('confirm'))).rejects.toMatchObject({ code: 'STEP_COMPENSATED' })
     expect(await applied(opened.store)).toEqual([])
   })
 
-  it('runs forty concurrent do and undo calls without duplicates or deadlocks', async () => {
+  it('runs forty concurrent do and compensate calls without duplicates or deadlocks', async () => {
     const p = createParticipant(opened.store)
-    const phases = ['do', 'undo', 'do', 'undo'] as const
+    const phases = ['do', 'compensate', 'do', 'compensate'] as const
     const ended = await Promise.allSettled(
       Array.from({ length: 40 }, (_, i) => step(p, call(phases[i % 4] as 'do', { step: `s${i >> 2}` }))),
     )
     const codes = ended.flatMap((e) => (e.status === 'rejected' ? [e.reason.code] : []))
-    expect(codes.filter((code) => code !== 'STEP_UNDONE')).toEqual([])
+    expect(codes.filter((code) => code !== 'STEP_COMPENSATED')).toEqual([])
     const notes = await applied(opened.store)
     expect(notes.filter((note) => note.endsWith(' do')).length).toBe(
-      notes.filter((note) => note.endsWith(' undo')).length,
+      notes.filter((note) => note.endsWith(' compensate')).length,
     )
     expect(new Set(notes).size).toBe(notes.length)
   })
@@ -119,7 +122,7 @@ describe.each(stores)('on $name', ({ open }) => {
       code: 'STEP_REFUSED',
       details: { reason: 'no_money', details: { short: 5 }, repeated: true },
     })
-    expect(await step(p, call('undo'))).toMatchObject({ kind: 'nothing' })
+    expect(await step(p, call('compensate'))).toMatchObject({ kind: 'nothing' })
     expect(await applied(store)).toEqual([])
   })
 
@@ -149,17 +152,17 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await applied(opened.store)).toEqual(['charge do'])
   })
 
-  it('does not store the refusal of an undo', async () => {
+  it('does not store the refusal of a compensation', async () => {
     const p = createParticipant(opened.store)
     await step(p, call('do'))
-    const refuse = p.transaction(call('undo'), async () => {
+    const refuse = p.transaction(call('compensate'), async () => {
       throw new HoldfastError('STEP_REFUSED', { reason: 'never' })
     })
     await expect(refuse).rejects.toMatchObject({ code: 'STEP_REFUSED' })
-    expect(await step(p, call('undo'))).toMatchObject({ kind: 'done' })
+    expect(await step(p, call('compensate'))).toMatchObject({ kind: 'done' })
   })
 
-  it('returns the stored result to duplicates and passes it to the undo', async () => {
+  it('returns the stored result to duplicates and passes it to the compensation', async () => {
     const p = createParticipant(opened.store)
     const charge = () =>
       p.transaction(call('do'), async () => ({ id: 'pay-7', at: new Date(0), gone: undefined }))
@@ -167,12 +170,12 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await charge()).toEqual({ kind: 'done', result: stored })
     expect(await charge()).toEqual({ kind: 'repeated', result: stored })
     let forward: unknown
-    await p.transaction(call('undo'), async (_tx, context) => {
+    await p.transaction(call('compensate'), async (_tx, context) => {
       forward = context.forward
     })
     expect(forward).toEqual(stored)
     await p.transaction(call('do', { step: 'b' }), async () => {})
-    await p.transaction(call('undo', { step: 'b' }), async (_tx, context) => {
+    await p.transaction(call('compensate', { step: 'b' }), async (_tx, context) => {
       forward = context.forward
     })
     expect(forward).toBeUndefined()
@@ -183,7 +186,7 @@ describe.each(stores)('on $name', ({ open }) => {
     await step(p, call('do', { epoch: 3n }))
     for (const late of [
       call('do', { epoch: 2n }),
-      call('undo', { epoch: 2n }),
+      call('compensate', { epoch: 2n }),
       call('do', { step: 'b', epoch: 2n }),
     ]) {
       await expect(step(p, late)).rejects.toMatchObject({
@@ -201,19 +204,19 @@ describe.each(stores)('on $name', ({ open }) => {
     const p = createParticipant(store)
     await step(p, call('do', { epoch: 1n }))
     const before = await rows(store)
-    await store.transaction((tx) => p.advance(tx, call('undo', { epoch: 2n })))
+    await store.transaction((tx) => p.advance(tx, call('compensate', { epoch: 2n })))
     expect(await rows(store)).toEqual(before)
-    await expect(step(p, call('undo', { epoch: 1n }))).rejects.toMatchObject({ code: 'STALE_EPOCH' })
-    const stale = store.transaction((tx) => p.advance(tx, call('undo', { epoch: 1n })))
+    await expect(step(p, call('compensate', { epoch: 1n }))).rejects.toMatchObject({ code: 'STALE_EPOCH' })
+    const stale = store.transaction((tx) => p.advance(tx, call('compensate', { epoch: 1n })))
     await expect(stale).rejects.toMatchObject({
       code: 'STALE_EPOCH',
       details: { presented: 1n, current: 2n },
     })
-    expect(await step(p, call('undo', { epoch: 2n }))).toMatchObject({ kind: 'done' })
+    expect(await step(p, call('compensate', { epoch: 2n }))).toMatchObject({ kind: 'done' })
   })
 
   it('keeps participants in the same database independent', async () => {
-    await step(createParticipant(opened.store, { name: 'a' }), call('undo', { epoch: 9n }))
+    await step(createParticipant(opened.store, { name: 'a' }), call('compensate', { epoch: 9n }))
     expect(await step(createParticipant(opened.store, { name: 'b' }), call('do'))).toMatchObject({
       kind: 'done',
     })

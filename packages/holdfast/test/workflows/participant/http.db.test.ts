@@ -39,15 +39,15 @@ describe('holdfast participant check', () => {
     expect([code, out]).toEqual([0, expect.stringMatching(/(\d+) of \1 passed/)])
   })
 
-  it('reports a participant that accepts a step after its undo', async () => {
+  it('reports a participant that accepts a step after its compensation', async () => {
     const store = postgres(database.pool)
     const participant = createParticipant(store, { name: 'forgetful' })
-    // Simulate the bug by recording each undo under a different saga.
+    // Simulate the bug by recording each compensation under a different saga.
     const forgetful = {
       ...participant,
       transaction: ((call, work, options) =>
         participant.transaction(
-          call.phase === 'undo' ? { ...call, saga: `${call.saga} undo` } : call,
+          call.phase === 'compensate' ? { ...call, saga: `${call.saga} compensate` } : call,
           work,
           options,
         )) as typeof participant.transaction,
@@ -60,7 +60,7 @@ describe('holdfast participant check', () => {
     const { code, json } = await holdfast(['participant', 'check', service.url, '--json'])
     expect(code).toBe(1)
     expect(json().results).toContainEqual({
-      name: 'rejects a step whose undo arrived first',
+      name: 'rejects a step whose compensation arrived first',
       passed: false,
       problem: 'do, late: the status: expected 410, got 200',
     })
@@ -88,8 +88,8 @@ describe('callStep', () => {
       code: 'STALE_EPOCH',
       details: { presented: 1n, current: 2n },
     })
-    await callStep(url, { ...base, phase: 'undo' })
-    await expect(callStep(url, { ...base, phase: 'do' })).rejects.toMatchObject({ code: 'STEP_UNDONE' })
+    await callStep(url, { ...base, phase: 'compensate' })
+    await expect(callStep(url, { ...base, phase: 'do' })).rejects.toMatchObject({ code: 'STEP_COMPENSATED' })
     const refused = { ...base, step: 'r', phase: 'do', input: { ...base.input, outcome: 'refuse' } } as const
     await expect(callStep(url, refused)).rejects.toMatchObject({
       code: 'STEP_REFUSED',

@@ -6,7 +6,7 @@ import { type Node, type Program, type Step, stepsOf } from './program.ts'
 export interface Outcome {
   readonly state: string
   readonly entries: readonly CallRow[]
-  /** One entry, such as `do NAME` or `undo NAME`, for each time that an effect happened. */
+  /** One entry, such as `do NAME` or `compensate NAME`, for each time that an effect happened. */
   readonly effects: readonly string[]
 }
 
@@ -61,20 +61,20 @@ function auditState(program: Program, state: string): string[] {
 function auditStores({ kind, name }: Step, { has }: Facts): string[] {
   const problems: string[] = []
   if (kind === 'both')
-    for (const what of [`do ${name}`, `undo ${name}`])
+    for (const what of [`do ${name}`, `compensate ${name}`])
       if (has(what) !== has(`${what} in the other`)) problems.push(`"${what}" happened in one store only`)
   return problems
 }
 
 function auditStep(node: Node, { kind, name, fails }: Step, { state, has, isKept }: Facts): string[] {
   const problems: string[] = []
-  const [done, undone] = [has(`do ${name}`), has(`undo ${name}`)]
+  const [done, undone] = [has(`do ${name}`), has(`compensate ${name}`)]
   const kept = isKept(node.kind === 'child' ? node.name : name)
   if (kept && state !== 'completed') problems.push(`${name} keeps its effect`)
   if (kept && !done) problems.push(`${name} is done, but has no effect`)
-  if (kept && undone) problems.push(`${name} was undone`)
+  if (kept && undone) problems.push(`${name} was compensated`)
   if (!kept && done && !undone) problems.push(`${name} was done and not undone`)
-  if (!done && undone && kind !== 'local') problems.push(`${name} was undone and not done`)
+  if (!done && undone && kind !== 'local') problems.push(`${name} was compensated and not done`)
   if (done && fails === 'refused') problems.push(`${name} was done, although it refuses`)
   return problems
 }

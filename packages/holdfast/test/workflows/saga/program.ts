@@ -183,7 +183,7 @@ export function toChild(stores: ProgramStores): Saga<{ id: string; step: Step },
         if (fails === 'refused') throw new HoldfastError('STEP_REFUSED', { reason: 'no' })
         await note(tx, id, `do ${name}`)
       },
-      { retry: quick, undo: (tx) => note(tx, id, `undo ${name}`), undoRetry: quick },
+      { retry: quick, compensate: (tx) => note(tx, id, `compensate ${name}`), compensateRetry: quick },
     )
     return 'done'
   })
@@ -241,9 +241,9 @@ async function runNode(
       return undefined
     case 'child': {
       const { step } = node
-      const undo = (): Promise<number> =>
-        stores.other.transaction((tx) => noteOnce(tx, id, `undo ${step.name}`))
-      await s.child(node.name, toChild(stores), { id, step }, { undo, undoRetry: quick })
+      const compensate = (): Promise<number> =>
+        stores.other.transaction((tx) => noteOnce(tx, id, `compensate ${step.name}`))
+      await s.child(node.name, toChild(stores), { id, step }, { compensate, compensateRetry: quick })
       return undefined
     }
     case 'race':
@@ -279,8 +279,8 @@ async function runNode(
           {
             retry: fails === 'lost' ? { ...quick, maxAttempts: 2 } : quick,
             ...(fails === 'late' && { timeoutMs: 30 }),
-            undo: (context) => external(stores, context, `undo ${name}`),
-            undoRetry: quick,
+            compensate: (context) => external(stores, context, `compensate ${name}`),
+            compensateRetry: quick,
           },
         )
         return undefined
@@ -294,7 +294,11 @@ async function runNode(
             misbehave(attempt)
             await noteInBoth(txs, id, `do ${name}`)
           },
-          { retry: quick, undo: (txs) => noteInBoth(txs, id, `undo ${name}`), undoRetry: quick },
+          {
+            retry: quick,
+            compensate: (txs) => noteInBoth(txs, id, `compensate ${name}`),
+            compensateRetry: quick,
+          },
         )
         return undefined
       }
@@ -309,8 +313,8 @@ async function runNode(
         },
         {
           retry: fails === 'lost' ? { ...quick, maxAttempts: 2 } : quick,
-          undo: (tx) => note(tx, id, `undo ${name}`),
-          undoRetry: quick,
+          compensate: (tx) => note(tx, id, `compensate ${name}`),
+          compensateRetry: quick,
         },
       )
       return undefined

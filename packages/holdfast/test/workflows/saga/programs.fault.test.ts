@@ -31,7 +31,7 @@ const FAILPOINTS = [
   'saga.step.after',
   'saga.step.recorded',
   'saga.turn',
-  'saga.undone',
+  'saga.compensated',
   'saga.claimed',
   'saga.takeover',
   'participant.recorded',
@@ -224,13 +224,13 @@ async function problemsOf(
   const problems: string[] = []
   for (const program of programs) {
     const id = idOf(program)
-    const { state, reason } = await sagaOperations(own).show(id)
+    const { state, reason } = await sagaOperations(own).get(id)
     const effects: string[] = []
     for (const store of [own, other]) {
       const rows = await store.query<{ what: string }>(sql`select what from effects where saga = ${id}`)
       effects.push(...rows.map((row) => row.what))
     }
-    const { entries } = await sagaOperations(own).show(id)
+    const { entries } = await sagaOperations(own).get(id)
     const found = [
       ...auditProgram(program, { state, entries, effects }),
       ...checkTrace(

@@ -53,9 +53,9 @@ describe('on PostgreSQL', () => {
       store.join(handle, (tx) => double.start(tx, n, { id }))
     const failed = open(async (handle) => {
       await start(handle, 1, `${name} back`)
-      throw new Error('undo')
+      throw new Error('compensate')
     })
-    await expect(failed).rejects.toThrow('undo')
+    await expect(failed).rejects.toThrow('compensate')
     expect(await exists(store, `${name} back`)).toBe(false)
     await open(async (handle) => {
       await start(handle, 21, name)
@@ -96,9 +96,9 @@ describe('in a synchronous transaction on SQLite', () => {
     const failed = () =>
       open((handle) => {
         start(handle, 1, `${name} back`)
-        throw new Error('undo')
+        throw new Error('compensate')
       })
-    expect(failed).toThrow('undo')
+    expect(failed).toThrow('compensate')
     expect(await exists(store, `${name} back`)).toBe(false)
     open((handle) => {
       start(handle, 21, name)

@@ -28,7 +28,7 @@ export async function traceAttempt(
   store: Pick<Store, 'execute'>,
   { saga, step, key, epoch }: AttemptContext,
 ): Promise<void> {
-  const phase = /:(undo|confirm|cancel)$/.exec(key)?.[1] ?? 'do'
+  const phase = /:(compensate|confirm|cancel)$/.exec(key)?.[1] ?? 'do'
   await store.execute(
     sql`insert into trace (incarnation, type, step, kind) select s.incarnation, 'attempt', ${step}, ${phase} from holdfast_saga as s
       join holdfast_lease as l on l.name = s.partition_name where s.id = ${saga} and l.epoch = ${epoch}`,

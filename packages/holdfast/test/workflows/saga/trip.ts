@@ -24,10 +24,12 @@ const note = (tx: OwnTransaction, id: string, what: string) =>
 export function tripSaga({ own, other, url }: TripServices): Saga<Trip, string> {
   return saga('trip', async (s, { poison = false }: Trip) => {
     const id = s.sagaId
-    await s.transaction('own', own, (tx) => note(tx, id, 'own'), { undo: (tx) => note(tx, id, 'undo own') })
+    await s.transaction('own', own, (tx) => note(tx, id, 'own'), {
+      compensate: (tx) => note(tx, id, 'compensate own'),
+    })
     if (poison) await s.step('poison', () => process.kill(process.pid, 'SIGKILL'))
     await s.transaction('other', other, (tx) => note(tx, id, 'other'), {
-      undo: (tx) => note(tx, id, 'undo other'),
+      compensate: (tx) => note(tx, id, 'compensate other'),
     })
     if (url !== undefined) {
       // Lets a test pause the process after it has built the request but before it sends it.
@@ -35,7 +37,7 @@ export function tripSaga({ own, other, url }: TripServices): Saga<Trip, string> 
         await failpoint('trip.send')
         return fetch(target, init)
       }
-      await s.http('http', { url, fetch: send, input: { account: id, amount: 1 }, undo: true })
+      await s.http('http', { url, fetch: send, input: { account: id, amount: 1 }, compensate: true })
     }
     await s.step('last', () => 'there')
     return 'arrived'

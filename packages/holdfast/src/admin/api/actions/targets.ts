@@ -6,7 +6,7 @@ import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
 import { changeDeadLetters, matching } from '../../../messaging/dead-letters/dead-letters.ts'
 import { type OwnTransaction, type Sql, sql } from '../../../store/index.ts'
-import { forceUndo, retrySaga, skipStep } from '../../../workflows/saga/admin/operator-actions.ts'
+import { forceCompensate, retrySaga, skipStep } from '../../../workflows/saga/admin/operator-actions.ts'
 import { sagaHandle } from '../../../workflows/saga/handle.ts'
 import { isDeletableSaga, removeSagas } from '../../../workflows/saga/runner/retention.ts'
 import type {
@@ -111,7 +111,7 @@ export const SAGA_STATES: Readonly<Record<SagaAction, readonly SagaStateName[]>>
   'sagas.skip': ['stuck'],
   'sagas.compensate': ['stuck'],
   'sagas.cancel': ['running'],
-  'sagas.signal': ['running', 'undoing', 'stuck'],
+  'sagas.signal': ['running', 'compensating', 'stuck'],
   'sagas.purge': ['completed', 'failed', 'cancelled'],
 }
 
@@ -179,7 +179,7 @@ function applyToSaga(tx: OwnTransaction, request: SagaRequest, id: string): Prom
     return sendSignal(tx.store, id, request.name, request.payload, { tx })
   if (request.action === 'sagas.cancel') return sagaHandle(tx.store, id).cancel({ tx })
   if (request.action === 'sagas.skip') return skipStep(storeIn(tx), id, { result: request.result })
-  return (request.action === 'sagas.retry' ? retrySaga : forceUndo)(storeIn(tx), id)
+  return (request.action === 'sagas.retry' ? retrySaga : forceCompensate)(storeIn(tx), id)
 }
 
 function locks(context: Context, filter: LockFilter): Targets {

@@ -2,7 +2,7 @@ import type { Content } from './content.ts'
 import type { DeadLetterSummary } from './dead-letters.ts'
 import type { Count } from './lists.ts'
 
-export type SagaStateName = 'running' | 'undoing' | 'stuck' | 'completed' | 'failed' | 'cancelled'
+export type SagaStateName = 'running' | 'compensating' | 'stuck' | 'completed' | 'failed' | 'cancelled'
 
 /**
  * The event for which an unfinished saga waits. The less obvious values are:
@@ -98,7 +98,7 @@ export interface TimelineEntry {
   /** For example `step`, `transaction`, `sleep`, `receive`, `child`, `pivot` or `compensate`. */
   readonly kind: string
   /**
-   * `failing`: the call or its undo is being retried, or is stuck.
+   * `failing`: the call or its compensation is being retried, or is stuck.
    * `refused`: the call failed without an effect.
    * `failed`: the call failed, but may have taken effect.
    */

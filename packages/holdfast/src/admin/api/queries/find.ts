@@ -36,7 +36,7 @@ export async function find(context: Context, search: string): Promise<FoundItems
   const sagas = await collect('saga', 'sagas', async (reader) => [
     await readSagaPage(reader, { ids: [search] }, PAGE),
     await readSagaPage(few(reader), { search }, PAGE, ['stuck']),
-    await readSagaPage(few(reader), { search }, PAGE, ['running', 'undoing']),
+    await readSagaPage(few(reader), { search }, PAGE, ['running', 'compensating']),
     await readSagaPage(few(reader), { search }, PAGE, ['completed', 'failed', 'cancelled']),
   ])
   const deadLetters = await collect('dead-letter', 'dead letters', async (reader) => [

@@ -199,7 +199,7 @@ function shownReason({ store }: BoundedReader): Sql {
     store.dialect.name === 'postgres'
       ? sql`cast(${error} as json) ->> 'message'`
       : sql`${error} ->> 'message'`
-  return sql`case when state not in ('running', 'undoing') and reason like '{%' then ${messageOf(sql`reason`)}
+  return sql`case when state not in ('running', 'compensating') and reason like '{%' then ${messageOf(sql`reason`)}
     when status like '%/retry' or status like '%/step' then coalesce(reason, '') || ' ' || coalesce(${messageOf(failureOf(store))}, '')
     else reason end`
 }

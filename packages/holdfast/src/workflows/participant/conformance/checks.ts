@@ -46,44 +46,44 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     },
   },
   {
-    name: 'applies an undo only once',
+    name: 'applies a compensation only once',
     async run(client) {
       await client.call('do')
-      expectStepResult('undo', await client.call('undo'), { balance: 0 }, false)
-      expectStepResult('undo again', await client.call('undo'), { balance: 0 }, true)
+      expectStepResult('compensate', await client.call('compensate'), { balance: 0 }, false)
+      expectStepResult('compensate again', await client.call('compensate'), { balance: 0 }, true)
       await expectAccount(client, NONE)
     },
   },
   {
-    name: 'rejects a step whose undo arrived first',
+    name: 'rejects a step whose compensation arrived first',
     async run(client) {
-      expectStepResult('undo', await client.call('undo'), null, true)
-      expectError('do, late', await client.call('do'), 410, 'STEP_UNDONE')
-      expectStepResult('undo again', await client.call('undo'), null, true)
+      expectStepResult('compensate', await client.call('compensate'), null, true)
+      expectError('do, late', await client.call('do'), 410, 'STEP_COMPENSATED')
+      expectStepResult('compensate again', await client.call('compensate'), null, true)
       await expectAccount(client, NONE)
     },
   },
   {
-    name: 'rejects a duplicate of a step that was undone',
+    name: 'rejects a duplicate of a step that was compensated',
     async run(client) {
       await client.call('do')
-      await client.call('undo')
-      expectError('do, late', await client.call('do'), 410, 'STEP_UNDONE')
+      await client.call('compensate')
+      expectError('do, late', await client.call('do'), 410, 'STEP_COMPENSATED')
       await expectAccount(client, NONE)
     },
   },
   {
-    name: 'leaves no effect if do and undo run concurrently',
+    name: 'leaves no effect if do and compensate run concurrently',
     async run(client) {
       for (let i = 0; i < 5; i++) {
         const step = `s${i}`
         const answers = await Promise.all([
           client.call('do', { step }),
-          client.call('undo', { step }),
+          client.call('compensate', { step }),
           client.call('do', { step }),
         ])
         if (answers[1]?.status !== 200) {
-          await retryBusy([answers[1] as ConformanceResponse], () => client.call('undo', { step }))
+          await retryBusy([answers[1] as ConformanceResponse], () => client.call('compensate', { step }))
         }
       }
       await expectAccount(client, NONE)
@@ -105,7 +105,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
       const answer = await client.call('do')
       expectError('do again', answer, 409, 'STEP_REFUSED')
       expectSameJson('error.reason', answer.body.error.reason, 'asked_to')
-      expectStepResult('undo', await client.call('undo'), null, true)
+      expectStepResult('compensate', await client.call('compensate'), null, true)
       await expectAccount(client, NONE)
     },
   },
@@ -125,7 +125,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
       for (const [phase, step] of [
         ['do', 'a'],
         ['do', 'b'],
-        ['undo', 'a'],
+        ['compensate', 'a'],
         ['try', 'c'],
       ] as const) {
         const answer = await client.call(phase, { step, epoch: 1n })
@@ -187,7 +187,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     name: 'rejects a try whose cancel arrived first',
     async run(client) {
       expectStepResult('cancel', await client.call('cancel'), null, true)
-      expectError('try, late', await client.call('try'), 410, 'STEP_UNDONE')
+      expectError('try, late', await client.call('try'), 410, 'STEP_COMPENSATED')
       await expectAccount(client, NONE)
     },
   },
@@ -196,7 +196,12 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     async run(client) {
       await client.call('try', { step: 'a' })
       await client.call('cancel', { step: 'a' })
-      expectError('confirm after cancel', await client.call('confirm', { step: 'a' }), 410, 'STEP_UNDONE')
+      expectError(
+        'confirm after cancel',
+        await client.call('confirm', { step: 'a' }),
+        410,
+        'STEP_COMPENSATED',
+      )
       await client.call('try', { step: 'b' })
       await client.call('confirm', { step: 'b' })
       expectError('cancel after confirm', await client.call('cancel', { step: 'b' }), 410, 'STEP_CONFIRMED')
@@ -229,7 +234,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
       )
       expectStepResult(
         'do of c',
-        await client.call('do', { saga: client.saga, step: 'undo/do' }),
+        await client.call('do', { saga: client.saga, step: 'compensate/do' }),
         { balance: 40 },
         false,
       )

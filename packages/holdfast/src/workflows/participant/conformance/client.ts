@@ -8,7 +8,7 @@ import type { StepPhase } from '../step.ts'
 export interface Account {
   readonly balance: number
   readonly held: number
-  /** The number of applied `do` and `confirm` calls, minus the number of applied `undo` calls. */
+  /** The number of applied `do` and `confirm` calls, minus the number of applied `compensate` calls. */
   readonly applied: number
 }
 

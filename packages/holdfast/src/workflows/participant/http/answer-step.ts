@@ -22,9 +22,10 @@ import { answerOfError, invalidCall, readStepHeaders, STEP_HEADERS } from './wir
 export type StepHandler<Input> = (tx: OwnTransaction, input: Input, context: StepContext) => Promise<unknown>
 
 /**
- * One step as an HTTP endpoint. Define `do` with an optional `undo`, or `try`, `confirm` and `cancel`.
+ * One step as an HTTP endpoint. Define `do` with an optional `compensate`, or `try`, `confirm` and `cancel`.
  *
- * The input of `undo`, `confirm` and `cancel` is not validated, because these calls must eventually succeed.
+ * The input of `compensate`, `confirm` and `cancel` is not validated, because these calls must eventually
+ * succeed.
  */
 export interface HttpStep<Input = unknown> {
   /** If set, the endpoint rejects calls with any other step name. */
@@ -32,7 +33,7 @@ export interface HttpStep<Input = unknown> {
   /** Validates the input of `do` and `try`. Invalid input is rejected with STEP_INVALID. */
   readonly schema?: StandardSchemaV1<unknown, Input>
   readonly do?: StepHandler<Input>
-  readonly undo?: StepHandler<unknown>
+  readonly compensate?: StepHandler<unknown>
   readonly try?: StepHandler<Input>
   readonly confirm?: StepHandler<unknown>
   readonly cancel?: StepHandler<unknown>
@@ -63,7 +64,7 @@ const Options = v.object({
   step: v.optional(storedName(STEP_MAX)),
   schema: v.optional(standardSchemaOption),
   do: v.optional(functionOf()),
-  undo: v.optional(functionOf()),
+  compensate: v.optional(functionOf()),
   try: v.optional(functionOf()),
   confirm: v.optional(functionOf()),
   cancel: v.optional(functionOf()),
@@ -83,7 +84,7 @@ export function checkHttpStep<Input>(participant: Participant, step: HttpStep<In
   checkArguments(
     'http step',
     STEP_PHASES.some((phase) => step[phase] !== undefined) || 'a step must define "do" or "try"',
-    step.undo === undefined || step.do !== undefined || '"undo" requires "do"',
+    step.compensate === undefined || step.do !== undefined || '"compensate" requires "do"',
     (step.try === undefined) === (step.confirm === undefined) || 'define "try" and "confirm" together',
     (step.try === undefined) === (step.cancel === undefined) || 'define "try" and "cancel" together',
   )

@@ -44,7 +44,7 @@ const Options = v.object({
 /**
  * Calls one phase of a step over HTTP. Makes one attempt; it is safe to retry with the same options.
  *
- * @throws STEP_REFUSED, STEP_UNDONE, STEP_CONFIRMED, STEP_NOT_TRIED, STALE_EPOCH or STEP_INVALID if the
+ * @throws STEP_REFUSED, STEP_COMPENSATED, STEP_CONFIRMED, STEP_NOT_TRIED, STALE_EPOCH or STEP_INVALID if the
  * participant responds with that code
  * @throws STEP_UNANSWERED if no response arrives, or if the response reports any other error
  * @throws STEP_ANSWER_INVALID (outcome `applied`) if the result is missing or does not match `schema`

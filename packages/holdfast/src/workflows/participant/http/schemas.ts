@@ -22,7 +22,7 @@ export const stepErrorSchema = {
           enum: [
             'STEP_INVALID',
             'STEP_REFUSED',
-            'STEP_UNDONE',
+            'STEP_COMPENSATED',
             'STEP_CONFIRMED',
             'STEP_NOT_TRIED',
             'STALE_EPOCH',

@@ -5,7 +5,7 @@ import type { Store } from '../../../store/store.ts'
 import { SAGA_ID_LENGTH_MAX } from '../journal/rows.ts'
 import { requestCancel } from '../journal/signals.ts'
 import { type EndedSaga, isDeletableSaga, purgeEnded, removeSagas } from '../runner/retention.ts'
-import { forceUndo, fork, retrySaga, skipStep } from './operator-actions.ts'
+import { forceCompensate, fork, retrySaga, skipStep } from './operator-actions.ts'
 import {
   checkSagaFilter,
   countSagas,
@@ -25,14 +25,14 @@ export type { SagaCounts, SagaDetails, SagaFilter, SagaInfo }
 export interface SagaOperations {
   list(filter?: SagaFilter, options?: { limit?: number }): Promise<SagaInfo[]>
   count(filter?: SagaFilter): Promise<number>
-  show(id: string): Promise<SagaDetails>
+  get(id: string): Promise<SagaDetails>
   stats(): Promise<SagaCounts>
   /** Resumes a stuck saga and retries the failed call, with its attempt count reset. */
   retry(id: string): Promise<void>
   /** Resumes a stuck saga as if the failed call had succeeded. A skipped step returns `result`. */
   skipStep(id: string, options?: { result?: unknown }): Promise<void>
   /** Makes a stuck saga compensate, even after its pivot. Steps after the pivot keep their effect. */
-  forceUndo(id: string): Promise<void>
+  forceCompensate(id: string): Promise<void>
   /**
    * Copies an ended or stuck saga to a new saga, which continues at the call `from`. The original ends
    * permanently. Calls that were compensated run again.
@@ -54,11 +54,11 @@ export function sagaOperations(store: Store): SagaOperations {
   return {
     list: (filter, options) => listSagas(store, filter, options),
     count: (filter) => countSagas(store, filter),
-    show: (id) => withValidId('show', id, () => showSaga(store, id)),
+    get: (id) => withValidId('get', id, () => showSaga(store, id)),
     stats: () => readStats(store),
     retry: (id) => withValidId('retry', id, () => retrySaga(store, id)),
     skipStep: (id, options) => withValidId('skipStep', id, () => skipStep(store, id, options)),
-    forceUndo: (id) => withValidId('forceUndo', id, () => forceUndo(store, id)),
+    forceCompensate: (id) => withValidId('forceCompensate', id, () => forceCompensate(store, id)),
     fork: (id, options) => withValidId('fork', id, () => fork(store, id, options)),
     cancel: (id) => withValidId('cancel', id, () => store.transaction((tx) => requestCancel(tx, id))),
     async purge(filter) {

@@ -62,7 +62,7 @@ export function skipStep(store: Store, id: string, options: { result?: unknown }
 }
 
 /** Makes a stuck saga compensate, even if it has passed its pivot. */
-export function forceUndo(store: Store, id: string): Promise<void> {
+export function forceCompensate(store: Store, id: string): Promise<void> {
   return change(store, async (tx) => {
     const saga = await lockStuck(tx, id)
     const calls = (await readCalls(tx, [saga.incarnation])).get(saga.incarnation) ?? []
@@ -104,7 +104,7 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
     const calls = (await readCalls(tx, [saga.incarnation])).get(saga.incarnation) ?? []
     const hasCompensated = calls.some(({ kind }) => kind === 'compensate')
     const stuckIn = (JSON.parse(saga.reason ?? '{}') as Partial<StuckReason>).phase
-    if (!saga.hasEnded && (hasCompensated || stuckIn === 'undo' || stuckIn === 'cancel'))
+    if (!saga.hasEnded && (hasCompensated || stuckIn === 'compensate' || stuckIn === 'cancel'))
       throw new HoldfastError('SAGA_STATE', {
         reason: `saga "${id}" has not finished a compensation; retry it or skip the step first`,
       })
@@ -193,7 +193,7 @@ async function resume(tx: OwnTransaction, { id, incarnation }: Found): Promise<v
   )
   await tx.execute(
     sql`update ${table('saga')} set events = 1, reason = null, crashes = 0, state = case when exists (select 1 from
-      ${table('saga_call')} where incarnation = ${incarnation} and kind = 'compensate') then 'undoing' else 'running' end where id = ${id}`,
+      ${table('saga_call')} where incarnation = ${incarnation} and kind = 'compensate') then 'compensating' else 'running' end where id = ${id}`,
   )
 }
 

@@ -160,7 +160,7 @@ export async function readStats(store: Store): Promise<SagaCounts> {
   const byState = Object.fromEntries(rows.map((row) => [row.state, Number(row.n)]))
   return {
     byState,
-    inFlight: (byState.running ?? 0) + (byState.undoing ?? 0),
+    inFlight: (byState.running ?? 0) + (byState.compensating ?? 0),
     stuck: byState.stuck ?? 0,
     oldestAgeMs: Math.max(0, ...rows.map((row) => Number(row.oldest ?? 0))),
     stepMs: await store.transaction(readStepMs, { readOnly: true }),

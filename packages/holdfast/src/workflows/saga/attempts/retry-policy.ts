@@ -46,7 +46,7 @@ export const retryPolicy = v.object(
 /** Errors that a retry cannot fix: the request was refused, is invalid, or arrived out of order. */
 const FINAL_CODES: ReadonlySet<string> = new Set([
   'STEP_REFUSED',
-  'STEP_UNDONE',
+  'STEP_COMPENSATED',
   'STEP_CONFIRMED',
   'STEP_NOT_TRIED',
   'STEP_INVALID',

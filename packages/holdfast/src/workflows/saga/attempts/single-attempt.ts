@@ -22,9 +22,9 @@ export interface AttemptContext {
   readonly signal: AbortSignal
 }
 
-export type AttemptPhase = 'do' | 'undo' | 'try' | 'confirm' | 'cancel'
+export type AttemptPhase = 'do' | 'compensate' | 'try' | 'confirm' | 'cancel'
 
-/** Returns the last part of the idempotency key, such as `charge` or `charge:undo`. */
+/** Returns the last part of the idempotency key, such as `charge` or `charge:compensate`. */
 export function phaseKeyName(step: string, phase: AttemptPhase): string {
   return phase === 'do' || phase === 'try' ? step : `${step}:${phase}`
 }

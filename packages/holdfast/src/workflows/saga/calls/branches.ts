@@ -8,7 +8,7 @@ import { anySignal } from '../../../core/time/abort.ts'
 import { never } from '../execution/active-calls.ts'
 import type { ContextOf } from '../execution/branch-position.ts'
 import { assertName, BranchPosition, type PositionedCall } from '../execution/branch-position.ts'
-import { callsUnder, compensate } from '../execution/compensate.ts'
+import { callsUnder, compensateCalls } from '../execution/compensate.ts'
 import { STAGE } from '../journal/rows.ts'
 import { hashValue } from '../journal/value.ts'
 import { mayBegin, settledAs } from './perform.ts'
@@ -116,7 +116,7 @@ async function runBranches(
     closed.map(({ path }) => path),
   )
   if (kind === 'race' && run.mailbox.requeue(lost)) run.wake()
-  if (!branch.signal.aborted && !(await compensate(run, lost, { includeSucceeded: kind === 'race' })))
+  if (!branch.signal.aborted && !(await compensateCalls(run, lost, { includeSucceeded: kind === 'race' })))
     return never()
   return { outcomes, decider }
 }

@@ -4,7 +4,7 @@ import { resolvePolicy } from '../attempts/retry-policy.ts'
 import type { Saga, StepOptions } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
-import { compensate, NEVER_ABORTED } from '../execution/compensate.ts'
+import { compensateCalls, NEVER_ABORTED } from '../execution/compensate.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
 import { insertSagas } from '../journal/journal-statements.ts'
 import { type CallRow, parseIdentity, type SagaState, STAGE } from '../journal/rows.ts'
@@ -12,9 +12,9 @@ import { requestCancel } from '../journal/signals.ts'
 import { decodeSagaValue, encodeSagaValue, hashValue } from '../journal/value.ts'
 import { runnersOf } from '../local-runners.ts'
 import { newSaga } from '../start.ts'
-import { mayBegin, STEP_TIMEOUT_MS, settledAs, UNDO_ATTEMPTS, wrapUndo } from './perform.ts'
+import { COMPENSATION_ATTEMPTS, mayBegin, STEP_TIMEOUT_MS, settledAs, wrapCompensation } from './perform.ts'
 
-type ChildOptions = Pick<StepOptions<unknown, unknown>, 'undo' | 'undoRetry' | 'undoLater'>
+type ChildOptions = Pick<StepOptions<unknown, unknown>, 'compensate' | 'compensateRetry' | 'compensateLater'>
 
 /** Starts a child saga in the same commit as the call's row, and waits for the child to end. */
 export function callChild(
@@ -30,14 +30,14 @@ export function callChild(
     const childId = `${parent.id}/${call.step}`
     const text = encodeSagaValue(`input of saga "${childId}"`, input)
     if (!branch.isSameInput(call, hashValue(text))) return never()
-    const undo = wrapUndo(options.undo, input)
+    const compensate = wrapCompensation(options.compensate, input)
     run.reversals.set(call.position, {
-      policy: resolvePolicy(options.undoRetry, UNDO_ATTEMPTS),
+      policy: resolvePolicy(options.compensateRetry, COMPENSATION_ATTEMPTS),
       timeoutMs: STEP_TIMEOUT_MS,
-      undoLater: options.undoLater ?? false,
+      compensateLater: options.compensateLater ?? false,
       lacksBarrier: false,
-      phase: 'undo',
-      undo: async (context, result, row) => undo?.(context, result, row),
+      phase: 'compensate',
+      compensate: async (context, result, row) => compensate?.(context, result, row),
       prepare: (row) => cancelChild(run, childId, row),
     })
     let { row } = call
@@ -56,7 +56,8 @@ export function callChild(
     if (row.stage === STAGE.begun) row = await awaitEnd(branch, childId, row)
     branch.advanceTime(row)
     if (row.outcome === 'done') return decodeSagaValue(row.result)
-    if (!branch.signal.aborted && !(await compensate(run, [row], { includeSucceeded: false }))) return never()
+    if (!branch.signal.aborted && !(await compensateCalls(run, [row], { includeSucceeded: false })))
+      return never()
     throw branch.failure(row)
   })
 }
@@ -126,7 +127,7 @@ async function readChild(
 
 /**
  * Cancels a child saga and waits for it to end. If the child has completed anyway, returns its result for the
- * parent's `undo` function. Returns false if there is nothing to undo.
+ * parent's `compensate` function. Returns false if there is nothing to compensate.
  * @throws if the child is stuck, because an operator must resolve the child first
  */
 async function cancelChild(

@@ -3,11 +3,11 @@ import type { OutboundMessage } from '../../../messaging/outbox/index.ts'
 import type { MessageCall } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import type { BranchPosition, PositionedCall } from '../execution/branch-position.ts'
-import { compensate } from '../execution/compensate.ts'
+import { compensateCalls } from '../execution/compensate.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
 import { encodeSagaValue, hashValue } from '../journal/value.ts'
 import { stepMessage } from '../message-step.ts'
-import { mayBegin, STEP_TIMEOUT_MS, settledAs, UNDO_POLICY } from './perform.ts'
+import { COMPENSATION_POLICY, mayBegin, STEP_TIMEOUT_MS, settledAs } from './perform.ts'
 import { nextSignal, received } from './wait.ts'
 
 /**
@@ -29,15 +29,16 @@ async function publishAndWait(
   message: MessageCall<unknown>,
 ): Promise<unknown> {
   const { run } = branch
-  const { outbox, undo, reply } = message
+  const { outbox, compensate, reply } = message
   const inputHash = hashValue(encodeSagaValue(`payload of step "${name}"`, message.payload))
   if (!branch.isSameInput(call, inputHash)) return never()
   const request = stepMessage(run, call, 'do', message)
-  const undoRequest = undo && stepMessage(run, call, 'undo', { ...message, ...undo })
-  registerUndo(branch, call.position, message, undoRequest)
+  const compensationRequest =
+    compensate && stepMessage(run, call, 'compensate', { ...message, ...compensate })
+  registerCompensation(branch, call.position, message, compensationRequest)
   let { row } = call
   if (row === undefined) {
-    const rejected = await rejectionOf(branch, message, request, undoRequest)
+    const rejected = await rejectionOf(branch, message, request, compensationRequest)
     await mayBegin(branch)
     const created = branch.newRow(call, { inputHash })
     if (rejected !== undefined) {
@@ -69,26 +70,27 @@ async function publishAndWait(
   branch.advanceTime(row)
   if (row.outcome === 'done')
     return reply === undefined ? undefined : received(branch, row, `"reply:${call.step}"`, reply)
-  if (!branch.signal.aborted && !(await compensate(run, [row], { includeSucceeded: false }))) return never()
+  if (!branch.signal.aborted && !(await compensateCalls(run, [row], { includeSucceeded: false })))
+    return never()
   throw row.outcome === 'refused' ? branch.failure(row) : replyTimeoutError(call.step, message)
 }
 
-function registerUndo(
+function registerCompensation(
   { run }: BranchPosition,
   position: CallRow['position'],
   { outbox }: MessageCall<unknown>,
-  undoRequest: OutboundMessage | undefined,
+  compensationRequest: OutboundMessage | undefined,
 ): void {
   run.reversals.set(position, {
-    policy: UNDO_POLICY,
+    policy: COMPENSATION_POLICY,
     timeoutMs: STEP_TIMEOUT_MS,
-    undoLater: false,
+    compensateLater: false,
     lacksBarrier: false,
-    phase: 'undo',
-    undo:
-      undoRequest &&
+    phase: 'compensate',
+    compensate:
+      compensationRequest &&
       (async () => {
-        run.addStatement((tx) => outbox.publish(tx, undoRequest))
+        run.addStatement((tx) => outbox.publish(tx, compensationRequest))
         return undefined
       }),
   })
@@ -118,11 +120,11 @@ async function rejectionOf(
   { run }: BranchPosition,
   { outbox }: MessageCall<unknown>,
   request: OutboundMessage,
-  undoRequest: OutboundMessage | undefined,
+  compensationRequest: OutboundMessage | undefined,
 ): Promise<{ readonly error: unknown } | undefined> {
   try {
     await outbox.check(run.env.store, request)
-    if (undoRequest !== undefined) await outbox.check(run.env.store, undoRequest)
+    if (compensationRequest !== undefined) await outbox.check(run.env.store, compensationRequest)
     return undefined
   } catch (error) {
     return { error }

@@ -28,9 +28,9 @@ function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>
     perform(branch, call, {
       ...commonSpec(name, options, encodeSagaValue(`input of step "${name}"`, options.input)),
       attempt: (context) => send(options, 'do', context),
-      undo: options.undo
+      compensate: options.compensate
         ? async (context) => {
-            await send(options, 'undo', context)
+            await send(options, 'compensate', context)
             return undefined
           }
         : undefined,

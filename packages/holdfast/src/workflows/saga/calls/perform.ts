@@ -20,10 +20,10 @@ import {
   retryPolicy,
 } from '../attempts/retry-policy.ts'
 import type { AttemptContext, AttemptPhase } from '../attempts/single-attempt.ts'
-import type { UndoContext } from '../definition.ts'
+import type { CompensationContext } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import type { BranchPosition, PositionedCall } from '../execution/branch-position.ts'
-import { compensate, NEVER_ABORTED } from '../execution/compensate.ts'
+import { compensateCalls, NEVER_ABORTED } from '../execution/compensate.ts'
 import { attemptWithRetries, type RetryLoopResult } from '../execution/retry-loop.ts'
 import type { Reversal } from '../execution/reversal.ts'
 import { describeThrown } from '../journal/describe-thrown.ts'
@@ -54,38 +54,46 @@ export class RecordedByAttempt {
 export const STEP_TIMEOUT_MS = 60_000
 const ATTEMPTS = 5
 /** The default attempt limit of a compensation. With the default delays, the retries last up to 8 hours. */
-export const UNDO_ATTEMPTS = 1_000
+export const COMPENSATION_ATTEMPTS = 1_000
 
 const STEP_POLICY = resolvePolicy(undefined, ATTEMPTS)
-export const UNDO_POLICY = resolvePolicy(undefined, UNDO_ATTEMPTS)
+export const COMPENSATION_POLICY = resolvePolicy(undefined, COMPENSATION_ATTEMPTS)
 
 interface CommonOptions {
   readonly retry?: RetryPolicy
-  readonly undoRetry?: RetryPolicy
-  readonly undoLater?: boolean
+  readonly compensateRetry?: RetryPolicy
+  readonly compensateLater?: boolean
   readonly timeoutMs?: number
 }
 
 const Options = v.object({
   retry: v.optional(retryPolicy),
-  undoRetry: v.optional(retryPolicy),
-  undoLater: flag,
+  compensateRetry: v.optional(retryPolicy),
+  compensateLater: flag,
   timeoutMs: durationMs(),
 })
 
 /** Validates the common step options and converts them to fields of `StepSpec`. */
 export function commonSpec(
   name: string,
-  { retry, undoRetry, undoLater = false, timeoutMs = STEP_TIMEOUT_MS }: CommonOptions,
+  { retry, compensateRetry, compensateLater = false, timeoutMs = STEP_TIMEOUT_MS }: CommonOptions,
   input: string | null,
-): Pick<StepSpec, 'hash' | 'doPolicy' | 'policy' | 'undoLater' | 'timeoutMs' | 'lacksBarrier'> {
-  if (retry !== undefined || undoRetry !== undefined || undoLater !== false || timeoutMs !== STEP_TIMEOUT_MS)
-    resolveOptions(`step "${name}"`, Options, { retry, undoRetry, undoLater, timeoutMs })
+): Pick<StepSpec, 'hash' | 'doPolicy' | 'policy' | 'compensateLater' | 'timeoutMs' | 'lacksBarrier'> {
+  if (
+    retry !== undefined ||
+    compensateRetry !== undefined ||
+    compensateLater !== false ||
+    timeoutMs !== STEP_TIMEOUT_MS
+  )
+    resolveOptions(`step "${name}"`, Options, { retry, compensateRetry, compensateLater, timeoutMs })
   return {
     hash: hashValue(input),
     doPolicy: retry === undefined ? STEP_POLICY : resolvePolicy(retry, ATTEMPTS),
-    policy: undoRetry === undefined ? UNDO_POLICY : resolvePolicy(undoRetry, UNDO_ATTEMPTS),
-    undoLater,
+    policy:
+      compensateRetry === undefined
+        ? COMPENSATION_POLICY
+        : resolvePolicy(compensateRetry, COMPENSATION_ATTEMPTS),
+    compensateLater,
     timeoutMs,
     lacksBarrier: false,
   }
@@ -103,14 +111,14 @@ export async function perform(
 ): Promise<unknown> {
   const { run } = branch
   if (!branch.isSameInput(call, spec.hash) || run.changed !== undefined) return never()
-  run.reversals.set(call.position, { ...spec, phase: call.kind === 'tcc' ? 'cancel' : 'undo' })
+  run.reversals.set(call.position, { ...spec, phase: call.kind === 'tcc' ? 'cancel' : 'compensate' })
   const { row = await recordBegin(branch, call, spec) } = call
   const settled = row.stage === STAGE.begun ? await attemptUntilSettled(branch, row, spec) : row
   branch.advanceTime(settled)
   if (settled.outcome === 'done') return decodeSagaValue(settled.result)
   // Compensate before throwing, because the saga's code might catch the error and use the same resource
   // again. If the branch was aborted, all its calls are compensated together later.
-  if (!branch.signal.aborted && !(await compensate(run, [settled], { includeSucceeded: false })))
+  if (!branch.signal.aborted && !(await compensateCalls(run, [settled], { includeSucceeded: false })))
     return never()
   throw branch.failure(settled)
 }
@@ -236,13 +244,13 @@ export function settledAs(
   }
 }
 
-export function wrapUndo(
-  undo: ((context: UndoContext<never, unknown>) => unknown) | undefined,
+export function wrapCompensation(
+  compensate: ((context: CompensationContext<never, unknown>) => unknown) | undefined,
   input: unknown,
-): StepSpec['undo'] {
-  if (undo === undefined) return undefined
+): StepSpec['compensate'] {
+  if (compensate === undefined) return undefined
   return async (context, result) => {
-    await undo({ ...context, input: input as never, result })
+    await compensate({ ...context, input: input as never, result })
     return undefined
   }
 }

@@ -18,7 +18,7 @@ export function callPivot(
     const result = await perform(branch, call, {
       ...commonSpec(name, options, null),
       attempt: async (context) => work(context),
-      undo: undefined,
+      compensate: undefined,
     })
     branch.close('pivot')
     if (!(await confirmAll(branch.run))) return never()

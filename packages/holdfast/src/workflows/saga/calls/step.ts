@@ -3,7 +3,7 @@ import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { StepOptions } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
 import { encodeSagaValue } from '../journal/value.ts'
-import { commonSpec, perform, wrapUndo } from './perform.ts'
+import { commonSpec, perform, wrapCompensation } from './perform.ts'
 
 type StepFunction = (context: AttemptContext & { input: unknown }) => unknown
 
@@ -29,7 +29,7 @@ export function callPlainStep(
       ...commonSpec(name, options, declared ? encodeSagaValue(`input of step "${name}"`, input) : null),
       lacksBarrier: true,
       attempt: async (context) => work(declared ? { ...context, input } : (context as never)),
-      undo: wrapUndo(options.undo, input),
+      compensate: wrapCompensation(options.compensate, input),
     })
   })
 }

@@ -1,6 +1,6 @@
 import type { Tcc } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
-import { commonSpec, perform, wrapUndo } from './perform.ts'
+import { commonSpec, perform, wrapCompensation } from './perform.ts'
 
 /** Runs the `try` phase. The `confirm` or `cancel` phase runs later, in compensate.ts. */
 export function callTcc(branch: BranchPosition, name: string, phases: Tcc<unknown>): Promise<unknown> {
@@ -10,7 +10,7 @@ export function callTcc(branch: BranchPosition, name: string, phases: Tcc<unknow
       ...commonSpec(name, phases, null),
       lacksBarrier: true,
       attempt: async (context) => phases.try(context),
-      undo: wrapUndo(phases.cancel as never, undefined),
+      compensate: wrapCompensation(phases.cancel as never, undefined),
       confirm: (context, result) => phases.confirm({ ...context, input: undefined, result }),
     })
   })

@@ -27,21 +27,21 @@ export function callTransaction(
   return branch.begin('transaction', name, async (call) => {
     const { run } = branch
     const common = commonSpec(name, options, null)
-    const undo =
-      options.undo === undefined
+    const compensate =
+      options.compensate === undefined
         ? undefined
         : (result: unknown): TransactionFunction =>
             (tx, context) =>
-              options.undo?.(tx, { ...context, input: undefined, result }) ?? Promise.resolve()
+              options.compensate?.(tx, { ...context, input: undefined, result }) ?? Promise.resolve()
     if (store !== run.env.store) {
       const barrier = run.env.barriers.of(store)
       return perform(branch, call, {
         ...common,
         attempt: (context) => throughBarrier(barrier, 'do', context, work),
-        undo:
-          undo &&
+        compensate:
+          compensate &&
           (async (context, result) => {
-            await throughBarrier(barrier, 'undo', context, undo(result))
+            await throughBarrier(barrier, 'compensate', context, compensate(result))
             return undefined
           }),
       })
@@ -54,10 +54,10 @@ export function callTransaction(
           result: encodeStepResult(row.step, value),
         })),
       close: (refused) => close(run, refused),
-      undo:
-        undo &&
+      compensate:
+        compensate &&
         (async (context, result, { position }) => {
-          const recorded = await withRow(run, context, undo(result), () =>
+          const recorded = await withRow(run, context, compensate(result), () =>
             finishedAs(run, position, 'compensated'),
           )
           return recorded.row
@@ -69,7 +69,7 @@ export function callTransaction(
 /** Runs `work` through the barrier, so that each phase takes effect at most once. */
 async function throughBarrier(
   barrier: Participant,
-  phase: 'do' | 'undo',
+  phase: 'do' | 'compensate',
   context: AttemptContext,
   work: TransactionFunction,
 ): Promise<unknown> {

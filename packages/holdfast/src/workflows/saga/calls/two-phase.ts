@@ -24,25 +24,25 @@ export function callTwoPhase(
   options: TwoPhaseStepOptions<readonly Store[], unknown> = {},
 ): Promise<unknown> {
   return branch.begin('two-phase', name, async (call) => {
-    const { undo, isolation } = options
+    const { compensate, isolation } = options
     const barrier = branch.run.env.barriers.of(twoPhase.decisionStore)
     const run = async (
       phase: AttemptPhase,
       context: AttemptContext,
       once: TwoPhaseFunction,
     ): Promise<unknown> => {
-      const mayNotBeFirst = phase === 'undo' || context.attempt > 1 || call.row !== undefined
+      const mayNotBeFirst = phase === 'compensate' || context.attempt > 1 || call.row !== undefined
       if (mayNotBeFirst) await takeOver(barrier, twoPhase, stores, phase, context)
       return decideOnce(barrier, twoPhase, stores, { phase, context, isolation }, once)
     }
     return perform(branch, call, {
       ...commonSpec(name, options, null),
       attempt: (context) => run('do', context, work),
-      undo:
-        undo &&
+      compensate:
+        compensate &&
         (async (context, result) => {
-          await run('undo', context, async (txs) => {
-            await undo(txs, { ...context, input: undefined, result })
+          await run('compensate', context, async (txs) => {
+            await compensate(txs, { ...context, input: undefined, result })
           })
           return undefined
         }),

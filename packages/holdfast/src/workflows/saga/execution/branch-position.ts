@@ -262,7 +262,7 @@ export function assertName(kind: string, name: unknown): void {
       !/[/\n]/.test(name) ||
       `the name "${name}" must not contain "/" or a line break`,
     typeof name !== 'string' ||
-      !/#\d+$|:(undo|confirm|cancel)$/.test(name) ||
-      `the name "${name}" must not end with a reserved suffix ("#" and a number, ":undo", ":confirm" or ":cancel")`,
+      !/#\d+$|:(compensate|confirm|cancel)$/.test(name) ||
+      `the name "${name}" must not end with a reserved suffix ("#" and a number, ":compensate", ":confirm" or ":cancel")`,
   )
 }

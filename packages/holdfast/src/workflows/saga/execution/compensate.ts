@@ -1,5 +1,5 @@
 /**
- * Compensation: runs the `undo` functions of a saga's calls, starting with the newest call.
+ * Compensation: runs the `compensate` functions of a saga's calls, starting with the newest call.
  *
  * A saga compensates in three situations:
  * - Before its pivot, its code throws or the saga is cancelled. execute.ts calls `compensateSaga`.
@@ -12,14 +12,14 @@
  * If the code throws after the pivot, the saga does not compensate. It becomes stuck and waits for an
  * operator, who can retry the saga or force its compensation.
  *
- * Undo functions are not stored. Each call registers its undo in `run.reversals` when the code reaches the
- * call, so a saga that resumes after a crash first replays its code and then continues to compensate.
+ * Compensations are not stored. Each call registers its compensation in `run.reversals` when the code reaches
+ * the call, so a saga that resumes after a crash first replays its code and then continues to compensate.
  *
  * Invariants:
- * - A call's row is durable in stage `settled` before its undo starts. Otherwise a crash after the undo would
- *   leave the row in stage `begun`, and the replay would run the call again.
+ * - A call's row is durable in stage `settled` before its compensation starts. Otherwise a crash after the
+ *   compensation would leave the row in stage `begun`, and the replay would run the call again.
  * - A refused call had no effect and is never compensated.
- * - Compensation cannot be cancelled. If an undo fails permanently, the saga becomes stuck.
+ * - Compensation cannot be cancelled. If a compensation fails permanently, the saga becomes stuck.
  *
  * `confirmAll` runs the confirm phase of try-confirm-cancel calls, with the same retry rules.
  * Source: Garcia-Molina and Salem, "Sagas", 1987.
@@ -47,7 +47,8 @@ export async function compensateSaga(run: SagaRun, cause: CompensationCause): Pr
   abandonOpenCalls(run)
   await failpoint('saga.turn')
   return (
-    (await compensate(run, [...run.calls], { includeSucceeded: true })) && (await awaitCompensations(run))
+    (await compensateCalls(run, [...run.calls], { includeSucceeded: true })) &&
+    (await awaitCompensations(run))
   )
 }
 
@@ -55,7 +56,8 @@ export async function compensateSaga(run: SagaRun, cause: CompensationCause): Pr
 export async function compensateUnknownCalls(run: SagaRun): Promise<boolean> {
   if (!run.cancellation.pivotPassed) abandonOpenCalls(run)
   return (
-    (await compensate(run, [...run.calls], { includeSucceeded: false })) && (await awaitCompensations(run))
+    (await compensateCalls(run, [...run.calls], { includeSucceeded: false })) &&
+    (await awaitCompensations(run))
   )
 }
 
@@ -80,7 +82,7 @@ export function finishedAs(run: SagaRun, position: string, stage: 'compensated' 
 }
 
 function needsCompensation(run: SagaRun, row: CallRow, includeSucceeded: boolean): boolean {
-  if (run.reversals.get(row.position)?.undo === undefined || row.stage !== STAGE.settled) return false
+  if (run.reversals.get(row.position)?.compensate === undefined || row.stage !== STAGE.settled) return false
   return row.outcome === 'failed' || (includeSucceeded && row.outcome === 'done')
 }
 
@@ -93,7 +95,7 @@ export function callsUnder(run: SagaRun, paths: readonly string[]): CallRow[] {
  * Compensates calls one at a time, newest first. Skips successful calls unless `includeSucceeded` is set.
  * Returns false if the saga became stuck or was parked.
  */
-export async function compensate(
+export async function compensateCalls(
   run: SagaRun,
   rows: readonly CallRow[],
   { includeSucceeded }: { readonly includeSucceeded: boolean },
@@ -103,14 +105,14 @@ export async function compensate(
     .filter((row) => needsCompensation(run, row, includeSucceeded))
     .sort((a, b) => b.beginOrder - a.beginOrder)
   for (const { position, outcome } of owed) {
-    const isLater = outcome === 'failed' && run.reversals.get(position)?.undoLater === true
+    const isLater = outcome === 'failed' && run.reversals.get(position)?.compensateLater === true
     const compensation = run.compensations.get(position) ?? begin(run, position)
     if (!isLater && !(await run.pause(compensation))) return false
   }
   return !run.over
 }
 
-/** Waits for all compensations, including those that run in the background because of `undoLater`. */
+/** Waits for all compensations, including those that run in the background because of `compensateLater`. */
 async function awaitCompensations(run: SagaRun): Promise<boolean> {
   for (const compensation of run.compensations.values()) if (!(await run.pause(compensation))) return false
   return !run.over
@@ -120,7 +122,7 @@ function begin(run: SagaRun, position: string): Promise<boolean> {
   run.enter()
   const compensation = compensateOne(run, position)
     .catch((error: unknown) => {
-      run.stuck(error, { position, phase: 'undo' })
+      run.stuck(error, { position, phase: 'compensate' })
       return false
     })
     .finally(() => run.leave())
@@ -130,7 +132,7 @@ function begin(run: SagaRun, position: string): Promise<boolean> {
 
 async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
   const reversal = run.reversals.get(position) as Reversal
-  const { phase, undo, prepare } = reversal
+  const { phase, compensate, prepare } = reversal
   if (run.parkIfYielding()) return never()
   await run.durable()
   let row = run.calls.get(position) as CallRow
@@ -144,7 +146,7 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
       row,
       phase,
       { ...reversal, signal: NEVER_ABORTED },
-      (context) => undo?.(context, found.result, row),
+      (context) => compensate?.(context, found.result, row),
     )
     if (tried.kind === 'failed') {
       run.stuck(tried.error, { position, phase })
@@ -152,14 +154,14 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
     }
     if (tried.value !== undefined) {
       run.adopt(tried.value)
-      await failpoint('saga.undone')
+      await failpoint('saga.compensated')
       return true
     }
   }
   row = run.calls.get(position) as CallRow
   run.put(finishedAs(run, position, 'compensated'))
   for (const running of abandoned) void compensateAgain(run, row, reversal, running)
-  await failpoint('saga.undone')
+  await failpoint('saga.compensated')
   return true
 }
 
@@ -170,7 +172,7 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
 async function compensateAgain(
   { env, id, identity, row: { name: sagaName } }: SagaRun,
   row: CallRow,
-  { phase, undo, timeoutMs }: Reversal,
+  { phase, compensate, timeoutMs }: Reversal,
   running: Promise<unknown>,
 ): Promise<void> {
   // Compensate even if the attempt fails, because it may still have taken effect.
@@ -185,7 +187,7 @@ async function compensateAgain(
   await attemptOnce(
     { saga: id, sagaName, step, caller, phase, key, epoch: env.guard.epoch, attempt: 1 },
     { timeoutMs, abandonTimeoutMs: env.abandonTimeoutMs, signal: NEVER_ABORTED },
-    (context) => undo?.(context, result, row),
+    (context) => compensate?.(context, result, row),
   ).catch((error: unknown) =>
     env.log.error('the second compensation of a step failed; compensate it by hand', {
       saga: id,

@@ -7,18 +7,21 @@ export interface Reversal {
   readonly policy: ResolvedPolicy
   readonly timeoutMs: number
   /** If true, a call with an unknown outcome is compensated in the background while the saga continues. */
-  readonly undoLater: boolean
+  readonly compensateLater: boolean
   /** True if no barrier protects the call. A late attempt can then take effect after the compensation. */
   readonly lacksBarrier: boolean
-  readonly phase: 'undo' | 'cancel'
+  readonly phase: 'compensate' | 'cancel'
   /**
    * The call's compensation, if it has one. `result` is undefined if the call's outcome is unknown. If the
    * compensation writes the journal row in its own transaction, it must return that row.
    */
-  readonly undo:
+  readonly compensate:
     | ((context: AttemptContext, result: unknown, row: CallRow) => Promise<CallRow | undefined>)
     | undefined
-  /** Runs before `undo`, without a time limit. Returns the `result` for `undo`, or false to skip `undo`. */
+  /**
+   * Runs before `compensate`, without a time limit. Returns the `result` for `compensate`, or false to skip
+   * `compensate`.
+   */
   readonly prepare?: (row: CallRow) => Promise<false | { readonly result: unknown }>
   readonly confirm?: (context: AttemptContext, result: unknown) => unknown
 }

@@ -240,7 +240,7 @@ export class SagaRun {
   }
 
   #change(change: Partial<SagaChange>): SagaChange {
-    const state: SagaState = this.calls.compensationDecision === undefined ? 'running' : 'undoing'
+    const state: SagaState = this.calls.compensationDecision === undefined ? 'running' : 'compensating'
     return { state, held: true, dueAtMs: null, endedAtMs: null, output: null, reason: null, ...change }
   }
 

@@ -22,13 +22,13 @@ export function scopeOfPartition(partition: string): string {
 
 /**
  * - `running`: the code is running or waiting.
- * - `undoing`: the saga is compensating.
+ * - `compensating`: the saga is compensating.
  * - `stuck`: the saga needs an operator.
  * - `completed` (final): the code has returned.
  * - `failed` (final): the saga has compensated after an error.
  * - `cancelled` (final): the saga has compensated after a cancellation or a timeout.
  */
-export type SagaState = 'running' | 'undoing' | 'stuck' | 'completed' | 'failed' | 'cancelled'
+export type SagaState = 'running' | 'compensating' | 'stuck' | 'completed' | 'failed' | 'cancelled'
 
 export type CallKind =
   | 'step'

@@ -65,7 +65,7 @@ export const sagaTables: TableSet = {
   output text,
   reason text,
   poll_at_ms ${bigint} generated always as (case
-    when state not in ('running', 'undoing') or held_epoch is not null or queued = 1 then null
+    when state not in ('running', 'compensating') or held_epoch is not null or queued = 1 then null
     when events > 0 then 0
     when begun = 0 and due_at_ms <= started_at_ms then due_at_ms - priority * ${PRIORITY_MS}
     else due_at_ms end) ${dialect === 'postgres' ? 'stored' : 'virtual'},

@@ -373,7 +373,7 @@ function statementsOnLeaving(
   state: SagaState,
 ): NamedStatements {
   const statements: NamedStatements[number][] = []
-  if (parentId !== null && state !== 'running' && state !== 'undoing')
+  if (parentId !== null && state !== 'running' && state !== 'compensating')
     statements.push([`announce\n${parentId}`, (tx) => notifySaga(tx, parentId)])
   // If the only concurrency limit is per key, the free slot can go only to a saga with the same key.
   const key = options.concurrency === undefined ? (flowKey ?? '') : undefined

@@ -85,5 +85,5 @@ export class SagasInMemory {
 }
 
 function isFinalState(state: string): state is keyof SagasInMemory['counts'] {
-  return state !== 'running' && state !== 'undoing'
+  return state !== 'running' && state !== 'compensating'
 }

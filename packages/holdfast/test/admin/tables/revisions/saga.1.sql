@@ -27,7 +27,7 @@ create table "holdfast_saga" (
   output text,
   reason text,
   poll_at_ms bigint generated always as (case
-    when state not in ('running', 'undoing') or held_epoch is not null or queued = 1 then null
+    when state not in ('running', 'compensating') or held_epoch is not null or queued = 1 then null
     when events > 0 then 0
     when begun = 0 and due_at_ms <= started_at_ms then due_at_ms - priority * 1000000000000
     else due_at_ms end) stored,
@@ -110,7 +110,7 @@ create table "holdfast_saga" (
   output text,
   reason text,
   poll_at_ms integer generated always as (case
-    when state not in ('running', 'undoing') or held_epoch is not null or queued = 1 then null
+    when state not in ('running', 'compensating') or held_epoch is not null or queued = 1 then null
     when events > 0 then 0
     when begun = 0 and due_at_ms <= started_at_ms then due_at_ms - priority * 1000000000000
     else due_at_ms end) virtual,

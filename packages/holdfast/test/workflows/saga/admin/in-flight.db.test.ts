@@ -14,7 +14,7 @@ import { startRunner } from '../stores.ts'
 const fine = saga('fine', async (s) => s.step('one', () => 1))
 const stuck = saga('stuck', async (s) => {
   await s.step('pay', () => 1, {
-    undo: () => {
+    compensate: () => {
       throw Object.assign(new Error('the bank says no'), { final: true })
     },
   })

@@ -13,14 +13,14 @@ import { quick, startRunner } from '../stores.ts'
 describe.each(stores)('operating sagas on $name', ({ name, open }) => {
   const address = (at: string) => (name === 'sqlite' ? `sqlite:${at}` : at)
 
-  it('the CLI shows why a saga is stuck, and resolves it with retry, skip-step or force-undo', async () => {
+  it('the CLI shows why a saga is stuck, and resolves it with retry, skip-step or force-compensate', async () => {
     await using opened = await open()
     const { store } = opened
     const cli = (...args: string[]) => holdfast(['sagas', ...args, '--store', address(opened.at)])
     let closed = true
     const log: string[] = []
     const order = saga('order', async (s, how: string) => {
-      await s.step('hold', () => {}, { undo: () => void log.push(`undo ${how}`) })
+      await s.step('hold', () => {}, { compensate: () => void log.push(`compensate ${how}`) })
       const f = await s.pivot('pay', () => 7)
       return f.step(
         'ship',
@@ -56,9 +56,9 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect((await cli('retry', '--all', '--dry-run')).out).toContain('3 sagas would be scheduled for a retry')
     expect((await cli('skip-step', 'skip', '--result', '"by hand"')).code).toBe(0)
     expect(await handles[1]?.result()).toBe('by hand')
-    expect((await cli('force-undo', 'back')).code).toBe(0)
+    expect((await cli('force-compensate', 'back')).code).toBe(0)
     await expect(handles[2]?.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
-    expect(log).toEqual(['undo back'])
+    expect(log).toEqual(['compensate back'])
     closed = false
     expect((await cli('retry', 'retry')).code).toBe(0)
     expect(await handles[0]?.result()).toBe('shipped')

@@ -45,12 +45,12 @@ const pay = (name: string, url: string, second: Partial<HttpCall<unknown>> = {})
       url,
       input: { account: `${account} 1`, amount: 5 },
       schema: balance,
-      undo: true,
+      compensate: true,
     })
     await s.http('second', {
       url,
       input: { account: `${account} 2`, amount: 7 },
-      undo: true,
+      compensate: true,
       retry: quick,
       ...second,
     })
@@ -150,7 +150,7 @@ describe.each(frameworks)('an HTTP step with a participant on %s', (framework) =
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
     expect(sent.length).toBe(1)
     expect(await amounts(id('refused'))).toEqual([0, 0])
-    expect(await calls(id('refused'))).toEqual(['first/do', 'first/undo', 'second/do'])
+    expect(await calls(id('refused'))).toEqual(['first/compensate', 'first/do', 'second/do'])
   })
 
   it('fails and is compensated if the response does not match the schema', async () => {
@@ -164,12 +164,13 @@ describe.each(frameworks)('an HTTP step with a participant on %s', (framework) =
       code: 'SAGA_FAILED',
       message: expect.stringMatching(/step "second" failed.*receipt/s),
     })
-    // The step is not retried, because the response would be the same. The second request is the undo.
-    expect(sent.map((one) => one.key)).toEqual([`${id('lacks')}/second`, `${id('lacks')}/second:undo`])
+    // The step is not retried, because the response would be the same. The second request is the
+    // compensation.
+    expect(sent.map((one) => one.key)).toEqual([`${id('lacks')}/second`, `${id('lacks')}/second:compensate`])
     expect(await amounts(id('lacks'))).toEqual([0, 0])
   })
 
-  it('fails without a retry or an undo if the participant rejects the input', async () => {
+  it('fails without a retry or a compensation if the participant rejects the input', async () => {
     const { store } = journal
     const { sent, send } = network()
     const job = pay('invalid', url, { fetch: send, input: { account: '' } })
@@ -215,41 +216,41 @@ describe('an HTTP step that gets no response', () => {
     expect(await amounts('slow')).toEqual([5, 7])
   })
 
-  it('is compensated, and the undo is retried until the participant responds', async () => {
+  it('is compensated, and the compensation is retried until the participant responds', async () => {
     const { store } = journal
     await using service = await serveAccounts('fastify', accounts)
     const url = `${service.url}/step`
-    // The participant handles both attempts and the first undo, but these three responses are lost.
+    // The participant handles both attempts and the first compensate, but these three responses are lost.
     const { sent, send } = network({ answers: 3 })
     const job = pay('gone', url, {
       fetch: send,
       retry: { maxAttempts: 2, ...quick },
-      undoRetry: { maxAttempts: 5, ...quick },
+      compensateRetry: { maxAttempts: 5, ...quick },
     })
     await using _runner = await startRunner(store, [job])
     await expect(job.run(store, 'gone', { id: 'gone' })).rejects.toMatchObject({ code: 'SAGA_FAILED' })
     expect(sent.map((one) => one.key)).toEqual([
       'gone/second',
       'gone/second',
-      'gone/second:undo',
-      'gone/second:undo',
+      'gone/second:compensate',
+      'gone/second:compensate',
     ])
     expect(await amounts('gone')).toEqual([0, 0])
   })
 
-  it('makes the saga stuck if its undo gets no response either', async () => {
+  it('makes the saga stuck if its compensation gets no response either', async () => {
     const { store } = journal
     await using service = await serveAccounts('hono', accounts)
     const { send } = network({ answers: 100 })
     const job = pay('down', `${service.url}/step`, {
       fetch: send,
       retry: { maxAttempts: 1 },
-      undoRetry: { maxAttempts: 2, ...quick },
+      compensateRetry: { maxAttempts: 2, ...quick },
     })
     await using _runner = await startRunner(store, [job])
     await expect(job.run(store, 'down', { id: 'down' })).rejects.toMatchObject({
       code: 'SAGA_STUCK',
-      message: expect.stringMatching(/undo of step "second".*no answer/),
+      message: expect.stringMatching(/compensate of step "second".*no answer/),
     })
   })
 })

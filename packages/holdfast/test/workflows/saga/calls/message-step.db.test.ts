@@ -95,12 +95,12 @@ function describeMessages(name: string, open: () => Promise<World>): void {
         code: 'SAGA_FAILED',
         message: expect.stringContaining('reply:cook'),
       })
-      // The kitchen starts only now, so it receives the order and then the undo.
+      // The kitchen starts only now, so it receives the order and then the compensation.
       await using _kitchen = kitchen(kitchenStore, brokers[1], topics)
       await until(async () => (await effectsOf(kitchenStore, 'late')).length === 2, {
-        what: 'the undo to come',
+        what: 'the compensation to come',
       })
-      expect(await effectsOf(kitchenStore, 'late')).toEqual(['do soup', 'undo soup'])
+      expect(await effectsOf(kitchenStore, 'late')).toEqual(['do soup', 'compensate soup'])
       await until(() => replies.delivered.length > 0, { what: 'the reply that is too late' })
       expect(replies.delivered).toEqual([false])
       expect(await handle.state()).toBe('failed')
@@ -122,7 +122,7 @@ function describeMessages(name: string, open: () => Promise<World>): void {
         ['tea', 'tea'],
       ] as const) {
         await until(async () => (await effectsOf(kitchenStore, id)).length === 2)
-        expect(await effectsOf(kitchenStore, id)).toEqual([`do ${dish}`, `undo ${dish}`])
+        expect(await effectsOf(kitchenStore, id)).toEqual([`do ${dish}`, `compensate ${dish}`])
       }
     })
   })
@@ -155,7 +155,7 @@ describe.each(stores)('message validation on $name', ({ open }) => {
     })
     const undone: string[] = []
     const ask = saga('ask', async (s, what: { topic: string; payload: unknown; key?: string }) => {
-      await s.step('before', () => {}, { undo: () => void undone.push(s.sagaId) })
+      await s.step('before', () => {}, { compensate: () => void undone.push(s.sagaId) })
       await s.message('send', { outbox: outbox as never, ...what })
       return 'sent'
     })

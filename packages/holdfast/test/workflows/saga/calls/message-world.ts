@@ -42,7 +42,7 @@ export function orderSaga(outbox: Outbox, topics: Topics): Saga<Order, number> {
       topic: topics.orders,
       payload: { dish },
       reply,
-      undo: { payload: { dish } },
+      compensate: { payload: { dish } },
     })
     if (fails) throw new Error('the guest has left')
     return number
@@ -75,7 +75,10 @@ export interface KitchenOptions {
   readonly answer?: (dish: string) => unknown
 }
 
-/** Starts the kitchen. It handles orders and undos through a barrier, and replies in the same transaction. */
+/**
+ * Starts the kitchen. It handles orders and compensations through a barrier, and replies in the same
+ * transaction.
+ */
 export function kitchen(
   store: Store,
   broker: Broker,
@@ -105,7 +108,7 @@ export function kitchen(
           )
         })
       } catch (error) {
-        if (isHoldfastError(error, 'STEP_UNDONE')) return // the order arrived after its undo
+        if (isHoldfastError(error, 'STEP_COMPENSATED')) return // the order arrived after its compensation
         throw error
       }
       if (call.phase !== 'do') return

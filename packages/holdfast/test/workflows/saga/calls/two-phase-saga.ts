@@ -56,10 +56,10 @@ export function moveSaga({ orders, payments, twoPhase }: TwoPhaseWorld): Saga<{ 
         },
         {
           retry: { ...quick, maxAttempts: 50 },
-          undoRetry: { ...quick, maxAttempts: 50 },
-          undo: async ([o, p], { saga: id, result }) => {
-            await note(o, id, `undo ${result?.to}`)
-            await note(p, id, `undo ${result?.to}`)
+          compensateRetry: { ...quick, maxAttempts: 50 },
+          compensate: async ([o, p], { saga: id, result }) => {
+            await note(o, id, `compensate ${result?.to}`)
+            await note(p, id, `compensate ${result?.to}`)
           },
         },
       )

@@ -53,14 +53,14 @@ describe.each(PLACES)('a two-phase step (decision log: %s)', (place) => {
     await mine.close()
   })
 
-  it('is compensated once in both stores, and its undo receives the result', async () => {
+  it('is compensated once in both stores, and its compensation receives the result', async () => {
     const mine = openTwoPhase(world.at)
     const definition = moveSaga(mine)
     const runner = await startRunner(mine.orders, [definition])
     const handle = await definition.start(mine.orders, { fails: true }, { id: 'undone' })
     failpoints.arm('saga.step.after', 'throw', { skip: 1, times: 2 })
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
-    const both = ['do', 'undo payments']
+    const both = ['compensate payments', 'do']
     expect(await audit(world, 'undone')).toEqual({ orders: both, payments: both })
     await runner.stop()
     await mine.close()
@@ -78,7 +78,7 @@ describe.each(PLACES)('a two-phase step (decision log: %s)', (place) => {
     const marks = await world.log.read<{ phase: string }>(
       sql`select phase from ${world.log.table('idempotency_record')} where id like 'undecided~%' and phase <> '' order by phase`,
     )
-    expect(marks.map((row) => row.phase)).toEqual(['move/do', 'move/undo'])
+    expect(marks.map((row) => row.phase)).toEqual(['move/compensate', 'move/do'])
     await runner.stop()
     await mine.close()
   })
@@ -118,7 +118,7 @@ describe.each(['apart', 'orders'] as const)(
           )
         const fails = point.length % 2 === 1
         expect(failed, point).toBe(fails)
-        const expected = fails ? ['do', 'undo payments'] : ['do']
+        const expected = fails ? ['compensate payments', 'do'] : ['do']
         expect(await audit(world, point), point).toEqual({ orders: expected, payments: expected })
       }
       await until(async () => (await preparedLeft(world)).length === 0, {

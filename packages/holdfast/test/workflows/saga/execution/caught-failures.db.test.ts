@@ -15,12 +15,12 @@ const refused = (message: string) =>
 const lost = { retry: { maxAttempts: 1 } }
 
 describe.each(stores)('caught failures on $name', ({ open }) => {
-  it('a caught failure is compensated before the code continues, unless undoLater is set', async () => {
+  it('a caught failure is compensated before the code continues, unless compensateLater is set', async () => {
     await using opened = await open()
     const { store } = opened
     const log: string[] = []
     const refund = deferred<void>()
-    const pay = saga('pay', async (s, undoLater: boolean) => {
+    const pay = saga('pay', async (s, compensateLater: boolean) => {
       const charge = (card: string, fails: boolean) =>
         s.step(
           card,
@@ -30,9 +30,9 @@ describe.each(stores)('caught failures on $name', ({ open }) => {
           },
           {
             ...lost,
-            undoLater,
-            undo: async () => {
-              if (undoLater) await refund.promise
+            compensateLater,
+            compensate: async () => {
+              if (compensateLater) await refund.promise
               log.push(`refund ${card}`)
             },
           },
@@ -59,7 +59,7 @@ describe.each(stores)('caught failures on $name', ({ open }) => {
       try {
         await s.all('book', {
           flight: async (b) => {
-            await b.step('reserve', () => 1, { undo: () => void undone.push('flight') })
+            await b.step('reserve', () => 1, { compensate: () => void undone.push('flight') })
             booked.resolve()
           },
           hotel: (b) => b.step('reserve', () => booked.promise.then(() => Promise.reject(refused('full')))),
@@ -156,7 +156,7 @@ describe.each(stores)('ids and names on $name', ({ open }) => {
       await s.step('draw', () => void ids.push(s.id()))
       ids.push(s.id())
       await s.sleep('a while', 30) // forces a replay, which skips the s.id() inside the step
-      for (const name of ['a#2', 'a:undo'])
+      for (const name of ['a#2', 'a:compensate'])
         await expect(s.step(name, () => 1)).rejects.toThrow('must not end')
       await s.step('outer', async () => {
         await new Promise((resolve) => setTimeout(resolve, 5))
@@ -175,7 +175,7 @@ describe.each(stores)('ids and names on $name', ({ open }) => {
     let courier = false
     const order = saga('order', async (s) => {
       await s.step('note', () => void log.push('note'))
-      await s.step('charge', () => void log.push('charge'), { undo: () => void log.push('refund') })
+      await s.step('charge', () => void log.push('charge'), { compensate: () => void log.push('refund') })
       await s.step('ship', () => {
         if (!courier) throw refused('no courier')
       })
@@ -261,7 +261,7 @@ describe.each(stores)('sagas that wait, on $name', ({ open }) => {
     const closed = await listen(createServer())
     await closed[Symbol.asyncDispose]()
     const away = await pay.start(store, `${closed.url}/pay?key=secret`, { id: 'away' })
-    const last = async () => (await sagaOperations(store).show('away')).entries[0]
+    const last = async () => (await sagaOperations(store).get('away')).entries[0]
     await until(async () => ((await last())?.attempts ?? 0) > 3)
     expect((await last())?.error).toMatch(/no answer from http:\/\/[\w.:]+\/pay: .*ECONNREFUSED/)
     await away.cancel()

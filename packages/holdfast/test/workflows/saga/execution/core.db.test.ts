@@ -61,17 +61,17 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     const undone: unknown[] = []
     const book = saga('book', async (s) => {
       await s.step('flight', () => ({ seat: 7 }), {
-        undo: ({ result, key }) => void undone.push([key, result]),
+        compensate: ({ result, key }) => void undone.push([key, result]),
       })
       await s.transaction('hotel', store, (tx) => note(tx, s.sagaId, 'room'), {
-        undo: (tx) => note(tx, s.sagaId, 'no room'),
+        compensate: (tx) => note(tx, s.sagaId, 'no room'),
       })
       await s.step(
         'car',
         () => {
           throw Object.assign(new Error('none left'), { code: 'STEP_REFUSED', outcome: 'not-applied' })
         },
-        { undo: () => void undone.push('car') },
+        { compensate: () => void undone.push('car') },
       )
     })
     await using _runner = await startRunner(store, [book])
@@ -80,7 +80,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
       code: 'SAGA_FAILED',
       message: expect.stringContaining('none left'),
     })
-    expect(undone).toEqual([[expect.stringMatching(/^trip~\w+\/flight:undo$/), { seat: 7 }]])
+    expect(undone).toEqual([[expect.stringMatching(/^trip~\w+\/flight:compensate$/), { seat: 7 }]])
     expect(await effectsOf(store, 'trip')).toEqual(['room', 'no room'])
     expect(await handle.state()).toBe('failed')
     expect(await journalOf(store, 'trip')).toEqual([
@@ -91,7 +91,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     ])
   })
 
-  it('undo a step whose outcome is unknown, without a result', async () => {
+  it('compensate a step whose outcome is unknown, without a result', async () => {
     await using opened = await open()
     const { store } = opened
     const undone: unknown[] = []
@@ -101,7 +101,10 @@ describe.each(stores)('sagas on $name', ({ open }) => {
         () => {
           throw new Error('the line went dead')
         },
-        { retry: { maxAttempts: 2, ...quick }, undo: ({ result }) => void undone.push(result ?? 'unknown') },
+        {
+          retry: { maxAttempts: 2, ...quick },
+          compensate: ({ result }) => void undone.push(result ?? 'unknown'),
+        },
       )
     })
     await using _runner = await startRunner(store, [pay])
@@ -144,7 +147,10 @@ describe.each(stores)('sagas on $name', ({ open }) => {
           await note(tx, s.sagaId, 'cooked')
           return { dish: 'soup' }
         },
-        { undo: async (tx, { result }) => void (await note(tx, s.sagaId, `thrown away ${result?.dish}`)) },
+        {
+          compensate: async (tx, { result }) =>
+            void (await note(tx, s.sagaId, `thrown away ${result?.dish}`)),
+        },
       )
       if (fail) throw new Error('nobody is hungry')
       return dish
@@ -195,7 +201,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     const { store } = opened
     const log: string[] = []
     const order = saga('order', async (s, past: boolean) => {
-      await s.step('a', () => {}, { undo: () => void log.push('undo a') })
+      await s.step('a', () => {}, { compensate: () => void log.push('compensate a') })
       const go = past ? await s.pivot('point', () => {}) : s
       await (go as typeof s).step('long', ({ signal }) =>
         past
@@ -210,7 +216,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     await until(async () => (await journalOf(store, 'back')).includes('long begun'))
     await back.cancel()
     await expect(back.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
-    expect(log).toEqual(['undo a'])
+    expect(log).toEqual(['compensate a'])
     const late = await order.start(store, false, { id: 'late', timeoutMs: 100 })
     await expect(late.result()).rejects.toThrow('it timed out')
     expect(await late.state()).toBe('cancelled')
@@ -219,7 +225,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     await past.cancel()
     await past.signal('go on')
     expect(await past.result()).toBe('done')
-    expect(log).toEqual(['undo a', 'undo a'])
+    expect(log).toEqual(['compensate a', 'compensate a'])
   })
 
   it('reject calls on the old context after the pivot, without running them', async () => {
@@ -261,7 +267,8 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     const log: string[] = []
     const trip = saga('trip', async (s, fail: boolean) =>
       s.all('book', {
-        flight: async (b) => b.step('reserve', () => 'LH1', { undo: () => void log.push('undo flight') }),
+        flight: async (b) =>
+          b.step('reserve', () => 'LH1', { compensate: () => void log.push('compensate flight') }),
         hotel: async (b) => {
           await b.sleep('a moment', 10)
           return b.step(
@@ -270,7 +277,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
               if (fail) throw Object.assign(new Error('full'), { final: true, outcome: 'not-applied' })
               return 12
             },
-            { undo: () => void log.push('undo hotel') },
+            { compensate: () => void log.push('compensate hotel') },
           )
         },
       }),
@@ -278,7 +285,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     await using _runner = await startRunner(store, [trip])
     expect(await trip.run(store, false, { id: 'ok' })).toEqual({ flight: 'LH1', hotel: 12 })
     await expect(trip.run(store, true, { id: 'no' })).rejects.toThrow('full')
-    expect(log).toEqual(['undo flight'])
+    expect(log).toEqual(['compensate flight'])
     expect(await journalOf(store, 'ok')).toContain('book/hotel/reserve done')
   })
 
@@ -299,7 +306,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
               charged() // the charge takes effect, but the branch is aborted before the reply arrives
               await new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)))
             },
-            { undo: ({ result, key }) => void undone.push([key, result]) },
+            { compensate: ({ result, key }) => void undone.push([key, result]) },
           ),
         hotel: async (b) => {
           await effect
@@ -310,7 +317,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     await using _runner = await startRunner(store, [book])
     const handle = await book.start(store, undefined, { id: 'both' })
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
-    expect(undone).toEqual([[expect.stringMatching(/^both~\w+\/both\/card\/charge:undo$/), undefined]])
+    expect(undone).toEqual([[expect.stringMatching(/^both~\w+\/both\/card\/charge:compensate$/), undefined]])
   })
 
   it('compensate the losing branches of s.race before they continue', async () => {
@@ -320,7 +327,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     const race = saga('race', async (s) => {
       const won = await s.race('offer', {
         slow: async (b) => {
-          await b.step('ask', () => {}, { undo: () => void log.push('undo slow') })
+          await b.step('ask', () => {}, { compensate: () => void log.push('compensate slow') })
           await b.sleep('long', 600_000)
           return 'slow'
         },
@@ -335,7 +342,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     })
     await using _runner = await startRunner(store, [race])
     expect(await race.run(store, undefined, { id: 'r' })).toBe('fast')
-    expect(log).toEqual(['undo slow', 'after fast'])
+    expect(log).toEqual(['compensate slow', 'after fast'])
   })
 
   it('run a child saga and await its end', async () => {
@@ -379,15 +386,15 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(seen[1]).toEqual(seen[0])
   })
 
-  it('become stuck and report the error if an undo runs out of attempts', async () => {
+  it('become stuck and report the error if a compensation runs out of attempts', async () => {
     await using opened = await open()
     const { store } = opened
     const bad = saga('bad', async (s) => {
       await s.step('a', () => {}, {
-        undo: () => {
+        compensate: () => {
           throw new Error('the bank is closed')
         },
-        undoRetry: { maxAttempts: 2, ...quick },
+        compensateRetry: { maxAttempts: 2, ...quick },
       })
       throw new Error('back')
     })
@@ -395,7 +402,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     const handle = await bad.start(store, undefined, { id: 's' })
     await expect(handle.result()).rejects.toMatchObject({
       code: 'SAGA_STUCK',
-      message: expect.stringContaining('undo of step "a" failed: the bank is closed'),
+      message: expect.stringContaining('compensate of step "a" failed: the bank is closed'),
     })
     expect(await handle.state()).toBe('stuck')
   })

@@ -42,7 +42,7 @@ describe.each(stores)('overlapping work on $name', ({ open }) => {
     const { store } = opened
     let refunds = 0
     const pay = saga('pay', async (s) => {
-      const charge = s.step('charge', noReply, { retry: inAnHour, undo: () => ++refunds })
+      const charge = s.step('charge', noReply, { retry: inAnHour, compensate: () => ++refunds })
       await Promise.race([charge, s.sleep('patience', 50)])
     })
     await using _runner = await startRunner(store, [pay])
@@ -60,7 +60,7 @@ describe.each(stores)('overlapping work on $name', ({ open }) => {
       s.step('charge', ({ attempt }) => (attempt === 1 ? late() : noReply()), {
         timeoutMs: 20,
         retry: { maxAttempts: 2, initialDelayMs: 300 },
-        undo: () => ++refunds,
+        compensate: () => ++refunds,
       }),
     )
     await using _runner = await startRunner(store, [pay], { abandonTimeoutMs: 20 })
@@ -70,15 +70,15 @@ describe.each(stores)('overlapping work on $name', ({ open }) => {
     await until(() => refunds === 2)
   })
 
-  it('compensates completed steps in reverse order despite undoLater', async () => {
+  it('compensates completed steps in reverse order despite compensateLater', async () => {
     await using opened = await open()
     const { store } = opened
     const undone: string[] = []
     const pay = saga('pay', async (s) => {
-      await s.step('a', () => 1, { undo: () => undone.push('a') })
+      await s.step('a', () => 1, { compensate: () => undone.push('a') })
       await s.step('b', () => 1, {
-        undoLater: true,
-        undo: ({ attempt }) => (attempt === 1 ? noReply() : undone.push('b')),
+        compensateLater: true,
+        compensate: ({ attempt }) => (attempt === 1 ? noReply() : undone.push('b')),
       })
       throw new Error('no')
     })
@@ -179,7 +179,7 @@ describe.each(stores)('overlapping work on $name', ({ open }) => {
     const pay = saga('pay', async (s) => {
       await s.http('pay', {
         url: 'http://bank.test',
-        undo: true,
+        compensate: true,
         fetch: async () => answers.shift() as Response,
       })
       throw new Error('no')

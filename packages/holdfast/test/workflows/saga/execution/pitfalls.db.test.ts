@@ -43,7 +43,7 @@ describe.each(stores)('pitfalls on $name', ({ open }) => {
     const { store } = opened
     const undone: unknown[] = []
     const bad = saga('bad', async (s) => {
-      await s.step('a', () => new Date(), { undo: ({ result }) => void undone.push(result) })
+      await s.step('a', () => new Date(), { compensate: ({ result }) => void undone.push(result) })
     })
     await using _runner = await startRunner(store, [bad])
     await expect(bad.run(store, undefined)).rejects.toThrow('a Date cannot be encoded as JSON')
@@ -109,7 +109,10 @@ describe.each(stores)('pitfalls on $name', ({ open }) => {
         'book',
         other,
         async (tx) => tx.execute(sql`insert into effects (saga, what) values (${s.sagaId}, 'booked')`),
-        { undo: (tx) => tx.execute(sql`insert into effects (saga, what) values (${s.sagaId}, 'cancelled')`) },
+        {
+          compensate: (tx) =>
+            tx.execute(sql`insert into effects (saga, what) values (${s.sagaId}, 'cancelled')`),
+        },
       )
       await s.step('wait', () => gate.promise)
       throw new Error('no')
@@ -127,7 +130,7 @@ describe.each(stores)('pitfalls on $name', ({ open }) => {
       { saga: call?.id ?? '', step: 'book', phase: 'do', epoch: 2n ** 40n },
       (tx) => tx.execute(sql`insert into effects (saga, what) values ('n', 'booked again')`),
     )
-    await expect(late).rejects.toMatchObject({ code: 'STEP_UNDONE' })
+    await expect(late).rejects.toMatchObject({ code: 'STEP_COMPENSATED' })
     expect(await effectsOf(other, 'n')).toEqual(['booked', 'cancelled'])
   })
 

@@ -48,8 +48,8 @@ describe.each(stores)('replays on $name', ({ open }) => {
       s
         .step('charge', fail('no reply'), {
           retry: once,
-          undo: ({ attempt }) => attempt === 1 && fail('bank is busy')(),
-          undoRetry: quick,
+          compensate: ({ attempt }) => attempt === 1 && fail('bank is busy')(),
+          compensateRetry: quick,
         })
         .catch((error: Error) => s.step('next', () => error.message)),
     )
@@ -85,7 +85,7 @@ describe.each(stores)('replays on $name', ({ open }) => {
     await using opened = await open()
     const { store } = opened
     const order = saga('order', async (s) => {
-      await s.step('charge', () => 1, { undo: fail('no reply'), undoRetry: once })
+      await s.step('charge', () => 1, { compensate: fail('no reply'), compensateRetry: once })
       await s.step('ship', fail('no courier'), { retry: once })
     })
     const child = saga('child', (s) => s.pivot('ship', fail('no reply'), { retry: once }))
@@ -105,7 +105,7 @@ describe.each(stores)('replays on $name', ({ open }) => {
     const cards: string[] = []
     const order = saga('order', async (s) => {
       await s
-        .step('A', () => cards.push('A') && fail('no reply')(), { retry: once, undo: () => {} })
+        .step('A', () => cards.push('A') && fail('no reply')(), { retry: once, compensate: () => {} })
         .catch(() => s.step('B', () => cards.push('B')))
       await s.step('ship', () => 1)
     })

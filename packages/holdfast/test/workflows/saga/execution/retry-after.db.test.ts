@@ -13,7 +13,7 @@ interface Call {
 
 const call = saga('call', async (s: SagaContext, { url, maxDelayMs = 30_000, fails = false }: Call) => {
   const retry = { maxAttempts: 2, initialDelayMs: 1, maxDelayMs }
-  const result = await s.http('call', { url, undo: true, retry, undoRetry: retry })
+  const result = await s.http('call', { url, compensate: true, retry, compensateRetry: retry })
   if (fails) throw new Error('no')
   return result
 })
@@ -31,7 +31,7 @@ afterAll(async () => {
 
 /** Starts a server that passes the first request of each phase to `busy`. All later requests succeed. */
 async function serve(busy: (answer: Parameters<RequestListener>[1]) => void) {
-  const cameMs: Record<string, number[]> = { do: [], undo: [] }
+  const cameMs: Record<string, number[]> = { do: [], compensate: [] }
   const server = createServer((request, answer) => {
     request.resume()
     const came = cameMs[String(request.headers['holdfast-phase'])] as number[]
@@ -42,7 +42,8 @@ async function serve(busy: (answer: Parameters<RequestListener>[1]) => void) {
   return {
     ...(await listen(server)),
     /** Returns the time between the first two requests of a phase. */
-    gapMs: (phase: 'do' | 'undo') => (cameMs[phase]?.[1] ?? Number.NaN) - (cameMs[phase]?.[0] ?? Number.NaN),
+    gapMs: (phase: 'do' | 'compensate') =>
+      (cameMs[phase]?.[1] ?? Number.NaN) - (cameMs[phase]?.[0] ?? Number.NaN),
   }
 }
 
@@ -61,13 +62,13 @@ describe.concurrent('Retry-After', () => {
     expect(participant.gapMs('do')).toBeGreaterThanOrEqual(990)
   })
 
-  it('also delays the retry of an undo', async () => {
+  it('also delays the retry of a compensation', async () => {
     await using participant = await serve((answer) => {
       answer.writeHead(503, { 'retry-after': '1' }).end()
     })
-    const running = call.run(journal.store, { url: participant.url, fails: true }, { id: 'undo' })
+    const running = call.run(journal.store, { url: participant.url, fails: true }, { id: 'compensate' })
     await expect(running).rejects.toThrow('no')
-    expect(participant.gapMs('undo')).toBeGreaterThanOrEqual(990)
+    expect(participant.gapMs('compensate')).toBeGreaterThanOrEqual(990)
   })
 
   // Without the cap, these values could delay the retry for an hour or forever.

@@ -28,7 +28,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     const pay = saga('pay', async (s) => {
       await s.step('charge', () => notifyThenRun(begun, charge), {
         retry: { maxAttempts: 3, initialDelayMs: 30, maxDelayMs: 30 },
-        undo: ({ result }) => void undone.push(result ?? 'unknown'),
+        compensate: ({ result }) => void undone.push(result ?? 'unknown'),
       })
     })
     const first = await startRunner(store, [pay])
@@ -51,8 +51,10 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     const begun = deferred<void>()
     const code = (name: string) =>
       saga('pay', async (s) => {
-        await s.step(name, () => 1, { undo: () => void undone.push('first') })
-        await s.step('charge', () => notifyThenRun(begun, never), { undo: () => void undone.push('charge') })
+        await s.step(name, () => 1, { compensate: () => void undone.push('first') })
+        await s.step('charge', () => notifyThenRun(begun, never), {
+          compensate: () => void undone.push('charge'),
+        })
       })
     const first = await startRunner(store, [code('reserve')])
     await code('reserve').start(store, undefined, { id: 'p' })
@@ -61,13 +63,13 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     const second = await startRunner(store, [code('renamed')])
     await expect(code('renamed').get(store, 'p').result()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
     await second.stop()
-    await sagaOperations(store).forceUndo('p')
+    await sagaOperations(store).forceCompensate('p')
     await using _third = await startRunner(store, [code('reserve')])
     await expect(code('reserve').get(store, 'p').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
     expect(undone).toEqual(['charge', 'first'])
   })
 
-  it('forceUndo compensates a step that was in flight when another branch became stuck', async () => {
+  it('forceCompensate compensates a step that was in flight when another branch became stuck', async () => {
     await using opened = await open()
     const { store } = opened
     const undone: string[] = []
@@ -78,7 +80,9 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     const pay = saga('pay', async (s) => {
       await s.all('both', {
         charge: (b) =>
-          b.step('charge', () => notifyThenRun(begun, never), { undo: () => void undone.push('charge') }),
+          b.step('charge', () => notifyThenRun(begun, never), {
+            compensate: () => void undone.push('charge'),
+          }),
         ship: (b) =>
           b.step(
             'ship',
@@ -86,7 +90,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
               await begun.promise
               throw Object.assign(new Error('lost'), { final: true })
             },
-            { undo: () => unship(), undoRetry: { maxAttempts: 1 } },
+            { compensate: () => unship(), compensateRetry: { maxAttempts: 1 } },
           ),
       })
     })
@@ -94,7 +98,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     const handle = await pay.start(store, undefined, { id: 'p' })
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
     unship = () => void undone.push('ship')
-    await sagaOperations(store).forceUndo('p')
+    await sagaOperations(store).forceCompensate('p')
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
     expect(undone).toEqual(['ship', 'charge'])
   })
@@ -107,7 +111,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
       throw new Error('no answer')
     }
     const cook = saga('cook', async (s) => {
-      await s.step('reserve', () => 1, { undo: () => void undone.push('reserve') })
+      await s.step('reserve', () => 1, { compensate: () => void undone.push('reserve') })
       await s.pivot('cook', () => answer(), { retry: { maxAttempts: 2, ...quick } })
     })
     await using _runner = await startRunner(store, [cook])
@@ -131,11 +135,11 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     let one = never
     const begun = deferred<void>()
     const pay = saga('pay', async (s) => {
-      await s.step('one', () => notifyThenRun(begun, one), { undo: () => void undone.push('one') })
+      await s.step('one', () => notifyThenRun(begun, one), { compensate: () => void undone.push('one') })
       try {
         await s.receive('never')
       } catch {
-        await s.step('two', () => 2, { undo: () => void undone.push('two') })
+        await s.step('two', () => 2, { compensate: () => void undone.push('two') })
       }
     })
     const first = await startRunner(store, [pay])
@@ -157,7 +161,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     const gate = deferred<void>()
     const ran: string[] = []
     const cook = saga('cook', async (s) => {
-      await s.step('reserve', () => 1, { undo: () => void ran.push('undone') })
+      await s.step('reserve', () => 1, { compensate: () => void ran.push('undone') })
       try {
         await s.pivot('cook', async () => {
           begun.resolve()
@@ -193,13 +197,13 @@ describe.each(stores)('a child, on $name', ({ open }) => {
       return forward.receive<number>('go')
     })
     const parent = saga('parent', async (s) => {
-      await s.child('c', child, undefined, { undo: ({ result }) => void undone.push(result) })
+      await s.child('c', child, undefined, { compensate: ({ result }) => void undone.push(result) })
     })
     await using _runner = await startRunner(store, [parent, child])
     const handle = await parent.start(store, undefined, { id: 'p' })
     await past.promise
     await handle.cancel()
-    await until(async () => (await handle.state()) === 'undoing')
+    await until(async () => (await handle.state()) === 'compensating')
     await child.get(store, 'p/c').signal('go', 7)
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
     expect(undone).toEqual([7])
@@ -288,13 +292,11 @@ describe.each(stores)('branches, on $name', ({ open }) => {
     await ready.promise
     await new Promise((resolve) => setImmediate(resolve))
     gate.reject(Object.assign(new Error('the connection is gone'), { final: true }))
-    await until(async () =>
-      (await sagaOperations(store).show('b')).entries.some(({ step }) => step === 'say'),
-    )
+    await until(async () => (await sagaOperations(store).get('b')).entries.some(({ step }) => step === 'say'))
     await until(() => runner.stats().inMemory === 0)
     await handle.signal('go')
     expect(await handle.result()).toBe('both/long/two')
-    const { entries } = await sagaOperations(store).show('b')
+    const { entries } = await sagaOperations(store).get('b')
     expect(entries.filter((entry) => entry.outcome === 'failed')).toHaveLength(2)
   })
 
@@ -323,10 +325,10 @@ describe.each(stores)('branches, on $name', ({ open }) => {
     const { store } = opened
     const bad = saga('bad', async (s) => {
       await s.step('a', () => 1, {
-        undo: () => {
+        compensate: () => {
           throw new Error('no')
         },
-        undoRetry: {
+        compensateRetry: {
           isFinal: () => {
             throw new Error('a slip in isFinal')
           },

@@ -107,12 +107,12 @@ describe.each(stores)('costs on $name', ({ open }) => {
     const { store } = opened
     let refunds = 0
     const long = saga('long', async (s) => {
-      await s.step('charge', () => 1, { undo: () => ++refunds })
+      await s.step('charge', () => 1, { compensate: () => ++refunds })
       for (let i = 0; i < 10_000; i++) await s.sleep('tick', 0)
     })
     await using _runner = await startRunner(store, [long], { ttlMs: 60_000 })
     await expect(long.run(store, undefined, { id: 'a' })).rejects.toThrow('limit of 10000 calls')
-    await sagaOperations(store).forceUndo('a')
+    await sagaOperations(store).forceCompensate('a')
     await expect(long.get(store, 'a').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
     expect(refunds).toBe(1)
   })

@@ -77,10 +77,10 @@ it.each([
       const id = s.sagaId
       await s.transaction('reserve', store, (tx) => note(tx, id, 'reserved'), {
         retry: { maxAttempts: 20, ...quick },
-        undoRetry: { maxAttempts: 20, ...quick },
-        undo: (tx) => note(tx, id, 'released'),
+        compensateRetry: { maxAttempts: 20, ...quick },
+        compensate: (tx) => note(tx, id, 'released'),
       })
-      await s.message('tell', { outbox, topic: 'told', payload: {}, undo: { payload: {} } })
+      await s.message('tell', { outbox, topic: 'told', payload: {}, compensate: { payload: {} } })
       const n = await s.step('local', () => 1)
       const m = await s.transaction(
         'pack',
@@ -91,8 +91,8 @@ it.each([
         },
         {
           retry: { maxAttempts: 20, ...quick },
-          undoRetry: { maxAttempts: 20, ...quick },
-          undo: (tx, { result }) => note(tx, id, `unpacked ${result}`),
+          compensateRetry: { maxAttempts: 20, ...quick },
+          compensate: (tx, { result }) => note(tx, id, `unpacked ${result}`),
         },
       )
       if (how === 'compensates') throw new Error('nobody came')
@@ -108,8 +108,10 @@ it.each([
       expect((await effectsOf(direct, id)).sort(), id).toEqual(
         how === 'completes' ? ['packed', 'reserved'] : ['packed', 'released', 'reserved', 'unpacked 2'],
       )
-      expect(await publishedPhases(direct, id), id).toEqual(how === 'completes' ? ['do'] : ['do', 'undo'])
-      const shown = await sagaOperations(direct).show(id)
+      expect(await publishedPhases(direct, id), id).toEqual(
+        how === 'completes' ? ['do'] : ['do', 'compensate'],
+      )
+      const shown = await sagaOperations(direct).get(id)
       const steps = shown.entries.map((entry) => entry.step)
       expect(new Set(steps).size, id).toBe(steps.length)
     }

@@ -32,7 +32,7 @@ describe.each(stores)('values on $name', ({ open }) => {
         store,
         (tx) => tx.execute(sql`insert into effects values (${s.sagaId}, 'done')`),
         {
-          undo: (tx) => tx.execute(sql`insert into effects values (${s.sagaId}, 'undone')`),
+          compensate: (tx) => tx.execute(sql`insert into effects values (${s.sagaId}, 'undone')`),
         },
       )
       await s.step('step', BAD[i]?.[1], () => (ran += 1))
@@ -75,7 +75,7 @@ describe.each(stores)('values on $name', ({ open }) => {
     const { store } = opened
     const undone: string[] = []
     const job = saga('job', async (s, i: number) => {
-      await s.step('step', () => {}, { undo: () => void undone.push(s.sagaId) })
+      await s.step('step', () => {}, { compensate: () => void undone.push(s.sagaId) })
       return BAD[i]?.[1]
     })
     await using _runner = await startRunner(store, [job])

@@ -22,7 +22,7 @@ function makeScenario(seed: number): Scenario {
     if (dice(4) === 0) refuses.push(name)
     const kinds: Code[] = [
       { step: name },
-      { step: name, undoLater: true },
+      { step: name, compensateLater: true },
       { transaction: name },
       { child: name },
     ]

@@ -8,7 +8,7 @@ export interface Call {
   readonly position: string
   readonly name: string
   readonly kind: 'step' | 'transaction' | 'child' | 'pivot' | 'receive'
-  readonly undoLater: boolean
+  readonly compensateLater: boolean
   /** True if the saga is compensating or the branch was aborted, so that no new call may begin. */
   readonly closed: boolean
   /** True if a competing branch has won `s.race`. All effects of this call's branch are then compensated. */
@@ -108,7 +108,7 @@ function walkAll(
    * the same resource.
    */
   const blocksCode = (call: Call): boolean =>
-    rules.compensatesFirst && !call.undoLater && needsCompensation(call, run, rules)
+    rules.compensatesFirst && !call.compensateLater && needsCompensation(call, run, rules)
 
   function walk(code: Code, position: string, branch: Branch): Replay['end'] {
     if ('seq' in code) {
@@ -143,7 +143,14 @@ function walkAll(
     const row = run.rows[position]
     const [kind, name] = Object.entries(code)[0] as [Call['kind'], string]
     if (row !== undefined && row.name !== name) return 'changed'
-    const call = { position, name, kind, undoLater: 'undoLater' in code, ...branch, after: passed }
+    const call = {
+      position,
+      name,
+      kind,
+      compensateLater: 'compensateLater' in code,
+      ...branch,
+      after: passed,
+    }
     calls.push(call)
     if (row !== undefined && row.status !== 'begun' && row.status !== 'retrying')
       passed = Math.max(passed, row.beginOrder)

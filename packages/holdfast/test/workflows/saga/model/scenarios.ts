@@ -44,8 +44,8 @@ export const scenarios: Readonly<Record<string, Scenario>> = {
     code: { try: { step: 'card A' }, catch: { step: 'card B' } },
     faults: { crash: 1, lost: 1, late: 1 },
   },
-  'with undoLater, the code charges card B without waiting for the refund of card A': {
-    code: { try: { step: 'card A', undoLater: true }, catch: { step: 'card B' } },
+  'with compensateLater, the code charges card B without waiting for the refund of card A': {
+    code: { try: { step: 'card A', compensateLater: true }, catch: { step: 'card B' } },
     faults: { crash: 1, lost: 1, late: 1 },
   },
   'two calls, one resource: the code catches a time-out and reserves seat 12 again': {

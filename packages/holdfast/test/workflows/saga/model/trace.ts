@@ -22,8 +22,14 @@ export type TraceEvent =
 
 const WITHOUT_EFFECT = ['sleep', 'receive', 'all', 'race', 'patch', 'compensate', 'confirm']
 
-/** Returns the trace's violations of the model. `hasUndo` returns true for calls that have a compensation. */
-export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string) => boolean): string[] {
+/**
+ * Returns the trace's violations of the model. `hasCompensation` returns true for calls that have a
+ * compensation.
+ */
+export function checkTrace(
+  events: readonly TraceEvent[],
+  hasCompensation: (step: string) => boolean,
+): string[] {
   const problems: string[] = []
   const run = { rows: {}, state: 'running', unanswered: [], gaveUp: [] } as unknown as Run
   const calls = new Map<string, Omit<Call, 'lost'>>()
@@ -37,8 +43,8 @@ export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string
     )
     return call && { ...call, lost }
   }
-  const awaitsUndo = (step: string): boolean =>
-    hasUndo(step) && needsCompensation(callOf(step) as Call, run, PROTOCOL)
+  const awaitsCompensation = (step: string): boolean =>
+    hasCompensation(step) && needsCompensation(callOf(step) as Call, run, PROTOCOL)
   const statusOf = (position: string): number => {
     const row = run.rows[position]
     if (row === undefined) return 0
@@ -57,7 +63,14 @@ export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string
     if (stage >= 2) run.rows[`${position}!`] = { name: step, status: 'compensated', beginOrder }
     if (statusOf(position) < before) problems.push(`the row of ${step} moved back`)
     const modelKind = kind === 'pivot' || kind === 'child' ? kind : 'step'
-    calls.set(step, { position, name: step, kind: modelKind, undoLater: false, closed: false, after: 0 })
+    calls.set(step, {
+      position,
+      name: step,
+      kind: modelKind,
+      compensateLater: false,
+      closed: false,
+      after: 0,
+    })
   }
 
   function checkAttempt(event: Extract<TraceEvent, { type: 'attempt' }>): void {
@@ -68,9 +81,9 @@ export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string
     else if (call === undefined) problems.push(`${phase} of ${step} begins before its row is durable`)
     else if (isForward && !mayHaveEffect(call, run, PROTOCOL))
       problems.push(`${step} begins again after it was settled`)
-    else if (isForward && !step.includes('/') && [...calls.keys()].some(awaitsUndo))
+    else if (isForward && !step.includes('/') && [...calls.keys()].some(awaitsCompensation))
       problems.push(`${step} begins while an earlier call still needs compensation`)
-    else if (phase === 'undo' && !needsCompensation(call, run, PROTOCOL))
+    else if (phase === 'compensate' && !needsCompensation(call, run, PROTOCOL))
       problems.push(`${step} is compensated without a reason`)
   }
 
@@ -84,7 +97,7 @@ export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string
   for (const step of ended === undefined ? [] : calls.keys()) {
     const call = callOf(step) as Call
     if (mayHaveEffect(call, run, PROTOCOL)) problems.push(`the saga ${ended}, but ${step} has no outcome`)
-    if (awaitsUndo(step)) problems.push(`the saga ${ended}, but ${step} still needs compensation`)
+    if (awaitsCompensation(step)) problems.push(`the saga ${ended}, but ${step} still needs compensation`)
   }
   return problems
 }

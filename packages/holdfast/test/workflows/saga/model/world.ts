@@ -7,9 +7,10 @@ export type Code =
       /**
        * If set, the code does not wait for the compensation after this step fails with an unknown outcome.
        */
-      readonly undoLater?: true
+      readonly compensateLater?: true
       /**
-       * A resource that the step reserves. The step's undo releases it even if another step has reserved it.
+       * A resource that the step reserves. The step's compensate releases it even if another step has
+       * reserved it.
        */
       readonly resource?: string
     }
@@ -37,7 +38,7 @@ export interface Rules {
    */
   readonly compensatesUnknown: boolean
   /**
-   * An unknown outcome is compensated before the code continues, unless `undoLater` is set. If off, the
+   * An unknown outcome is compensated before the code continues, unless `compensateLater` is set. If off, the
    * compensation runs concurrently with the next calls.
    */
   readonly compensatesFirst: boolean
@@ -160,7 +161,7 @@ export interface Run {
 export interface Attempt {
   readonly position: string
   readonly name: string
-  readonly undo: boolean
+  readonly compensate: boolean
   readonly isTransaction: boolean
   /**
    * If true, the attempt only inserts `refused`, to block other attempts or to learn that one has committed.
@@ -201,7 +202,7 @@ export interface Effect {
   newestEpoch: number
   /** The call was compensated or refused, so it can never take effect any more. */
   isClosed: boolean
-  undoBegan: boolean
+  compensationBegan: boolean
   beganAgain: boolean
   beganEarly: boolean
 }

@@ -44,7 +44,7 @@ describe.each(stores)('a killed runner on $name', ({ open }) => {
     expect(await Promise.all(ids.map((id) => trip.get(own, id).result()))).toEqual(ids.map(() => 'arrived'))
     for (const id of ids) {
       expect([await effectsOf(own, id), await effectsOf(other, id)], id).toEqual([['own'], ['other']])
-      const { entries } = await sagaOperations(own).show(id)
+      const { entries } = await sagaOperations(own).get(id)
       const steps = entries.filter((entry) => entry.outcome === 'done').map((entry) => entry.step)
       expect(steps, id).toEqual(['own', 'other', 'last'])
     }
@@ -64,7 +64,7 @@ it('a saga that crashes every runner becomes stuck, and the other sagas complete
   let deaths = 0
   for (;;) {
     const child = launch({ ...services.at, ttlMs: 1_000 })
-    const stuck = until(async () => (await operations.show('poison')).state === 'stuck', {
+    const stuck = until(async () => (await operations.get('poison')).state === 'stuck', {
       intervalMs: 20,
     })
     const end = await Promise.race([child.exited, stuck.then(() => undefined)])
@@ -77,7 +77,7 @@ it('a saga that crashes every runner becomes stuck, and the other sagas complete
   // On a loaded machine, a runner may also lose its lease.
   expect(deaths).toBeGreaterThan(2)
   expect(deaths).toBeLessThanOrEqual(6)
-  expect((await operations.show('poison')).reason).toMatch(/died, or lost its lease, 6 times in a row/)
+  expect((await operations.get('poison')).reason).toMatch(/died, or lost its lease, 6 times in a row/)
   for (const id of ids) expect(await trip.get(own, id).result()).toBe('arrived')
   expect(await effectsOf(own, 'poison')).toEqual(['own'])
 })

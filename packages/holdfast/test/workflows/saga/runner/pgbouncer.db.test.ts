@@ -44,7 +44,7 @@ describeWith(await pgbouncerServer(), 'sagas behind PgBouncer in transaction mod
     const problems: string[] = []
     for (const program of programs) {
       const id = idOf(program)
-      const { state, entries } = await sagaOperations(opened.store).show(id)
+      const { state, entries } = await sagaOperations(opened.store).get(id)
       const effects = [...(await effectsOf(opened.store, id)), ...(await effectsOf(second.store, id))]
       for (const problem of auditProgram(program, { state, entries, effects }))
         problems.push(`seed ${program.seed}: ${problem}`)

@@ -53,7 +53,7 @@ describe.each(stores)('retention on $name', ({ open }) => {
       const no = () => {
         throw new Error('no')
       }
-      await s.step('a', () => 1, { undo: no, undoRetry: { maxAttempts: 1, ...quick } })
+      await s.step('a', () => 1, { compensate: no, compensateRetry: { maxAttempts: 1, ...quick } })
       no()
     })
     const [mine, other] = [saga('mine', once), saga('other', once)]

@@ -17,7 +17,9 @@ describe.each(stores)('stopping a saga on $name', ({ open }) => {
     const { store } = opened
     const log: unknown[] = []
     const job = saga('job', async (s) => {
-      await s.step('first', () => 1, { undo: ({ result }) => void log.push(['undo first', result]) })
+      await s.step('first', () => 1, {
+        compensate: ({ result }) => void log.push(['compensate first', result]),
+      })
       await s.step(
         'running',
         async ({ signal }) => {
@@ -26,7 +28,7 @@ describe.each(stores)('stopping a saga on $name', ({ open }) => {
           log.push(reason.code)
           throw reason
         },
-        { undo: ({ result }) => void log.push(['undo running', result]) },
+        { compensate: ({ result }) => void log.push(['compensate running', result]) },
       )
       log.push('never')
     })
@@ -35,15 +37,20 @@ describe.each(stores)('stopping a saga on $name', ({ open }) => {
     await until(() => log.length === 1)
     expect(await handle.cancel()).toBe(true)
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
-    expect(log).toEqual(['running', 'SAGA_CANCELLED', ['undo running', undefined], ['undo first', 1]])
+    expect(log).toEqual([
+      'running',
+      'SAGA_CANCELLED',
+      ['compensate running', undefined],
+      ['compensate first', 1],
+    ])
     expect(await handle.cancel()).toBe(false)
   })
 
-  it('a saga that is cancelled before it begins runs no step and no undo', async () => {
+  it('a saga that is cancelled before it begins runs no step and no compensation', async () => {
     await using opened = await open()
     const { store } = opened
     let ran = 0
-    const job = saga('job', async (s) => s.step('step', () => (ran += 1), { undo: () => (ran += 1) }))
+    const job = saga('job', async (s) => s.step('step', () => (ran += 1), { compensate: () => (ran += 1) }))
     const handle = await job.start(store, undefined)
     await handle.cancel()
     await using _runner = await startRunner(store, [job])
@@ -63,7 +70,7 @@ describe.each(stores)('stopping a saga on $name', ({ open }) => {
           begun = true
           return new Promise(() => {})
         },
-        { undo: ({ result }) => void undone.push(result) },
+        { compensate: ({ result }) => void undone.push(result) },
       )
     })
     await using _runner = await startRunner(store, [job], { abandonTimeoutMs: 30 })
@@ -100,13 +107,13 @@ describe.each(stores)('stopping a saga on $name', ({ open }) => {
     const log: string[] = []
     let waiting = 0
     const job = saga('job', async (s, how: 'cancel' | 'time' | 'error') => {
-      await s.step('before', () => {}, { undo: () => void log.push('undo before') })
+      await s.step('before', () => {}, { compensate: () => void log.push('compensate before') })
       const f = await s.pivot('point', () => {})
       const old = await s
         .transaction('old', store, async () => void log.push('old handle'))
         .catch((error: { code: string }) => error.code)
-      // The types forbid this undo, but plain JavaScript can pass it.
-      await f.step('after', () => {}, { undo: () => void log.push('undo after') } as never)
+      // The types forbid this compensate, but plain JavaScript can pass it.
+      await f.step('after', () => {}, { compensate: () => void log.push('compensate after') } as never)
       if (how === 'error') throw new Error('too late')
       waiting += 1
       await f.receive('go')
@@ -137,7 +144,9 @@ describe.each(stores)('stopping a saga on $name', ({ open }) => {
     const job = saga('job', async (s) => {
       const won = await s.race('offer', {
         slow: async (b) => {
-          await b.step('asked', () => 'yes', { undo: ({ result }) => void log.push(['undo asked', result]) })
+          await b.step('asked', () => 'yes', {
+            compensate: ({ result }) => void log.push(['compensate asked', result]),
+          })
           await b.step(
             'running',
             async ({ signal }) => {
@@ -146,7 +155,7 @@ describe.each(stores)('stopping a saga on $name', ({ open }) => {
               log.push(reason.name)
               throw reason
             },
-            { undo: ({ result }) => void log.push(['undo running', result]) },
+            { compensate: ({ result }) => void log.push(['compensate running', result]) },
           )
           log.push('went on')
           return 'slow'
@@ -164,8 +173,8 @@ describe.each(stores)('stopping a saga on $name', ({ open }) => {
     expect(log).toEqual([
       'running',
       'BranchClosedError',
-      ['undo running', undefined],
-      ['undo asked', 'yes'],
+      ['compensate running', undefined],
+      ['compensate asked', 'yes'],
       'fast',
     ])
   })
@@ -211,16 +220,16 @@ describe.each(stores)('stopping a saga on $name', ({ open }) => {
   })
 })
 
-it('the context type after the pivot has no undo, tcc or pivot', () => {
+it('the context type after the pivot has no compensation, tcc or pivot', () => {
   type Options = Exclude<Parameters<ForwardContext['step']>[2], undefined>
   expectTypeOf<SagaContext>().toHaveProperty('tcc')
   expectTypeOf<ForwardContext>().not.toHaveProperty('tcc')
   expectTypeOf<ForwardContext>().not.toHaveProperty('pivot')
-  expectTypeOf<Options>().not.toHaveProperty('undo')
-  expectTypeOf<Parameters<ForwardContext['http']>[1]>().not.toHaveProperty('undo')
-  expectTypeOf<Parameters<ForwardContext['message']>[1]>().not.toHaveProperty('undo')
+  expectTypeOf<Options>().not.toHaveProperty('compensate')
+  expectTypeOf<Parameters<ForwardContext['http']>[1]>().not.toHaveProperty('compensate')
+  expectTypeOf<Parameters<ForwardContext['message']>[1]>().not.toHaveProperty('compensate')
   const misuse = (f: ForwardContext) =>
-    // @ts-expect-error steps after the pivot have no undo
-    f.step('late', () => 1, { undo: () => {} })
+    // @ts-expect-error steps after the pivot have no compensation
+    f.step('late', () => 1, { compensate: () => {} })
   expect(misuse).toBeTypeOf('function')
 })

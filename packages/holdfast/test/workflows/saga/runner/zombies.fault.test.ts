@@ -104,7 +104,7 @@ describe.each(stores)('a zombie on $name', ({ name, open }) => {
         [before.own, 'own'],
         [before.other, 'other'],
       ] as const)
-        expect([[], [at, `undo ${at}`]]).toContainEqual([...effects].sort())
+        expect([[], [at, `compensate ${at}`].sort()]).toContainEqual([...effects].sort())
     } else {
       expect([before.own, before.other, before.account]).toEqual([
         ['own'],

@@ -20,7 +20,7 @@ import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 const STATES: Record<SagaStateName, { title: string; tone: Tone; actions: readonly SagaAction[] }> = {
   stuck: { title: 'Stuck', tone: 'bad', actions: ['sagas.retry', 'sagas.skip', 'sagas.compensate'] },
   running: { title: 'Running', tone: 'busy', actions: ['sagas.signal', 'sagas.cancel'] },
-  undoing: { title: 'Compensating', tone: 'warn', actions: [] },
+  compensating: { title: 'Compensating', tone: 'warn', actions: [] },
   completed: { title: 'Completed', tone: 'good', actions: ['sagas.purge'] },
   failed: { title: 'Failed', tone: 'plain', actions: ['sagas.purge'] },
   cancelled: { title: 'Cancelled', tone: 'plain', actions: ['sagas.purge'] },
