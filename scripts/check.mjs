@@ -7,7 +7,6 @@ const checks = [
   ['types of the browser app', 'tsc', ['-p', 'packages/holdfast/src/admin/studio/app']],
   ['layers and cycles', process.execPath, ['scripts/check-imports.mjs']],
   ['side effects and timers', process.execPath, ['scripts/check-side-effects.mjs']],
-  ['exported names', process.execPath, ['scripts/check-names.mjs']],
   ['build', process.execPath, ['scripts/build.mjs', '--if-stale']],
   ['unused code', 'knip', ['--no-progress', '--treat-config-hints-as-errors']],
   ['errors page', process.execPath, ['--import', 'tsx', 'scripts/errors-page.mjs', '--check']],

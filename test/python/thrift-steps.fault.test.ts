@@ -69,7 +69,7 @@ it('reports each failure with its outcome', async () => {
   })
   await fails({ input: 'refuse' }).toMatchObject({ details: { reason: 'no_money', details: { missing: 5 } } })
   await fails({ step: 'b', schema: z.string() }).toMatchObject({ outcome: 'applied' })
-  await fails({ step: 'b', limitBytes: 10 }).toMatchObject({ outcome: 'unknown' })
+  await fails({ step: 'b', maxPayloadBytes: 10 }).toMatchObject({ outcome: 'unknown' })
   await fails({ step: 'c', input: 'die' }).toMatchObject({ code: 'STEP_UNANSWERED', outcome: 'unknown' })
   await service.exited
   await fails({}).toMatchObject({ outcome: 'not-applied', details: { isUnavailable: true } })

@@ -75,7 +75,7 @@ def file(tmp_path_factory):
 @pytest.fixture(scope="module")
 def server(file):
     module = Path(__file__).with_name("served.mjs")
-    with closing(Served(file, "--module", module, "--limit-bytes", "200000")) as server:
+    with closing(Served(file, "--module", module, "--max-payload-bytes", "200000")) as server:
         yield server
 
 

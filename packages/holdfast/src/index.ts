@@ -3,7 +3,9 @@
 
 export type { Holdfast, HoldfastOptions, TxOf } from './api/holdfast.ts'
 export type { WorkDefinition } from './api/internals.ts'
+export type { OnceRequest } from './api/once.ts'
 export { holdfast } from './api/open-url.ts'
+export { resolveCommit } from './api/resolve-commit.ts'
 export type { SagaDefinition, SagaSteps } from './api/saga.ts'
 export type { Topic } from './api/topic.ts'
 export type { Worker } from './api/worker.ts'

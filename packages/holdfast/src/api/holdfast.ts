@@ -2,6 +2,9 @@
 
 import { allTables } from '../admin/tables/index.ts'
 import { type Logger, toLog } from '../core/diagnostics/log.ts'
+import { checkArguments, isObject } from '../core/validation/arguments.ts'
+import type { Stored } from '../core/validation/codec.ts'
+import { resolveOptions } from '../core/validation/option-schemas.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
 import { createOutbox } from '../messaging/outbox/outbox.ts'
 import { createStore } from '../store/create-store.ts'
@@ -11,19 +14,22 @@ import { applicationTx } from '../store/orm/application-tx.ts'
 import type { TransactionOptions } from '../store/store.ts'
 import type { SagaOptions } from '../workflows/saga/saga.ts'
 import { type AnyHoldfast, INTERNALS, type Internals, type WorkDefinition } from './internals.ts'
+import { OnceOptions, type OnceRequest, type OnceSettings, runOnce } from './once.ts'
 import { type CronOptions, defineCron, defineSaga, type SagaDefinition, type SagaSteps } from './saga.ts'
 import { defineTopic, type Events, type Topic, type TopicDefinition } from './topic.ts'
 import { createWorker, type Worker } from './worker.ts'
 
 export interface HoldfastOptions {
   readonly schema?: string | undefined
+  /** How long `once` and `idempotent` remember a key. Default: 7 days. */
+  readonly once?: { readonly retentionMs?: number | undefined } | undefined
   readonly broker?: (() => Broker) | undefined
   readonly log?: Logger | undefined
 }
 
 export type HoldfastTransactionOptions = Pick<
   TransactionOptions,
-  'isolation' | 'readOnly' | 'timeoutMs' | 'retry' | 'signal'
+  'isolation' | 'readOnly' | 'timeoutMs' | 'retry' | 'signal' | 'commitMarker'
 >
 
 export interface Holdfast<Tx> extends AnyHoldfast {
@@ -40,6 +46,28 @@ export interface Holdfast<Tx> extends AnyHoldfast {
     options?: CronOptions,
   ): WorkDefinition
   transaction<T>(work: (tx: Tx) => T | PromiseLike<T>, options?: HoldfastTransactionOptions): Promise<T>
+  /**
+   * Runs `work` in a transaction, once per `scope` and `key`. A repeated call returns the stored result
+   * without running `work`. A concurrent call waits for the first one.
+   *
+   * The key, the writes and the result commit together. If `work` throws, nothing is stored, and the key can
+   * be used again. The first call also returns the result as it was stored: see `Stored`. Workers delete keys
+   * after 7 days, or after the option `once.retentionMs`.
+   *
+   * @throws IDEMPOTENCY_KEY_REUSED if the key was used with another `input`. `work` has not run.
+   * @throws COMMIT_UNKNOWN if the reply to COMMIT was lost. Repeat the call with the same key.
+   * @throws CONFIG_INVALID if it is called inside the callback of another transaction
+   * @see Leach, "Implementing Stripe-like idempotency keys in Postgres" (2017)
+   * @example
+   * ```ts
+   * const order = await hf.once({ scope: user.id, key, input }, (tx) => createOrder(tx, input))
+   * ```
+   */
+  once<T>(
+    request: OnceRequest,
+    work: (tx: Tx) => T | PromiseLike<T>,
+    options?: OnceSettings,
+  ): Promise<Stored<T>>
   worker(definitions: readonly WorkDefinition[]): Worker
   migrate(): Promise<void>
   close(): Promise<void>
@@ -61,6 +89,7 @@ export function assembleHoldfast<Tx>(
     outbox: createOutbox(store, { log }),
     log,
     openBroker: options.broker,
+    onceRetentionMs: resolveOptions('holdfast: once', OnceOptions, options.once ?? {}).retentionMs,
     time: { aheadMs: 0 },
     closers: new Set(),
     requireBackground() {},
@@ -72,6 +101,10 @@ export function assembleHoldfast<Tx>(
     cron: (name, schedule, work, given) => defineCron(internals, name, schedule, work, given),
     transaction: (work, given) =>
       store.transaction(async (open) => work(applicationTx<Tx>(open)), { ...given, application: true }),
+    async once(request, work, given = {}) {
+      checkArguments('once', isObject('options', given))
+      return (await runOnce(internals, request, work, { ...given, ifRunning: 'wait' })).result as never
+    },
     worker: (definitions) => createWorker(internals, definitions),
     async migrate() {
       await migrate(store, allTables)

@@ -19,6 +19,8 @@ export interface Internals {
   readonly log: Log
   /** Connects to the application's broker. Undefined if the database is the queue. */
   readonly openBroker: (() => Broker) | undefined
+  /** How long `once` remembers a key. */
+  readonly onceRetentionMs: number
   /** How far `advance` has moved the clock of the store. */
   readonly time: { aheadMs: number }
   /** The running workers and other resources that `close` ends, newest first. */

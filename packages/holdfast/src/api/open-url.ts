@@ -1,26 +1,91 @@
 import { createRequire } from 'node:module'
+import { join } from 'node:path'
+import { HoldfastError } from '../core/errors/errors.ts'
+import { checkArguments, isObject } from '../core/validation/arguments.ts'
 import type { Engine } from '../store/engine/engine.ts'
 import { ENGINE } from '../store/orm/call-in.ts'
+import type { PgPoolLike } from '../store/postgres/postgres-client.ts'
 import { postgres } from '../store/postgres/postgres-store.ts'
+import type { SqliteDatabaseLike } from '../store/sqlite/sqlite-client.ts'
 import { sqlite } from '../store/sqlite/sqlite-store.ts'
 import type { OwnTransaction, Store } from '../store/store.ts'
 import { assembleHoldfast, type Holdfast, type HoldfastOptions } from './holdfast.ts'
 
+/**
+ * Connects Holdfast to a database, for applications without a database library. `tx` is Holdfast's own
+ * transaction, with `query`, `execute` and the `sql` tag. If you use a library, import `holdfast` from its
+ * entry point instead, such as `holdfast/drizzle`.
+ *
+ * The address is `postgres://…` (needs the package `pg`) or `sqlite:FILE` (needs Node 22.13, or the package
+ * `libsql`). Without an argument, it is the file `holdfast.db`. Connections open on first use.
+ *
+ * @throws CONFIG_INVALID if the address is undefined, so that an unset variable never selects a local file
+ * @throws UNSUPPORTED with the install line if the driver is missing
+ * @example
+ * ```ts
+ * const hf = holdfast(process.env.DATABASE_URL)
+ * await hf.transaction((tx) => tx.execute(sql`insert into orders (id) values (${id})`))
+ * ```
+ */
 export function holdfast(
-  url = 'sqlite:holdfast.db',
-  options: HoldfastOptions = {},
+  ...given: [] | [url: string | undefined, options?: HoldfastOptions]
 ): Holdfast<OwnTransaction> {
-  const load = createRequire(import.meta.url)
-  const engineOf = (store: Store) => (store as Store & { [ENGINE]: Engine })[ENGINE]
-  if (/^postgres(ql)?:/.test(url)) {
-    const pool = new (load('pg').Pool)({ connectionString: url })
-    return assembleHoldfast(engineOf(postgres(pool)), options, () => pool.end())
+  const [url, options = {}] = given.length === 0 ? ['sqlite:holdfast.db'] : given
+  // The message never repeats the address, which may contain a password.
+  checkArguments('holdfast', isAddress(url), isObject('options', options))
+  if (url?.startsWith('sqlite:')) {
+    const Database = loadSqliteDriver()
+    return assembleHoldfast(
+      engineOf(sqlite({ open: () => new Database(url.slice('sqlite:'.length)) })),
+      options,
+    )
   }
-  const Database =
-    (process.getBuiltinModule('node:sqlite') as { DatabaseSync: unknown } | undefined)?.DatabaseSync ??
-    load('libsql')
-  return assembleHoldfast(
-    engineOf(sqlite({ open: () => new Database(url.slice('sqlite:'.length)) })),
-    options,
+  const { Pool } = load<{ Pool: new (options: object) => OwnPool }>('pg', 'PostgreSQL needs the package pg')
+  const pool = new Pool({ connectionString: url, allowExitOnIdle: true })
+  pool.on?.('error', () => {}) // the pool discards an idle connection that breaks
+  return assembleHoldfast(engineOf(postgres(pool)), options, async () =>
+    pool.ending ? undefined : pool.end(),
   )
+}
+
+interface OwnPool extends PgPoolLike {
+  readonly ending: boolean
+  end(): Promise<void>
+}
+
+function isAddress(url: unknown): true | string {
+  if (url === undefined || url === '')
+    return 'the address of the database is undefined or empty; check your environment variable'
+  if (typeof url !== 'string')
+    return 'for a database library, import holdfast from its entry point, such as holdfast/drizzle'
+  return /^(postgres(ql)?:\/\/|sqlite:.)/.test(url) || 'the address must be postgres://… or sqlite:FILE'
+}
+
+function engineOf(store: Store): Engine {
+  return (store as Store & { [ENGINE]: Engine })[ENGINE]
+}
+
+type SqliteDriver = new (path: string) => SqliteDatabaseLike
+
+function loadSqliteDriver(): SqliteDriver {
+  const builtin = process.getBuiltinModule('node:sqlite') as { DatabaseSync: SqliteDriver } | undefined
+  return (
+    builtin?.DatabaseSync ??
+    load('libsql', `SQLite on Node ${process.versions.node} needs the package libsql`)
+  )
+}
+
+/**
+ * Looks next to Holdfast, and then in the application's folder, where a bundled Holdfast finds its drivers.
+ */
+function load<Driver>(name: string, need: string): Driver {
+  let cause: unknown
+  for (const from of [import.meta.url, join(process.cwd(), 'package.json')]) {
+    try {
+      return createRequire(from)(name)
+    } catch (error) {
+      cause = error
+    }
+  }
+  throw new HoldfastError('UNSUPPORTED', { reason: `${need}: run "npm install ${name}"` }, { cause })
 }

@@ -1,7 +1,8 @@
 import { readFileSync } from 'node:fs'
 import { messageOf } from '../../core/errors/thrown.ts'
 import { deferred } from '../../core/time/deferred.ts'
-import { serveThrift, type ThriftServerOptions } from '../../integrations/thrift-server/index.ts'
+import type { ThriftServerOptions } from '../../integrations/thrift-server/options.ts'
+import { serveThrift } from '../../integrations/thrift-server/serve-thrift.ts'
 import type { Store } from '../../store/store.ts'
 import { sagaRunner } from '../../workflows/saga/index.ts'
 import { parseAge } from '../age.ts'
@@ -41,8 +42,12 @@ export const serveCommand: Command = {
     'tls-cert': { type: 'string', value: 'FILE', summary: 'the certificate chain, as PEM' },
     'tls-key': { type: 'string', value: 'FILE', summary: 'the private key of the certificate, as PEM' },
     'allow-plaintext': { type: 'boolean', summary: 'do not require TLS; use only on an encrypted network' },
-    'limit-bytes': { type: 'string', value: 'N', summary: 'the maximum size of a request; default 2000000' },
-    'connections-max': {
+    'max-payload-bytes': {
+      type: 'string',
+      value: 'N',
+      summary: 'the maximum size of a request; default 2000000',
+    },
+    'max-connections': {
       type: 'string',
       value: 'N',
       summary: 'the maximum number of connections; default 500',
@@ -121,9 +126,9 @@ function readOptions(invocation: Invocation): ThriftServerOptions {
     token: readFile(invocation, 'token-file')?.trim() ?? invocation.io.env.HOLDFAST_TOKEN,
     tls: cert === undefined || key === undefined ? undefined : { cert, key },
     allowPlaintext: hasFlag(invocation, 'allow-plaintext'),
-    limitBytes: wholeNumber(invocation, 'limit-bytes', { min: 4_096, max: 100_000_000 }),
-    maxConnections: wholeNumber(invocation, 'connections-max', { min: 1, max: 100_000 }),
-    idleMs: age('idle'),
+    maxPayloadBytes: wholeNumber(invocation, 'max-payload-bytes', { min: 4_096, max: 100_000_000 }),
+    maxConnections: wholeNumber(invocation, 'max-connections', { min: 1, max: 100_000 }),
+    idleTimeoutMs: age('idle'),
     drainTimeoutMs: age('drain'),
   }
 }

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { type Check, checkArguments, show } from '../../core/validation/arguments.ts'
-import type { Version } from './version.ts'
+import { asVersion, type Version } from './version.ts'
 
 /** A parsed `If-Match` or `If-None-Match` header. */
 export type IfMatch =
@@ -16,7 +16,8 @@ export type IfMatch =
 const CODING_SUFFIX = /(?:(?:--?|;)(?:gzip|br|brotli|deflate|zstd|compress)){1,3}$/i
 
 /** Returns the ETag of a version, for example `"42"`. A timestamp is percent-encoded. */
-export function toEtag(version: Version): string {
+export function toEtag(given: Version | number): string {
+  const version = asVersion(given)
   checkArguments('toEtag', isVersion(version))
   return `"${tagOf(version)}"`
 }
@@ -61,7 +62,8 @@ export function parseIfMatch(header: string | undefined): IfMatch {
  * necessary because compressing proxies make every ETag weak. It is safe because compression does not change
  * the row's version.
  */
-export function fulfilsIfMatch(condition: IfMatch, version: Version | undefined): boolean {
+export function fulfilsIfMatch(condition: IfMatch, given: Version | number | undefined): boolean {
+  const version = given === undefined ? given : asVersion(given)
   checkArguments(
     'fulfilsIfMatch',
     ['absent', 'any', 'tags'].includes(condition?.kind) ||
@@ -82,7 +84,7 @@ function isVersion(version: unknown): Check {
   return (
     typeof version === 'bigint' ||
     typeof version === 'string' ||
-    `version must be a bigint or a string, got ${show(version)}`
+    `version must be an integer or a string, got ${show(version)}`
   )
 }
 

@@ -58,7 +58,7 @@ export function mergeFields(
     isObject('theirs', sides.theirs),
   )
   const { onConflict } = resolveOptions('mergeFields', FieldsOptions, options)
-  const changes = new Map<string, SqlValue>()
+  const changes = new Map<string, Changes[string]>()
   const conflicts: string[] = []
   for (const [column, mine] of Object.entries(sides.mine as Changes)) {
     const base = fieldOf(sides.base, column)

@@ -17,12 +17,19 @@ import type { AnyTransaction, Row, Transaction } from '../../store/store.ts'
 import { query, type Steps } from '../../store/transaction/steps.ts'
 import { writeChecked } from '../../store/transaction/write-checked.ts'
 import { invalidColumn, queryColumn, tableOf, type VersionColumn, versionSql, versionText } from './column.ts'
+import { columnValues } from './column-values.ts'
 
 /** A row's version: a `bigint` for a counter column, or the database's text for a timestamp column. */
 export type Version = bigint | string
 
 export type Key = Readonly<Record<string, SqlValue>>
-export type Changes = Readonly<Record<string, SqlValue>>
+/** New values by column name. An object needs a `json` or `jsonb` column. */
+export type Changes = Readonly<Record<string, SqlValue | object>>
+
+/** Accepts the number in which most ORMs return a version. Returns other values unchanged. */
+export function asVersion(version: Version | number): Version {
+  return Number.isSafeInteger(version) ? BigInt(version) : (version as Version)
+}
 
 export interface VersionOptions {
   /** The column that holds the version. Default `version`. */
@@ -124,7 +131,7 @@ function* update(
   const text = versionText(tx, at)
   const versionAnd = (condition: Sql) =>
     sql`${text} as version, case when ${condition} then 'yes' end as matches`
-  const assignments = [...Object.entries(changes), [at.column, next] as const].map(
+  const assignments = [...(yield* columnValues(tx, at, changes)), [at.column, next] as const].map(
     ([name, value]) => sql`${sql.ident(name)} = ${value}`,
   )
   // A concurrent update waits for the row, and then no longer finds the expected version.
@@ -224,7 +231,7 @@ function keyAfter(key: Key, changes: Changes): Key {
   return {
     ...key,
     ...Object.fromEntries(Object.entries(changes).filter(([name]) => Object.hasOwn(key, name))),
-  }
+  } as Key
 }
 
 function onlyRow<R>({ table }: VersionColumn, rows: readonly R[]): R | undefined {

@@ -66,14 +66,14 @@ const storeErrors = {
     cause:
       'A concurrent transaction changed data that this transaction read or wrote, or a table was altered after a statement was prepared.',
     remedy:
-      '`store.transaction` retries automatically. If all retries fail, reduce contention or lock the rows.',
+      '`hf.transaction` retries automatically. If all retries fail, reduce contention or lock the rows.',
   },
   DEADLOCK: {
     outcome: 'not-applied',
     message: () =>
       'deadlock with another transaction; retry the transaction, or lock rows in the same order everywhere',
     cause: 'Two or more transactions waited for locks that the others held.',
-    remedy: '`store.transaction` retries automatically. Lock rows in the same order everywhere (`orderBy`).',
+    remedy: '`hf.transaction` retries automatically. Lock rows in the same order everywhere (`orderBy`).',
   },
   STORE_BUSY: {
     outcome: 'not-applied',
@@ -83,7 +83,7 @@ const storeErrors = {
     }) =>
       `${d.heldBy} has locked the SQLite file${d.waitTimeoutMs === undefined ? '' : ` and did not release the lock within ${d.waitTimeoutMs} ms`}`,
     cause: 'Another writer kept the SQLite file locked for longer than `busyTimeoutMs`.',
-    remedy: '`store.transaction` retries automatically. Make transactions shorter.',
+    remedy: '`hf.transaction` retries automatically. Make transactions shorter.',
   },
   ROW_LOCKED: {
     outcome: 'not-applied',
@@ -158,11 +158,11 @@ const storeErrors = {
     }) =>
       `no reply to COMMIT of transaction ${d.transactionId}; ${
         d.hasCommitMarker
-          ? 'call store.resolve(error) to find out whether it committed'
+          ? 'call resolveCommit(hf, error) to find out whether it committed'
           : 'its outcome is unknown (use { commitMarker: true } so that store.resolve can determine it)'
       }`,
     cause: 'The connection was lost after COMMIT was sent.',
-    remedy: 'Call `store.resolve(error)` if the transaction ran with `commitMarker: true`.',
+    remedy: 'Call `resolveCommit(hf, error)` if the transaction ran with `commitMarker: true`.',
   },
   WITNESS_EXPIRED: {
     outcome: 'unknown',
@@ -253,6 +253,20 @@ const ownershipErrors = {
     cause:
       "The lease was released, taken over, or not renewed in time. The lease's `signal` aborts with this error.",
     remedy: 'Stop all uncommitted work. The next holder takes over.',
+  },
+  IDEMPOTENCY_KEY_REUSED: {
+    outcome: 'not-applied',
+    message: () => 'the idempotency key was already used with another input',
+    cause:
+      'An earlier call of `once` with the same scope and key has committed, and its input was different.',
+    remedy:
+      'Use a new key for each operation, and repeat a key only with the same input. Over HTTP, respond with 422.',
+  },
+  IDEMPOTENCY_KEY_IN_USE: {
+    outcome: 'not-applied',
+    message: () => 'a request with the same idempotency key is still running',
+    cause: 'A client repeated a request before the first one had ended. `idempotent` responds with 409.',
+    remedy: 'Repeat the request later, with the same key.',
   },
   STALE_EPOCH: {
     outcome: 'not-applied',

@@ -1,7 +1,7 @@
 import * as v from 'valibot'
+import { type AnyHoldfast, INTERNALS } from '../../api/internals.ts'
 import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
-import { objectWith, resolveOptions } from '../../core/validation/option-schemas.ts'
-import type { Store } from '../../store/store.ts'
+import { resolveOptions, valueThat } from '../../core/validation/option-schemas.ts'
 import { type MetricsOptions, MetricsSchema, StoreGauges } from '../prometheus/store-gauges.ts'
 import type { Api } from './conventions.ts'
 import { recordMetrics, reportGauges } from './meters.ts'
@@ -17,8 +17,11 @@ export interface OpenTelemetryApiLike {
 }
 
 export interface InstrumentOptions extends MetricsOptions {
-  /** If set, reports this store's gauges, such as backlog and lag. The other options apply to the gauges. */
-  readonly store?: Store | undefined
+  /**
+   * If set, reports the gauges of this database, such as backlog and lag. The other options apply to the
+   * gauges.
+   */
+  readonly holdfast?: AnyHoldfast | undefined
 }
 
 export interface Instrumentation extends Disposable {
@@ -28,7 +31,7 @@ export interface Instrumentation extends Disposable {
 
 const Options = v.object({
   ...MetricsSchema.entries,
-  store: v.optional(objectWith<Store>('a store', 'transaction', 'read', 'table')),
+  holdfast: v.optional(valueThat<AnyHoldfast>('the result of holdfast(db)', (hf) => INTERNALS in Object(hf))),
 })
 
 /**
@@ -41,11 +44,12 @@ export function instrument(api: OpenTelemetryApiLike, options: InstrumentOptions
     'instrument',
     hasMethods('api', api, 'the whole module @opentelemetry/api', 'createContextKey'),
   )
-  const { store, ...limits } = resolveOptions('instrument', Options, options)
+  const { holdfast, ...limits } = resolveOptions('instrument', Options, options)
   const otel = api as Api
   const onError = (error: unknown): void => otel.diag.error('holdfast could not record a call', error)
   const stops = [recordSpans(otel, onError), recordMetrics(otel, onError)]
-  if (store !== undefined) stops.push(reportGauges(otel, new StoreGauges(store, limits)))
+  if (holdfast !== undefined)
+    stops.push(reportGauges(otel, new StoreGauges(holdfast[INTERNALS].store, limits)))
   const close = (): void => {
     for (const stop of stops) stop()
   }

@@ -1,7 +1,7 @@
 /**
  * One client connection. It cycles through three states, each with a deadline that the client cannot extend:
  *
- * - reading: the client has `idleMs` to start a request, and then `transferTimeoutMs` to complete it.
+ * - reading: the client has `idleTimeoutMs` to start a request, and then `transferTimeoutMs` to complete it.
  * - working: one call runs, with a time limit that the session sets. The server keeps reading the socket to
  *   notice a disconnect. If another request arrives, reading pauses.
  * - writing: the kernel must accept the reply within `transferTimeoutMs`. So replies cannot accumulate if the
@@ -96,12 +96,12 @@ export class ServerConnection {
 
   /** Returns the next request, or undefined if the connection ends first. */
   async #read(): Promise<Buffer | undefined> {
-    const { idleMs, transferTimeoutMs } = this.#service.settings
-    let deadline = this.#destroyAfter(idleMs)
+    const { idleTimeoutMs, transferTimeoutMs } = this.#service.settings
+    let deadline = this.#destroyAfter(idleTimeoutMs)
     let hasBegun = false
     try {
       while (!this.#ending.signal.aborted) {
-        const frame = this.#frames.next(this.#session.limitBytes)
+        const frame = this.#frames.next(this.#session.maxPayloadBytes)
         if (frame === undefined || this.#frames.isEmpty) this.#socket.resume()
         if (frame !== undefined) return frame
         if (!hasBegun && !this.#frames.isEmpty) {

@@ -40,11 +40,11 @@ const Options = v.object({
   /** The id generator. The default uses `storeCounter`, instance 0 and publicly known permutation keys. */
   ids: v.optional(objectWith<PermutedIds>('an id generator', 'fill', 'next')),
   /** The maximum size of a request. */
-  limitBytes: v.optional(count(4_096, 100_000_000), 2_000_000),
+  maxPayloadBytes: v.optional(count(4_096, 100_000_000), 2_000_000),
   maxConnections: v.optional(count(1, 100_000), 500),
   /** The maximum number of locks that clients hold or wait for through this server. */
   maxLocks: v.optional(count(1, 1_000_000), 10_000),
-  idleMs: v.optional(durationMs(), 60_000),
+  idleTimeoutMs: v.optional(durationMs(), 60_000),
   /** The time limit for each of these client actions: authenticating, sending a request, reading a reply. */
   transferTimeoutMs: v.optional(durationMs(), 10_000),
   /** The time limit for one call, in addition to its `waitTimeoutMs`. */

@@ -45,8 +45,10 @@ export class ThriftSession {
     this.state = service.settings.token === undefined ? 'authenticated' : 'unauthenticated'
   }
 
-  get limitBytes(): number {
-    return this.state === 'authenticated' ? this.#service.settings.limitBytes : UNAUTHENTICATED_LIMIT_BYTES
+  get maxPayloadBytes(): number {
+    return this.state === 'authenticated'
+      ? this.#service.settings.maxPayloadBytes
+      : UNAUTHENTICATED_LIMIT_BYTES
   }
 
   /**

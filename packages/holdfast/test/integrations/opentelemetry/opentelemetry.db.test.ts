@@ -15,6 +15,7 @@ import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { INTERNALS, type Internals } from '../../../src/api/internals.ts'
 import { createLocks, election } from '../../../src/concurrency/lock/index.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 import { after } from '../../../src/core/time/timer.ts'
@@ -52,7 +53,10 @@ beforeEach(async () => {
   const db = await freshStore('postgres')
   store = db.store
   database = new URL(db.at).pathname.slice(1)
-  const instrumentation = instrument(api, { store, timeoutMs: 120_000 })
+  const instrumentation = instrument(api, {
+    holdfast: { [INTERNALS]: { store } as Internals },
+    timeoutMs: 120_000,
+  })
   exporter.reset()
   return async () => {
     instrumentation.close()

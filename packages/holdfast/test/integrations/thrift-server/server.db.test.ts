@@ -120,7 +120,7 @@ it('reports a call that hangs as unknown', async () => {
 
 it('closes idle connections', async () => {
   await using db = await freshStore('sqlite')
-  await using server = await serve(db.store, { idleMs: 100, transferTimeoutMs: NEVER_MS })
+  await using server = await serve(db.store, { idleTimeoutMs: 100, transferTimeoutMs: NEVER_MS })
   await (await rawSocket(server, LOGIN)).closed
 })
 
@@ -130,7 +130,7 @@ it.each([
   ['does not read its replies', [LOGIN], frameOf({ ...health, name: 'x'.repeat(500_000) }, {})],
 ])('closes the connection of a client that %s', async (_, first, repeated) => {
   await using db = await freshStore('sqlite')
-  await using server = await serve(db.store, { idleMs: NEVER_MS, transferTimeoutMs: 300 })
+  await using server = await serve(db.store, { idleTimeoutMs: NEVER_MS, transferTimeoutMs: 300 })
   const { socket } = await rawSocket(server, ...first)
   socket.pause()
   await until(() => {

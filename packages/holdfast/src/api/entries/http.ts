@@ -1,0 +1,6 @@
+// holdfast/http: routes and headers that make HTTP requests safe to repeat.
+
+export { fulfilsIfMatch, type IfMatch, parseIfMatch, toEtag } from '../../concurrency/optimistic/etag.ts'
+export { fencingHeader, readFencingHeader } from '../../primitives/fence/http.ts'
+export { type IdempotentOptions, idempotent } from '../http/idempotent.ts'
+export { toNodeHandler } from '../http/to-node-handler.ts'

@@ -1,0 +1,14 @@
+// holdfast/id: opaque 64-bit ids that can be decoded, and their text forms.
+
+export { type FeistelKeys, feistel } from '../../id/feistel.ts'
+export { fileCounter } from '../../id/file-counter.ts'
+export { defineIdType, type IdType, type IdTypeOptions, type TypedId } from '../../id/id-type.ts'
+export { bigintsAsText } from '../../id/json.ts'
+export type { IdParts } from '../../id/layout.ts'
+export { memoryCounter } from '../../id/memory-counter.ts'
+export { type MultiplicativeKeys, multiplicative } from '../../id/multiplicative.ts'
+export type { Permutation } from '../../id/permutation.ts'
+export type { PermutedIds as IdGenerator } from '../../id/permuted-ids.ts'
+export type { SequenceSource } from '../../id/source.ts'
+export { base62, crockford32, decimal, type IdText, readId } from '../../id/text.ts'
+export { createIdGenerator, type IdGeneratorOptions } from '../ids.ts'

@@ -1,0 +1,31 @@
+// holdfast/lock: distributed locks, leaders, fencing tokens, row locks and optimistic locking.
+
+export type { Leader, Term } from '../../concurrency/lock/election.ts'
+export type { LockInfo } from '../../concurrency/lock/engine.ts'
+export type {
+  ExclusiveLock,
+  HeldLock,
+  LockSet,
+  SemaphorePermit,
+  SharedLock,
+} from '../../concurrency/lock/held-lock.ts'
+export type {
+  AcquireLockOptions,
+  Locks,
+  SemaphoreOptions,
+  TryAcquireOptions,
+} from '../../concurrency/lock/locks.ts'
+export { type MergeOptions, mergeFields } from '../../concurrency/optimistic/merge.ts'
+export type { Changes, Version, Versioned, VersionOptions } from '../../concurrency/optimistic/version.ts'
+export type { FencedLock, FenceOptions } from '../../primitives/fence/fence.ts'
+export type { LockRowsOptions } from '../../store/store.ts'
+export {
+  type CreateLocksOptions,
+  createLocks,
+  defineLeader,
+  fence,
+  fenceSql,
+  type LeaderDefinition,
+  type LeaderOptions,
+} from '../locks.ts'
+export { lockRows, mergeVersioned, readVersioned, updateVersioned } from '../rows.ts'

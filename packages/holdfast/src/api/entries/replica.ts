@@ -1,0 +1,25 @@
+// holdfast/replica: records that several databases can write, and the values that merge their conflicts.
+
+export * from '../../replication/crdt/index.ts'
+export {
+  type CollectionOptions,
+  type Collections,
+  defineCollection,
+  type ValueOf,
+} from '../../replication/replica/collection.ts'
+export type { Conflict } from '../../replication/replica/conflicts.ts'
+export { handlePeerRequest } from '../../replication/replica/http/answer-peer.ts'
+export type { RecordAnswer, RecordRequest } from '../../replication/replica/http/answer-record.ts'
+export { httpPeer } from '../../replication/replica/http/http-peer.ts'
+export type { PeerLink, PeerRequest } from '../../replication/replica/peer-link.ts'
+export type { MergeFunction, MergePolicy } from '../../replication/replica/policy.ts'
+export type { FoundRecord, ReadOptions } from '../../replication/replica/read.ts'
+export type { ReplicaOptions } from '../../replication/replica/replica-options.ts'
+export type { ReplicaStatus, Staleness } from '../../replication/replica/status.ts'
+export type { Change, WriteOptions } from '../../replication/replica/write.ts'
+export {
+  createReplica,
+  type RecordReplica,
+  type ReplicationDefinition,
+  type ReplicationOptions,
+} from '../replica.ts'

@@ -1,0 +1,18 @@
+import { callIn } from '../store/orm/call-in.ts'
+import type { AnyTransaction, Transaction } from '../store/store.ts'
+import { type AnyHoldfast, internalsOf } from './internals.ts'
+
+/**
+ * Runs a function of the engines in the application's transaction `tx`. Set `hasCallback` if `body` calls
+ * application code.
+ * @throws CONFIG_INVALID if `tx` is not an open transaction on the database of `hf`
+ */
+export function inTransactionOf<T>(
+  subject: string,
+  hf: AnyHoldfast,
+  tx: unknown,
+  body: (open: Transaction) => T | Promise<T>,
+  hasCallback = false,
+): Promise<T> {
+  return callIn(tx as AnyTransaction, { subject, store: internalsOf(subject, hf).store, hasCallback }, body)
+}

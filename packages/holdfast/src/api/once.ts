@@ -1,0 +1,108 @@
+/** Runs an operation once per idempotency key, and replays its result. */
+import { createHash } from 'node:crypto'
+import * as v from 'valibot'
+import { HoldfastError } from '../core/errors/errors.ts'
+import { checkArguments, isFunction } from '../core/validation/arguments.ts'
+import { decodeResult, encodeResult } from '../core/validation/codec.ts'
+import { canonicalJson } from '../core/validation/json.ts'
+import { ageMs, type EntriesOf, resolveOptions, storedName } from '../core/validation/option-schemas.ts'
+import { pruneEffects } from '../primitives/idempotency/prune.ts'
+import { recordEffect } from '../primitives/idempotency/record.ts'
+import { IDEMPOTENCY_RECORD_KEY_MAX, recordKeyEntries } from '../primitives/idempotency/record-key.ts'
+import { storeEffectResult } from '../primitives/idempotency/result.ts'
+import { applicationTx } from '../store/orm/application-tx.ts'
+import { sql } from '../store/sql/sql.ts'
+import type { OwnTransaction, TransactionOptions } from '../store/store.ts'
+import type { Internals } from './internals.ts'
+
+export interface OnceRequest {
+  /** The idempotency key, which the client repeats with each retry. At most 400 characters. */
+  readonly key: string
+  /**
+   * The owner of the key, such as a user or tenant. Without it, one user could read another's result by
+   * guessing a key. At most 160 characters. Default: one scope for all callers.
+   */
+  readonly scope?: string | undefined
+  /** The arguments of the operation. Only their hash is stored. The order of object keys does not matter. */
+  readonly input?: unknown
+}
+
+/**
+ * All keys share this scope of the table, so that one loop prunes them. The caller's scope is the `phase`.
+ */
+const RECORD_SCOPE = 'once'
+const MAX_RESULT_BYTES = 2_000_000
+
+export const OnceOptions = v.object({ retentionMs: v.optional(ageMs, 7 * 86_400_000) })
+
+const RequestSchema = v.object({
+  key: storedName(IDEMPOTENCY_RECORD_KEY_MAX.id),
+  scope: recordKeyEntries.phase,
+  input: v.optional(v.unknown()),
+} satisfies EntriesOf<OnceRequest>)
+
+export type OnceSettings = Pick<TransactionOptions, 'isolation' | 'timeoutMs' | 'retry' | 'signal'>
+
+/** The stored text is the hash of the input, a space, and the encoded result. */
+const HASH_LENGTH = 43
+
+/**
+ * Inserts the key, runs `work` and stores its result, all in one transaction that belongs to this call. An
+ * error therefore rolls back the key together with the writes, whoever catches it.
+ *
+ * A concurrent call with the same key waits for the insert. With `ifRunning: 'refuse'` it fails instead, so
+ * that impatient clients cannot occupy all connections.
+ * @throws IDEMPOTENCY_KEY_REUSED, IDEMPOTENCY_KEY_IN_USE
+ */
+export async function runOnce<Tx, T>(
+  { store }: Internals,
+  request: OnceRequest,
+  work: (tx: Tx) => T | PromiseLike<T>,
+  { ifRunning, ...settings }: OnceSettings & { readonly ifRunning: 'wait' | 'refuse' },
+): Promise<{ readonly result: T; readonly isReplay: boolean }> {
+  const { key, scope = '', input } = resolveOptions('once', RequestSchema, request)
+  checkArguments('once', isFunction('the work', work))
+  const hash = hashOf(input)
+  const record = { scope: RECORD_SCOPE, id: key, phase: scope }
+  const { stored, isReplay } = await store.transaction(
+    async (tx) => {
+      if (ifRunning === 'refuse' && (await isRunning(tx, key, scope)))
+        throw new HoldfastError('IDEMPOTENCY_KEY_IN_USE', undefined)
+      const recorded = await recordEffect(tx, record)
+      if (recorded.kind === 'repeated') return { stored: recorded.result ?? '', isReplay: true }
+      const result = await work(applicationTx<Tx>(tx))
+      const stored = `${hash} ${encodeResult('result of once', result, MAX_RESULT_BYTES) ?? ''}`
+      await storeEffectResult(tx, record, stored)
+      return { stored, isReplay: false }
+    },
+    { ...settings, application: true },
+  )
+  if (!stored.startsWith(hash)) throw new HoldfastError('IDEMPOTENCY_KEY_REUSED', undefined)
+  return { result: decodeResult(stored.slice(HASH_LENGTH + 1) || null) as T, isReplay }
+}
+
+/** Deletes the keys that are older than the retention time. Workers call this function. */
+export async function pruneOnce({ store, onceRetentionMs }: Internals, signal?: AbortSignal): Promise<void> {
+  await pruneEffects(store, { scope: RECORD_SCOPE, olderThanMs: onceRetentionMs, ...(signal && { signal }) })
+}
+
+function hashOf(input: unknown): string {
+  const text = encodeResult('input of once', input, Number.POSITIVE_INFINITY) ?? 'null'
+  return createHash('sha256')
+    .update(canonicalJson(JSON.parse(text)))
+    .digest('base64url')
+}
+
+/**
+ * Takes an advisory lock on the key, and returns true if another transaction has it and has not committed
+ * the key. Replays hold the lock too, so a committed key does not count. SQLite has only one writer.
+ */
+async function isRunning(tx: OwnTransaction, key: string, scope: string): Promise<boolean> {
+  if (tx.store.dialect.singleWriter) return false
+  const name = JSON.stringify([RECORD_SCOPE, scope, key])
+  const rows = await tx.query(
+    sql`select 1 as running where not exists (select from ${tx.store.table('idempotency_record')}
+      where scope = ${RECORD_SCOPE} and id = ${key} and phase = ${scope}) and not pg_try_advisory_xact_lock(hashtextextended(${name}, 0))`,
+  )
+  return rows.length > 0
+}
