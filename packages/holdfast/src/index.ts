@@ -1,19 +1,33 @@
 // The front door for applications without a database library. The entry points of the libraries, such as
 // holdfast/drizzle, export their own `holdfast`.
 
+export { type DatabaseBrokerOptions, databaseBroker } from './api/database-broker.ts'
 export type { Holdfast, HoldfastOptions, TxOf } from './api/holdfast.ts'
 export type { WorkDefinition } from './api/internals.ts'
 export type { OnceRequest } from './api/once.ts'
 export { holdfast } from './api/open-url.ts'
 export { resolveCommit } from './api/resolve-commit.ts'
 export type { SagaDefinition, SagaSteps } from './api/saga.ts'
-export type { Topic } from './api/topic.ts'
-export type { Worker } from './api/worker.ts'
+export type {
+  BatchConsumerOptions,
+  EventContext,
+  EventHandlers,
+  PublishOptions,
+  ReceivedEvent,
+  Topic,
+  TopicConsumerOptions,
+  TopicDefinition,
+} from './api/topic.ts'
+export type { Worker, WorkerDrainOptions, WorkerOptions } from './api/worker.ts'
 export { type Log, type Logger, silentLog } from './core/diagnostics/log.ts'
 export type { Outcome, PayloadIssue } from './core/errors/error-table.ts'
 export { HoldfastError, isHoldfastError } from './core/errors/errors.ts'
 export type { RetryOptions } from './core/validation/retry-option.ts'
 export type { StandardSchemaV1 } from './core/validation/standard-schema.ts'
+export type { Broker, Message } from './messaging/broker/broker.ts'
+export { type DirectBrokerOptions, directBroker } from './messaging/broker/direct/direct-broker.ts'
+export type { GroupHealth } from './primitives/worker/group.ts'
+export type { Health, HealthState } from './primitives/worker/health.ts'
 export type { Isolation } from './store/sql/dialect.ts'
 export { type Sql, type SqlValue, sql } from './store/sql/sql.ts'
 export type { OwnTransaction } from './store/store.ts'

@@ -17,13 +17,22 @@ import { type AnyHoldfast, INTERNALS, type Internals, type WorkDefinition } from
 import { OnceOptions, type OnceRequest, type OnceSettings, runOnce } from './once.ts'
 import { type CronOptions, defineCron, defineSaga, type SagaDefinition, type SagaSteps } from './saga.ts'
 import { defineTopic, type Events, type Topic, type TopicDefinition } from './topic.ts'
-import { createWorker, type Worker } from './worker.ts'
+import { createWorker, type Worker, type WorkerOptions } from './worker.ts'
 
 export interface HoldfastOptions {
   readonly schema?: string | undefined
   /** How long `once` and `idempotent` remember a key. Default: 7 days. */
   readonly once?: { readonly retentionMs?: number | undefined } | undefined
-  readonly broker?: (() => Broker) | undefined
+  /**
+   * Returns the broker that carries events. The first worker calls it, and `close` closes the broker. Default:
+   * a queue in the database. You can add a broker with a rolling deploy.
+   */
+  readonly broker?: (() => Broker | PromiseLike<Broker>) | undefined
+  /**
+   * PostgreSQL only. If true, sends a NOTIFY after each commit with events, which wakes workers that have the
+   * option `relay.listen`. Default false: workers in other processes poll.
+   */
+  readonly notify?: boolean | undefined
   readonly log?: Logger | undefined
 }
 
@@ -33,6 +42,16 @@ export type HoldfastTransactionOptions = Pick<
 >
 
 export interface Holdfast<Tx> extends AnyHoldfast {
+  /**
+   * Defines a topic: the events of one kind of entity. Events with the same key keep their order, whatever
+   * their type. Different topics have no common order.
+   *
+   * @throws CONFIG_INVALID
+   * @example
+   * ```ts
+   * const orders = hf.topic('orders', { events: { paid: Order, cancelled: Order }, key: (order) => order.id })
+   * ```
+   */
   topic<const E extends Events>(name: string, definition: TopicDefinition<E>): Topic<Tx, E>
   saga<Input = undefined, Output = void>(
     name: string,
@@ -68,7 +87,17 @@ export interface Holdfast<Tx> extends AnyHoldfast {
     work: (tx: Tx) => T | PromiseLike<T>,
     options?: OnceSettings,
   ): Promise<Stored<T>>
-  worker(definitions: readonly WorkDefinition[]): Worker
+  /**
+   * Returns a worker for these consumers, sagas, schedules and leaders. It also relays published events, and
+   * deletes old records. Nothing runs before `start` or `drain`. Any number of processes can run the same list.
+   *
+   * @throws CONFIG_INVALID if a definition is listed twice, or belongs to another `holdfast()`
+   * @example
+   * ```ts
+   * await hf.worker([checkout, tickets, nightly]).start()
+   * ```
+   */
+  worker(definitions: readonly WorkDefinition[], options?: WorkerOptions): Worker
   migrate(): Promise<void>
   close(): Promise<void>
 }
@@ -86,11 +115,10 @@ export function assembleHoldfast<Tx>(
   const store = createStore(engine, { schema: options.schema, log })
   const internals: Internals = {
     store,
-    outbox: createOutbox(store, { log }),
+    outbox: createOutbox(store, { log, notify: options.notify }),
     log,
     openBroker: options.broker,
     onceRetentionMs: resolveOptions('holdfast: once', OnceOptions, options.once ?? {}).retentionMs,
-    time: { aheadMs: 0 },
     closers: new Set(),
     requireBackground() {},
   }
@@ -105,7 +133,7 @@ export function assembleHoldfast<Tx>(
       checkArguments('once', isObject('options', given))
       return (await runOnce(internals, request, work, { ...given, ifRunning: 'wait' })).result as never
     },
-    worker: (definitions) => createWorker(internals, definitions),
+    worker: (definitions, given) => createWorker(internals, definitions, given),
     async migrate() {
       await migrate(store, allTables)
     },

@@ -1,9 +1,12 @@
 /** The private state behind `holdfast(db)` and its definitions. Applications see only opaque symbols. */
+
 import type { Log } from '../core/diagnostics/log.ts'
 import { checkArguments, show } from '../core/validation/arguments.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
-import type { ConsumerBase, Handler } from '../messaging/inbox/consumer-options.ts'
+import type { ConsumerBase } from '../messaging/inbox/consumer-options.ts'
+import type { ConsumerWork } from '../messaging/inbox/inbox.ts'
 import type { Outbox } from '../messaging/outbox/outbox.ts'
+import type { Topics } from '../messaging/topics.ts'
 import type { Background } from '../primitives/worker/background.ts'
 import type { Store } from '../store/store.ts'
 import type { AnySaga } from '../workflows/saga/definition.ts'
@@ -18,11 +21,9 @@ export interface Internals {
   readonly outbox: Outbox
   readonly log: Log
   /** Connects to the application's broker. Undefined if the database is the queue. */
-  readonly openBroker: (() => Broker) | undefined
+  readonly openBroker: (() => Broker | PromiseLike<Broker>) | undefined
   /** How long `once` remembers a key. */
   readonly onceRetentionMs: number
-  /** How far `advance` has moved the clock of the store. */
-  readonly time: { aheadMs: number }
   /** The running workers and other resources that `close` ends, newest first. */
   readonly closers: Set<() => Promise<void>>
   /**
@@ -37,17 +38,25 @@ export interface AnyHoldfast {
   readonly [INTERNALS]: Internals
 }
 
+export interface DefinedConsumer {
+  readonly topic: string
+  readonly group: string
+  readonly from: 'earliest' | 'latest'
+  readonly onFailure: 'block' | 'skip'
+  readonly maxPayloadBytes: number
+  readonly options: Omit<ConsumerBase, 'broker'> & ConsumerWork<Topics, string>
+}
+
 /** The work that one definition adds to a worker. */
 export interface DefinedWork {
   readonly owner: Internals
-  readonly consumer?: Omit<ConsumerBase, 'broker'> & {
-    readonly topic: string
-    readonly handler: Handler<unknown>
-  }
+  readonly consumer?: DefinedConsumer
   readonly saga?: AnySaga
   readonly recurring?: Recurring
   /** Other background work. `create` returns it without starting it. */
   readonly part?: { readonly name: string; create(): Background }
+  /** Deletes the definition's old records. Workers call it every ten minutes, and once per drain. */
+  readonly prune?: (signal: AbortSignal) => Promise<unknown>
 }
 
 /**

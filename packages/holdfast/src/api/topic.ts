@@ -1,84 +1,294 @@
+/**
+ * Topics with named events. A message's payload is `{ "type": …, "data": … }`, so all events of an entity
+ * share one topic and keep their order.
+ */
+import * as v from 'valibot'
+import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'
+import { checkArguments, isFunction, isName, isObject, isSchema, show } from '../core/validation/arguments.ts'
+import { encodeJson } from '../core/validation/json.ts'
+import {
+  count,
+  type EntriesOf,
+  functionOf,
+  oneOf,
+  resolveOptions,
+  valueThat,
+} from '../core/validation/option-schemas.ts'
 import {
   checkSchema,
   type SchemaInput,
   type SchemaOutput,
   type StandardSchemaV1,
 } from '../core/validation/standard-schema.ts'
-import type { ConsumerBase, HandlerContext } from '../messaging/inbox/consumer-options.ts'
+import type { Broker } from '../messaging/broker/broker.ts'
+import {
+  type BatchHandler,
+  type ConsumerBase,
+  type Handler,
+  type HandlerContext,
+  resolveConsumerOptions,
+} from '../messaging/inbox/consumer-options.ts'
+import type { ReceivedMessage } from '../messaging/inbox/received-message.ts'
+import { EncodedPayload, type OutboundMessage } from '../messaging/outbox/message.ts'
+import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { applicationTx } from '../store/orm/application-tx.ts'
 import type { AnyTransaction } from '../store/store.ts'
-import { type Internals, WORK, type WorkDefinition } from './internals.ts'
+import { type Steps, wait } from '../store/transaction/steps.ts'
+import { type DefinedConsumer, type Internals, WORK, type WorkDefinition } from './internals.ts'
 
+/** The schema of each event type. Any Standard Schema works, for example from zod, valibot or arktype. */
 export type Events = Readonly<Record<string, StandardSchemaV1>>
 
 export interface TopicDefinition<E extends Events> {
   readonly events: E
+  /** Returns the id of the event's entity. Events with the same key are handled in order, one at a time. */
   readonly key: (data: SchemaOutput<E[keyof E]>) => string
+  /**
+   * With `publish` (the default), events of concurrent transactions have no defined order. With `commit`,
+   * publishing locks the key until COMMIT, so events with the same key are handled in commit order.
+   */
+  readonly order?: 'publish' | 'commit' | undefined
+  /** The maximum size of an event as JSON, in UTF-8 bytes. Default 1 MiB. */
+  readonly maxPayloadBytes?: number | undefined
 }
 
 export interface PublishOptions {
-  readonly id?: string
-  readonly delayMs?: number
+  /** Consumers skip an event whose id they have already handled. Default: a random UUID. */
+  readonly id?: string | undefined
+  /** Delays the event, on the database's clock. Later events of the key can overtake it. Default 0. */
+  readonly delayMs?: number | undefined
+  /** Consumers receive the headers unchanged. */
+  readonly headers?: Readonly<Record<string, string>> | undefined
 }
 
-export interface EventContext extends HandlerContext {
+export interface EventInfo {
   readonly id: string
   readonly key: string
+  readonly headers: Readonly<Record<string, string>>
+  /** The time of `publish`, on the clock of the publisher's database. */
+  readonly publishedAtMs: number
 }
+
+export interface EventContext extends EventInfo, HandlerContext {}
+
+/** An event as a batch handler receives it. Check `type` to narrow `data`. */
+export type ReceivedEvent<E extends Events> = {
+  [Type in keyof E]: EventInfo & { readonly type: Type; readonly data: SchemaOutput<E[Type]> }
+}[keyof E]
 
 export type EventHandlers<Tx, E extends Events> = {
   readonly [Type in keyof E]?: (tx: Tx, data: SchemaOutput<E[Type]>, context: EventContext) => unknown
 }
 
-export type TopicConsumerOptions = Pick<
-  ConsumerBase,
-  'retry' | 'concurrency' | 'handlerTimeoutMs' | 'isolation' | 'ttlMs'
->
+const TUNING = [
+  'retry',
+  'concurrency',
+  'prefetch',
+  'handlerTimeoutMs',
+  'isolation',
+  'deadLetterPollIntervalMs',
+  'from',
+] as const
+
+export interface TopicConsumerOptions extends Pick<ConsumerBase, (typeof TUNING)[number]> {
+  /**
+   * With `block` (the default), later events of a key wait while an event is retried. With `skip`, they
+   * overtake it.
+   */
+  readonly onFailure?: 'block' | 'skip' | undefined
+}
+
+export interface BatchConsumerOptions extends TopicConsumerOptions {
+  /** The maximum number of events in one transaction. Default 100. */
+  readonly maxBatchSize?: number | undefined
+}
 
 export interface Topic<Tx, E extends Events> {
   readonly name: string
+  /**
+   * Adds an event to your transaction. If the transaction commits, each consumer handles the event. If it
+   * rolls back, no consumer sees the event.
+   *
+   * The event travels as JSON, and the schema checks that JSON. A `Date` becomes a string, so its schema must
+   * accept a string, as `z.coerce.date()` does.
+   *
+   * @throws PAYLOAD_INVALID with the path of each invalid field, or CONFIG_INVALID. The event is not added.
+   * @see Richardson, "Microservices Patterns" (2018), transactional outbox
+   * @example
+   * ```ts
+   * await db.transaction((tx) => orders.publish(tx, 'paid', order))
+   * ```
+   */
   publish<Type extends keyof E & string>(
     tx: Tx,
     type: Type,
     data: SchemaInput<E[Type]>,
     options?: PublishOptions,
   ): Promise<{ readonly id: string }>
+  /**
+   * Defines a consumer for the list of `hf.worker`. Everything that a handler writes through `tx` takes effect
+   * once per event and `name`. Keep the name stable: a renamed consumer handles all retained events again.
+   *
+   * A declared type without a handler is skipped. An undeclared type is retried, so that an old worker does
+   * not drop a new event during a deploy. An event that keeps failing becomes a dead letter.
+   *
+   * @throws CONFIG_INVALID for an invalid name or option, or a handler of an undeclared type
+   * @example
+   * ```ts
+   * const tickets = orders.consumer('tickets', { paid: (tx, order) => issue(tx, order) })
+   * ```
+   */
   consumer(name: string, handlers: EventHandlers<Tx, E>, options?: TopicConsumerOptions): WorkDefinition
+  /**
+   * Like `consumer`, but handles several events of any type in one transaction. Events of one key are in
+   * order. If a batch fails, its events are retried one by one.
+   */
+  batchConsumer(
+    name: string,
+    handler: (tx: Tx, events: readonly ReceivedEvent<E>[], context: HandlerContext) => unknown,
+    options?: BatchConsumerOptions,
+  ): WorkDefinition
 }
 
+const Definition = v.object({
+  events: valueThat<Events>(
+    'an object with at least one event',
+    (events) => isObject('events', events) === true && Object.keys(events as object).length > 0,
+  ),
+  key: functionOf<(data: unknown) => string>(),
+  order: v.optional(oneOf('publish', 'commit'), 'publish'),
+  maxPayloadBytes: v.optional(count(1, 268_435_456), 1_048_576),
+} satisfies EntriesOf<TopicDefinition<Events>>)
+
+const consumerEntries = {
+  ...Object.fromEntries(TUNING.map((name) => [name, v.optional(v.unknown())])), // `resolveConsumerOptions` checks them
+  onFailure: v.optional(oneOf('block', 'skip'), 'block'),
+}
+const ConsumerOptions = v.object(consumerEntries)
+const BatchOptions = v.object({ ...consumerEntries, maxBatchSize: v.optional(count(1, 10_000), 100) })
+const PUBLISH_OPTIONS = ['id', 'delayMs', 'headers']
+
+/** @throws CONFIG_INVALID with all problems */
 export function defineTopic<Tx, E extends Events>(
   owner: Internals,
   topic: string,
-  { events, key }: TopicDefinition<E>,
+  definition: TopicDefinition<E>,
 ): Topic<Tx, E> {
-  // biome-ignore lint/suspicious/noExplicitAny: each event has its own type
-  const check = (type: string, data: unknown): any => {
-    // A plain error is retried, so an old worker waits for the deploy instead of skipping a new type.
-    if (!Object.hasOwn(events, type)) throw new Error(`topic "${topic}" has no event "${type}"`)
-    return checkSchema(`event "${type}" of "${topic}"`, events[type] as StandardSchemaV1, data)
+  checkArguments('hf.topic', isName('name', topic, IDEMPOTENCY_RECORD_KEY_MAX.phase))
+  const { events, key: keyOf, order, maxPayloadBytes } = resolveOptions('hf.topic', Definition, definition)
+  const schemas = new Map(Object.entries(events))
+  checkArguments(
+    'hf.topic',
+    ...[...schemas].flatMap(([type, schema]) => [
+      isName('an event type', type),
+      isSchema(`events.${type}`, schema),
+    ]),
+  )
+  const undeclared = (type: unknown) =>
+    `topic "${topic}" has no event ${show(type)} (declared: ${[...schemas.keys()].join(', ')})`
+
+  function* toMessage(
+    type: string,
+    data: unknown,
+    options: PublishOptions | undefined,
+  ): Steps<OutboundMessage> {
+    const schema = schemas.get(type)
+    if (schema === undefined)
+      throw new HoldfastError('CONFIG_INVALID', { subject: 'topic.publish', problems: [undeclared(type)] })
+    if (options !== undefined) checkPublishOptions(options)
+    const subject = `event "${type}" of "${topic}"`
+    const head = `{"type":${JSON.stringify(type)},"data":`
+    // Encode the input, not the schema's output. The consumer applies the schema again.
+    const json = encodeJson(subject, data, maxPayloadBytes - Buffer.byteLength(head) - 1)
+    const key = keyOf(yield* wait(checkSchema(subject, schema, JSON.parse(json))))
+    checkArguments('topic.publish', isName('the result of key()', key))
+    return {
+      ...options,
+      topic,
+      key,
+      payload: new EncodedPayload(`${head}${json}}`, order),
+    } as OutboundMessage
   }
+
+  /** Returns undefined for a type that `isWanted` rejects. */
+  async function toEvent(message: ReceivedMessage, isWanted: (type: string) => boolean) {
+    const { id, key, headers, publishedAtMs, payload } = message
+    const { type, data } = (payload ?? {}) as { readonly type?: unknown; readonly data?: unknown }
+    if (typeof type !== 'string' || key === null) {
+      const reason = `message of ${topic}: an event needs a key and the payload { type, data }`
+      throw new HoldfastError('MESSAGE_INVALID', { reason })
+    }
+    const schema = schemas.get(type)
+    if (schema === undefined) throw new Error(`${undeclared(type)}; deploy a worker that declares it`)
+    if (!isWanted(type)) return undefined
+    try {
+      const checked = await checkSchema(`event "${type}" of "${topic}"`, schema, data)
+      return { type, data: checked, id, key, headers, publishedAtMs }
+    } catch (error) {
+      if (!isHoldfastError(error, 'PAYLOAD_INVALID')) throw error
+      throw new HoldfastError('MESSAGE_INVALID', { reason: error.message }, { cause: error })
+    }
+  }
+
+  function define(group: string, onFailure: 'block' | 'skip', work: object): WorkDefinition {
+    checkArguments('topic.consumer', isName('name', group, 150))
+    const options = { ...work, topic, group } as DefinedConsumer['options']
+    const { from } = resolveConsumerOptions({ ...options, broker: { subscribe() {} } as unknown as Broker })
+    return { [WORK]: { owner, consumer: { topic, group, from, onFailure, maxPayloadBytes, options } } }
+  }
+
   return {
     name: topic,
-    async publish(tx, type, given, options) {
-      const data = JSON.parse(JSON.stringify(given))
-      const message = { ...options, topic, key: key(await check(type, data)), payload: { type, data } }
-      return owner.outbox.publish(tx as AnyTransaction, message)
+
+    publish: (tx, type, data, options) =>
+      owner.outbox.publishFrom(tx as AnyTransaction, 'topic.publish', () => toMessage(type, data, options)),
+
+    consumer(name, given, options) {
+      checkArguments('topic.consumer', isObject('handlers', given))
+      const handlers = new Map(
+        Object.entries(given) as [string, NonNullable<EventHandlers<Tx, Events>[string]>][],
+      )
+      checkArguments(
+        'topic.consumer',
+        handlers.size > 0 || 'handlers must have a function for at least one event',
+        ...[...handlers].map(([type, handler]) =>
+          schemas.has(type) ? isFunction(`handlers.${type}`, handler) : undeclared(type),
+        ),
+      )
+      const { onFailure, ...tuning } = resolveOptions('topic.consumer', ConsumerOptions, options)
+      const handler: Handler<unknown> = async (open, message, context) => {
+        const event = await toEvent(message, (type) => handlers.has(type))
+        if (event === undefined) return
+        const { type, data, ...info } = event
+        await handlers.get(type)?.(applicationTx<Tx>(open), data, { ...info, ...context })
+      }
+      return define(name, onFailure, { ...tuning, handler })
     },
-    consumer: (group, handlers, options) => ({
-      [WORK]: {
-        owner,
-        consumer: {
-          ...options,
-          group,
-          topic,
-          async handler(open, { id, key, payload }, context) {
-            const { type, data } = payload as { type: string; data: unknown }
-            if (Object.hasOwn(events, type) && !Object.hasOwn(handlers, type)) return
-            const checked = await check(type, data)
-            await handlers[type]?.(applicationTx<Tx>(open), checked, { ...context, id, key: key as string })
-          },
-        },
-      },
-    }),
+
+    batchConsumer(name, handler, options) {
+      checkArguments('topic.batchConsumer', isFunction('the handler', handler))
+      const { onFailure, maxBatchSize, ...tuning } = resolveOptions(
+        'topic.batchConsumer',
+        BatchOptions,
+        options,
+      )
+      const batchHandler: BatchHandler<unknown> = async (open, messages, context) => {
+        const received = await Promise.all(messages.map((message) => toEvent(message, () => true)))
+        await handler(applicationTx<Tx>(open), received as ReceivedEvent<E>[], context)
+      }
+      return define(name, onFailure, { ...tuning, batchHandler, batch: { maxSize: maxBatchSize } })
+    },
   }
+}
+
+/** Checks only the names. The outbox checks the values. */
+function checkPublishOptions(options: PublishOptions): void {
+  checkArguments('topic.publish', isObject('options', options))
+  checkArguments(
+    'topic.publish',
+    ...Object.keys(options).map(
+      (name) =>
+        PUBLISH_OPTIONS.includes(name) || `unknown option "${name}" (known: ${PUBLISH_OPTIONS.join(', ')})`,
+    ),
+  )
 }

@@ -370,6 +370,15 @@ const messageErrors = {
       '`drainUntilIdle` reached its deadline while messages were still in flight. The consumer keeps running.',
     remedy: 'Check the remaining work that the error lists, or increase `deadlineMs`.',
   },
+  ROUTE_CHANGED: {
+    outcome: 'not-applied',
+    message: (d: { readonly broker: string }) =>
+      `the messages of this database travel through the broker ${JSON.stringify(d.broker)}, which this worker does not have`,
+    cause:
+      'A worker with the option `broker` has moved the messages to that broker. This worker has another broker, or none. It neither relays nor reads from the broker, so events wait in the outbox.',
+    remedy:
+      'Give this worker the same broker. To leave the broker, let its consumers finish, stop its workers, and run `holdfast route --reset`.',
+  },
   RELAY_STOPPED: {
     outcome: 'unknown',
     message: () => 'the relay was stopped; messages that the broker has not confirmed stay in the outbox',

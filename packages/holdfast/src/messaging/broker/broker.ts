@@ -83,6 +83,8 @@ export interface Broker extends AsyncDisposable {
    * crashes, its unsettled messages are redelivered within seconds.
    */
   subscribe(subscription: SubscribeOptions, deliver: (delivery: Delivery) => void): Promise<Subscription>
+  /** Registers a group, so that the broker keeps messages for it before its first subscription. */
+  declare?(options: Pick<SubscribeOptions, 'topic' | 'group' | 'from'>): Promise<void>
   close(): Promise<void>
 }
 

@@ -204,7 +204,7 @@ class ConsumerRun {
       this.#life,
       ...options.topics.map((topic) => (life: Life) => this.#readTopic(life, topic)),
       (life) => retryDeadLetters(life, store, options, this.scheduler, () => this.sources()),
-      (life) => keepPruningIdempotencyRecords(life, store, `inbox/${options.group}`, retentionMs),
+      (life) => keepPruningIdempotencyRecords(life, store, options.group, retentionMs),
       ({ stopping }) => Promise.race([this.#failed.promise, aborted(stopping)]),
     )
   }
@@ -278,20 +278,26 @@ class ConsumerRun {
 function keepPruningIdempotencyRecords(
   life: Life,
   store: Store,
-  scope: string,
+  group: string,
   retentionMs: number,
 ): Promise<void> {
   const intervalMs = Math.min(600_000, Math.max(1_000, retentionMs / 20))
-  const limits = { scope, olderThanMs: retentionMs, limit: PRUNE_MAX }
-  return every(
-    life,
-    { name: 'delete old idempotency records', intervalMs, isDelayed: true },
-    async (signal) => {
-      const records = await pruneEffects(store, { ...limits, maxBatches: 1, signal })
-      const attempts = await store.transaction((tx) => pruneAttempts(tx, limits), { signal })
-      return Math.max(records, attempts) >= PRUNE_MAX ? 'more' : undefined
-    },
+  return every(life, { name: 'delete old idempotency records', intervalMs, isDelayed: true }, (signal) =>
+    pruneInbox(store, group, retentionMs, signal),
   )
+}
+
+/** Deletes one batch of a group's old records. Returns `more` if the batch was full. */
+export async function pruneInbox(
+  store: Store,
+  group: string,
+  retentionMs: number,
+  signal: AbortSignal,
+): Promise<'more' | undefined> {
+  const limits = { scope: `inbox/${group}`, olderThanMs: retentionMs, limit: PRUNE_MAX }
+  const records = await pruneEffects(store, { ...limits, maxBatches: 1, signal })
+  const attempts = await store.transaction((tx) => pruneAttempts(tx, limits), { signal })
+  return Math.max(records, attempts) >= PRUNE_MAX ? 'more' : undefined
 }
 
 function leaseScope(group: string, topic: string): string {

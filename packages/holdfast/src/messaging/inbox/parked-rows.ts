@@ -1,7 +1,8 @@
-/** The statements on `inbox_parked`. Only the holder of a partition writes its rows. See parking.ts. */
+/** The statements on `inbox_parked`. Normally, only the holder of a partition writes its rows. See parking.ts. */
 
-import { type Sql, type SqlValue, sql, type Transaction } from '../../store/index.ts'
+import { type Sql, type SqlValue, type Store, sql, type Transaction } from '../../store/index.ts'
 import type { Message } from '../broker/index.ts'
+import { partitionOf } from '../broker/partition.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow } from './page.ts'
 import type { Work } from './work.ts'
 
@@ -86,6 +87,30 @@ export async function deleteParked(
   ids: readonly string[],
 ): Promise<void> {
   await tx.execute(sql`delete from ${tx.store.table('inbox_parked')} where ${matchesIds(tx, place, ids)}`)
+}
+
+/**
+ * Assigns a group's parked messages to the partitions of a new transport, which may have another number of
+ * partitions. A consumer of the old transport may still retry them. That is safe, because both consumers
+ * handle a key in the same order, and the idempotency record makes one wait for the other.
+ */
+export async function repartitionParked(
+  store: Store,
+  { topic, group }: { readonly topic: string; readonly group: string },
+  partitions: number,
+): Promise<void> {
+  const table = store.table('inbox_parked')
+  const ofGroup = sql`scope = ${`inbox/${group}`} and topic = ${topic}`
+  const rows = await store.read<{ name: string; partition_no: number; key_queue: string }>(
+    sql`select distinct coalesce(message_key, message_id) as name, partition_no, key_queue from ${table} where ${ofGroup}`,
+  )
+  for (const { name, partition_no: from, key_queue: keyQueue } of rows) {
+    const to = partitionOf(name, partitions)
+    if (to === Number(from)) continue
+    await store.execute(
+      sql`update ${table} set partition_no = ${to} where partition_no = ${Number(from)} and ${ofGroup} and key_queue = ${keyQueue}`,
+    )
+  }
 }
 
 export interface StoredKeyQueue {

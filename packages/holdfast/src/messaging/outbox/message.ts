@@ -35,6 +35,17 @@ export interface OutboundMessage<Name extends string = string, Payload = unknown
   readonly delayMs?: number
 }
 
+/** A payload that its topic has already checked and encoded, with the topic's `order`. */
+export class EncodedPayload {
+  readonly json: string
+  readonly order: 'publish' | 'commit'
+
+  constructor(json: string, order: 'publish' | 'commit') {
+    this.json = json
+    this.order = order
+  }
+}
+
 /** A validated message, encoded for the `outbox` table. */
 export interface OutboxRow {
   readonly partition: number
@@ -107,16 +118,17 @@ function isDelay(value: number): Check {
  */
 function toRow(options: ResolvedOutboxOptions, message: OutboundMessage): OutboxRow {
   const { topic, key = null, id = randomUUID(), payload, headers, delayMs = 0 } = message
+  const encoded = payload instanceof EncodedPayload ? payload : undefined
+  const { order } = encoded ?? options.topics.get(topic) ?? {}
   return {
     partition: partitionOf(key ?? id, OUTBOX_PARTITIONS),
     id,
     topic,
     key,
-    payload: encodeJson(`payload of "${topic}"`, payload, options.maxPayloadBytes),
+    payload: encoded?.json ?? encodeJson(`payload of "${topic}"`, payload, options.maxPayloadBytes),
     headers: headers === undefined ? null : encodeHeaders(topic, headers),
     delayMs: Math.ceil(delayMs),
-    lockId:
-      key !== null && options.topics.get(topic)?.order === 'commit' ? lockIdOf(options.name, key) : undefined,
+    lockId: key !== null && order === 'commit' ? lockIdOf(options.name, key) : undefined,
   }
 }
 

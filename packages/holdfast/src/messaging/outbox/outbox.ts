@@ -74,6 +74,9 @@ export interface Outbox<T extends Topics = any> {
     message: OutboundMessage<Name, PayloadOf<T, Name>>,
   ): Promise<Published>
 
+  /** Like `publish`, but creates the message inside the call, so that the transaction waits for that too. */
+  publishFrom(tx: AnyTransaction, subject: string, create: () => Steps<OutboundMessage>): Promise<Published>
+
   /**
    * Validates a message without publishing it. Use this to find an invalid message early, before a
    * transaction that must not fail.
@@ -152,6 +155,14 @@ class StoreOutbox implements Outbox {
     return stepsIn(tx, { subject: 'outbox.publish', store: this.#store, queues: true }, (open) =>
       this.#publish(open, message),
     )
+  }
+
+  publishFrom(tx: AnyTransaction, subject: string, create: () => Steps<OutboundMessage>): Promise<Published> {
+    return stepsIn(tx, { subject, store: this.#store, queues: true }, (open) => this.#create(open, create))
+  }
+
+  *#create(tx: Transaction, create: () => Steps<OutboundMessage>): Steps<Published> {
+    return yield* this.#publish(tx, yield* create())
   }
 
   *#publish(tx: Transaction, message: OutboundMessage): Steps<Published> {

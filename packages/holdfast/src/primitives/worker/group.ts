@@ -49,22 +49,26 @@ export function backgroundGroup<Name extends string>(
     start: () => {
       for (const part of all) part.start()
     },
-    health() {
-      const healths = entries.map(([name, part]) => [name, part.health()] as const)
-      const state = WORST_FIRST.find((state) =>
-        healths.some(([, health]) => health.state === state),
-      ) as HealthState
-      const worst = healths.map(([, health]) => health).filter((health) => health.state === state)
-      return {
-        state,
-        since: latest(worst.map(({ since }) => since)) as Date,
-        lastSuccess: latest(healths.flatMap(([, { lastSuccess }]) => lastSuccess ?? [])),
-        lastError: worst.find(({ lastError }) => lastError !== undefined)?.lastError,
-        parts: Object.fromEntries(healths) as Record<Name, Health>,
-      }
-    },
+    health: () => healthOfParts(entries),
     stop,
     [Symbol.asyncDispose]: () => stop(),
+  }
+}
+
+export function healthOfParts<Name extends string>(
+  entries: readonly (readonly [Name, Background])[],
+): GroupHealth<Name> {
+  const healths = entries.map(([name, part]) => [name, part.health()] as const)
+  const state = WORST_FIRST.find((state) =>
+    healths.some(([, health]) => health.state === state),
+  ) as HealthState
+  const worst = healths.map(([, health]) => health).filter((health) => health.state === state)
+  return {
+    state,
+    since: latest(worst.map(({ since }) => since)) as Date,
+    lastSuccess: latest(healths.flatMap(([, { lastSuccess }]) => lastSuccess ?? [])),
+    lastError: worst.find(({ lastError }) => lastError !== undefined)?.lastError,
+    parts: Object.fromEntries(healths) as Record<Name, Health>,
   }
 }
 

@@ -20,6 +20,8 @@ interface Target {
   readonly origins: OriginVerifier
   readonly partitions: number
   readonly source: string | undefined
+  /** Runs first in each transaction that appends. If it throws, nothing is appended. */
+  readonly beforeAppend: ((tx: OwnTransaction) => Promise<void>) | undefined
   readonly timeoutMs: number
 }
 
@@ -126,6 +128,7 @@ export async function publishBatch(
     const serverRun = origin && (await orAbort(target.origins.confirm(origin, leftMs()), call.signal))
     try {
       const appendFenced = async (tx: OwnTransaction) => {
+        await target.beforeAppend?.(tx)
         if (target.source !== undefined && call.publisher)
           await checkRelayEpoch(tx, target.source, call.publisher)
         const ends = await append(tx, partitioned, serverRun)

@@ -16,7 +16,7 @@ import { type Background, background } from '../../../primitives/worker/backgrou
 import { every } from '../../../primitives/worker/every.ts'
 import { runTogether } from '../../../primitives/worker/run-together.ts'
 import { isStore } from '../../../store/arguments.ts'
-import type { Store } from '../../../store/store.ts'
+import type { Store, Transaction } from '../../../store/store.ts'
 import type { Broker, Delivery, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkSubscription, resolveGroupOptions } from '../check.ts'
 import { BrokerLifecycle } from '../lifecycle.ts'
@@ -36,8 +36,7 @@ export interface StoreQueueOptions {
   readonly partitions?: number | undefined
   /**
    * Set this to make the queue reject a relay after another relay has taken over. The value names the
-   * outbox's store, such as `orders`, and each store needs a different name. Requires the tables of
-   * `holdfast/fence` in the queue's store.
+   * outbox's store, such as `orders`, and each store needs a different name.
    */
   readonly source?: string | undefined
   /** The poll interval while messages are arriving. Default 5. */
@@ -127,7 +126,11 @@ const STOP_MS = 1_000
  * subscriptions resume at the stored cursor.
  * @throws CONFIG_INVALID for invalid options
  */
-export function storeQueue(store: Store, options: StoreQueueOptions = {}): StoreQueue {
+export function storeQueue(
+  store: Store,
+  options: StoreQueueOptions = {},
+  beforeAppend?: (tx: Transaction) => Promise<void>,
+): StoreQueue {
   checkArguments('storeQueue', isStore(store))
   const {
     partitions,
@@ -146,6 +149,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
     origins: new OriginVerifier(store),
     partitions,
     source,
+    beforeAppend,
     timeoutMs: publishTimeoutMs,
   }
   const cursors = new CursorWriter(store, ackIntervalMs)

@@ -9,6 +9,7 @@ import type { TableSet } from '../../../store/migrations/migration-runner.ts'
  * - `queue_message` is the log. The offsets of a partition have no gaps.
  * - `queue_cursor` has one row per group and partition. The group has acknowledged every message below
  *   `next_offset`. Every message below `delivered_offset` was delivered at least once.
+ * - `queue_route` has one row. It names the broker that has replaced the queue, if any (messaging/route.ts).
  */
 export const queueTables: TableSet = {
   capability: 'queue',
@@ -20,6 +21,7 @@ export const queueTables: TableSet = {
         `create table ${table('queue_partition')} (id ${ID[dialect]}, topic text not null, partition_no integer not null, next_offset ${bigint} not null, first_offset ${bigint} not null, unique (topic, partition_no))`,
         `create table ${table('queue_message')} (partition_id ${bigint} not null, log_offset ${bigint} not null, message_id text not null, message_key text, payload text not null, headers text not null, published_at_ms ${bigint} not null, appended_at_ms ${bigint} not null, primary key (partition_id, log_offset))${clustered}`,
         `create table ${table('queue_cursor')} (id ${ID[dialect]}, partition_id ${bigint} not null, group_name text not null, next_offset ${bigint} not null, delivered_offset ${bigint} not null, version ${bigint} not null default 0, unique (partition_id, group_name))`,
+        `create table ${table('queue_route')} (id integer primary key, broker text)`,
       ]),
     },
   ],

@@ -10,6 +10,7 @@ import {
   isAtMost,
   log,
   objectWith,
+  oneOf,
   resolveOptions,
   storedName,
 } from '../../../core/validation/option-schemas.ts'
@@ -52,6 +53,11 @@ export interface RelayOptions {
    * maxAttempts: 20 }`.
    */
   readonly retry?: Partial<RetryOptions> | undefined
+  /**
+   * With `block` (the default), later messages of a key wait while a refused message is retried. With `skip`,
+   * they overtake it.
+   */
+  readonly onFailure?: 'block' | 'skip' | undefined
   /** If false, the relay does not start until you call `start()`. Default true. */
   readonly autostart?: boolean | undefined
   /**
@@ -78,6 +84,7 @@ const Options = v.pipe(
       defaults: { maxAttempts: 20, initialDelayMs: 200, maxDelayMs: 60_000 },
       attemptsLimit: 1_000_000,
     }),
+    onFailure: v.optional(oneOf('block', 'skip'), 'block'),
     autostart: v.optional(flag, true),
     manual: v.optional(flag, false),
     log,

@@ -1,0 +1,51 @@
+/** Tells `worker.drain` whether the store has work that is due. */
+
+import { unreadInQueue } from '../messaging/route.ts'
+import { type Sql, sql } from '../store/sql/sql.ts'
+import { latestTick } from '../workflows/saga/runner/recurring.ts'
+import type { DefinedWork, Internals } from './internals.ts'
+
+/** Retries and sleeps that end within this time count as due, so that a drain includes the first retries. */
+const SOON_MS = 1_000
+
+export async function hasDueWork(owner: Internals, all: readonly DefinedWork[]): Promise<boolean> {
+  // Check the schedules first. A tick is recorded only after its saga exists.
+  for (const { recurring } of all) {
+    if (recurring === undefined) continue
+    const [row] = await owner.store.read<{ last_ms: unknown; now_ms: unknown }>(
+      sql`select last_tick_ms as last_ms, ${owner.store.dialect.nowMs} as now_ms
+        from ${owner.store.table('saga_schedule')} where name = ${recurring.name}`,
+    )
+    if (row === undefined || latestTick(recurring, Number(row.last_ms), Number(row.now_ms))) return true
+  }
+  // One statement has one snapshot, so it sees work that moves from one table to another.
+  const anyExists = sql.join(
+    dueRows(owner, all).map((rows) => sql`exists (${rows})`),
+    ' or ',
+  )
+  return (await owner.store.read(sql`select 1 as found where ${anyExists}`)).length > 0
+}
+
+function dueRows({ store, outbox }: Internals, all: readonly DefinedWork[]): Sql[] {
+  const { table, dialect } = store
+  const soon = sql`${dialect.nowMs} + ${sql.raw(String(SOON_MS))}`
+  const sagas = all.flatMap(({ saga }) => saga?.name ?? [])
+  return [
+    sql`select 1 from ${table('outbox')} where name = ${outbox.name}`,
+    sql`select 1 from ${table('outbox_later')} where name = ${outbox.name} and due_at_ms <= ${dialect.nowMs}`,
+    sql`select 1 from ${table('outbox_key_queue')} where name = ${outbox.name} and due_at_ms <= ${soon}`,
+    sql`select 1 from ${table('saga')} where ${dialect.isOneOf(sql`name`, 'text', sagas)}
+      and ended_at_ms is null and (held_epoch is not null or poll_at_ms <= ${soon})`,
+    ...all.flatMap(({ consumer }) => {
+      if (consumer === undefined) return []
+      const { topic, group } = consumer
+      return [
+        unreadInQueue(store, consumer),
+        sql`select 1 from ${table('inbox_parked')} where scope = ${`inbox/${group}`} and topic = ${topic}
+          group by key_queue having max(due_at_ms) <= ${soon}`,
+        sql`select 1 from ${table('dead_letter')}
+          where source = ${`inbox/${group}`} and topic = ${topic} and retry_requested = 1`,
+      ]
+    }),
+  ]
+}

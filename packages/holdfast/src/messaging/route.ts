@@ -1,0 +1,87 @@
+/**
+ * The route of a database's messages: through the queue in the database, or through a broker.
+ *
+ * The route is one row, and not part of any name. A message therefore takes effect once, whichever way it
+ * travels. During a rolling deploy, workers with and without a broker run together:
+ *
+ * 1. The route is the queue. Only workers without a broker relay. All workers consume from the queue.
+ * 2. No relay is left. A worker with a broker declares the queue's groups on the broker, and changes the
+ *    route. Every append to the queue holds a shared lock on the row, so the queue never grows again.
+ * 3. Workers with that broker relay. Each group finishes the queue, and only then reads from the broker.
+ *
+ * Invariant: all messages of a key in the queue are older than its messages on the broker. A message that
+ * reaches both is skipped the second time. See docs/design/0022-route-of-messages.md.
+ */
+import { HoldfastError } from '../core/errors/errors.ts'
+import { type Sql, sql } from '../store/sql/sql.ts'
+import type { Store, Transaction } from '../store/store.ts'
+import type { Broker } from './broker/broker.ts'
+import { outboxSource } from './dead-letters/source.ts'
+
+/** Returns the name of the broker that carries the messages, or null for the queue in the database. */
+export async function readRoute(store: Store): Promise<string | null> {
+  const route = store.table('queue_route')
+  const [row] = await store.read<{ broker: string | null }>(sql`select broker from ${route}`)
+  if (row !== undefined) return row.broker
+  await store.execute(sql`insert into ${route} (id) values (1) on conflict do nothing`)
+  return readRoute(store)
+}
+
+/**
+ * Keeps the route from changing until the transaction ends.
+ * @throws ROUTE_CHANGED if the messages have moved to a broker
+ */
+export async function holdQueueRoute(tx: Transaction): Promise<void> {
+  const lock = sql.raw(tx.store.dialect.singleWriter ? '' : ' for share')
+  const [row] = await tx.query<{ broker: string | null }>(
+    sql`select broker from ${tx.store.table('queue_route')}${lock}`,
+  )
+  if (row?.broker != null) throw otherRoute(row.broker)
+}
+
+export function otherRoute(broker: string): HoldfastError {
+  return new HoldfastError('ROUTE_CHANGED', { broker })
+}
+
+/** Returns true if a relay of the outbox is running. */
+export async function hasRelay(store: Store, outbox: string): Promise<boolean> {
+  const rows = await store.read(
+    sql`select 1 as found from ${store.table('lease')}
+      where scope = ${`${outboxSource(outbox)}/members`} and until_ms > ${store.dialect.nowMs} limit 1`,
+  )
+  return rows.length > 0
+}
+
+export interface TopicGroup {
+  readonly topic: string
+  readonly group: string
+  readonly from?: 'earliest' | 'latest' | undefined
+}
+
+/**
+ * Changes the route from the queue to `broker`. Declares all groups first, because some brokers keep a
+ * message only for the groups that they know.
+ */
+export async function moveRoute(store: Store, broker: Broker, own: readonly TopicGroup[]): Promise<void> {
+  const stored = await store.read<TopicGroup>(
+    sql`select distinct p.topic, c.group_name as "group"
+      from ${store.table('queue_cursor')} c join ${store.table('queue_partition')} p on p.id = c.partition_id`,
+  )
+  for (const { topic, group, from } of [...own, ...stored])
+    await broker.declare?.({ topic, group, ...(from && { from }) })
+  await store.execute(
+    sql`update ${store.table('queue_route')} set broker = ${broker.name} where broker is null`,
+  )
+}
+
+/** Makes the queue in the database the route again. Messages that are still on the broker stay there. */
+export async function resetRoute(store: Store): Promise<void> {
+  await store.execute(sql`update ${store.table('queue_route')} set broker = null`)
+}
+
+/** A query that returns a row if the queue has messages that the group has not acknowledged. */
+export function unreadInQueue(store: Store, { topic, group }: TopicGroup): Sql {
+  return sql`select 1 as found from ${store.table('queue_partition')} p
+    left join ${store.table('queue_cursor')} c on c.partition_id = p.id and c.group_name = ${group}
+    where p.topic = ${topic} and p.first_offset < p.next_offset and coalesce(c.next_offset, 0) < p.next_offset`
+}
