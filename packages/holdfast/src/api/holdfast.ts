@@ -2,7 +2,7 @@
 
 import { allTables } from '../admin/tables/index.ts'
 import { type Logger, toLog } from '../core/diagnostics/log.ts'
-import { checkArguments, isObject } from '../core/validation/arguments.ts'
+import { checkArguments, isName, isObject } from '../core/validation/arguments.ts'
 import type { Stored } from '../core/validation/codec.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
@@ -10,6 +10,7 @@ import { createOutbox } from '../messaging/outbox/outbox.ts'
 import { createStore } from '../store/create-store.ts'
 import type { Engine } from '../store/engine/engine.ts'
 import { migrate } from '../store/migrations/migration-runner.ts'
+import { DEFAULT_SCHEMA } from '../store/migrations/private-schema.ts'
 import { applicationTx } from '../store/orm/application-tx.ts'
 import type { TransactionOptions } from '../store/store.ts'
 import type { SagaOptions } from '../workflows/saga/saga.ts'
@@ -20,6 +21,7 @@ import { defineTopic, type Events, type Topic, type TopicDefinition } from './to
 import { createWorker, type Worker, type WorkerOptions } from './worker.ts'
 
 export interface HoldfastOptions {
+  /** PostgreSQL only. The schema of Holdfast's tables, whatever the `search_path`. Default `holdfast`. */
   readonly schema?: string | undefined
   /** How long `once` and `idempotent` remember a key. Default: 7 days. */
   readonly once?: { readonly retentionMs?: number | undefined } | undefined
@@ -98,6 +100,13 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * ```
    */
   worker(definitions: readonly WorkDefinition[], options?: WorkerOptions): Worker
+  /**
+   * Creates or upgrades Holdfast's schema and tables, in one transaction. Many processes can call it
+   * concurrently. The first migration grants nothing to other roles, even under default privileges. For your
+   * own migration tool, use `migrationSql` from `holdfast/admin`.
+   *
+   * @throws SCHEMA_REVISION if the tables are too new for this version
+   */
   migrate(): Promise<void>
   close(): Promise<void>
 }
@@ -112,7 +121,17 @@ export function assembleHoldfast<Tx>(
   onClose?: () => Promise<void>,
 ): Holdfast<Tx> {
   const log = toLog(options.log)
-  const store = createStore(engine, { schema: options.schema, log })
+  const hasSchemas = engine.dialect.name === 'postgres'
+  const { schema = hasSchemas ? DEFAULT_SCHEMA : undefined } = options
+  checkArguments(
+    'holdfast',
+    schema === undefined ||
+      (hasSchemas ? isName('schema', schema, 63) : 'the option schema needs PostgreSQL'),
+    options.broker === undefined ||
+      typeof options.broker === 'function' ||
+      'broker must be a function that returns the broker, such as () => kafkaBroker(…)',
+  )
+  const store = createStore(engine, { schema, log })
   const internals: Internals = {
     store,
     outbox: createOutbox(store, { log, notify: options.notify }),

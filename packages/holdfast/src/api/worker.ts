@@ -1,4 +1,3 @@
-import { pruneOnce } from './once.ts'
 import * as v from 'valibot'
 import { asOwnWork } from '../core/diagnostics/channels.ts'
 import { withInfoAsDebug } from '../core/diagnostics/log.ts'
@@ -37,6 +36,7 @@ import { resolveRunner, type SagaRunnerOptions } from '../workflows/saga/runner/
 import { hasDueWork } from './due-work.ts'
 import { type DefinedWork, INTERNALS, type Internals, WORK, type WorkDefinition } from './internals.ts'
 import { closeBrokerLast, MessageParts } from './message-parts.ts'
+import { pruneOnce } from './once.ts'
 
 type SetByWorker =
   | 'broker'
@@ -408,7 +408,7 @@ class WorkerRun {
 
   /** Deletes the old records that no other part deletes. The queue sweeps itself only while it has readers. */
   async #pruneShared(signal: AbortSignal): Promise<void> {
-    while ((await pruneOnce(this.#owner, signal)) === 'more');
+    await pruneOnce(this.#owner, signal)
     for (const { prune } of this.#all) await prune?.(signal)
     while ((await this.#queue.sweep()).removed > 0) signal.throwIfAborted()
   }

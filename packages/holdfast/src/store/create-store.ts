@@ -90,6 +90,7 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
     [ENGINE]: engine,
     dialect: engine.dialect,
     clock,
+    schema,
     table(name) {
       let table = tables.get(name)
       if (table === undefined) {

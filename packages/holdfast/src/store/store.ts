@@ -47,6 +47,8 @@ export interface TransactionOptions {
 export interface Store extends AsyncDisposable {
   readonly dialect: Dialect
   readonly clock: Clock
+  /** The PostgreSQL schema of Holdfast's tables. Undefined if the search path decides, and on SQLite. */
+  readonly schema: string | undefined
   /** Returns the quoted name of one of Holdfast's tables, with the configured schema and prefix. */
   table(name: string): Sql
   /** Returns the prefixed name without quotes or schema, for naming indexes and constraints. */

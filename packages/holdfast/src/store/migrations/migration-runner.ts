@@ -16,6 +16,7 @@
  *
  * docs/contributing/migrations.md lists the tests and documentation to update.
  */
+
 import * as v from 'valibot'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import {
@@ -32,6 +33,7 @@ import { isStore, isTransaction } from '../arguments.ts'
 import type { DialectName } from '../sql/dialect.ts'
 import { type Sql, sql } from '../sql/sql.ts'
 import type { Store, Transaction } from '../store.ts'
+import { createSchema, revokeDefaultGrants } from './private-schema.ts'
 
 /**
  * The tables of one capability. Revisions count from 1 and are never edited once released.
@@ -91,6 +93,8 @@ export async function migrate(
     async (tx) => {
       await lockSchema(tx)
       for (const statement of revisionTable(store)) await tx.execute(statement)
+      const isFirst =
+        (await tx.query(sql`select 1 as found from ${store.table('revision')} limit 1`)).length === 0
       const steps: MigrationStep[] = []
       for (const set of withNeeded(sets)) {
         const { found, readableFrom } = await readRevision(tx, set.capability)
@@ -101,6 +105,7 @@ export async function migrate(
           steps.push(step)
         }
       }
+      if (isFirst) for (const statement of revokeDefaultGrants(store)) await tx.execute(statement)
       return steps
     },
     // Another process might migrate while we wait for the schema lock. At a higher isolation level, we would
@@ -154,7 +159,11 @@ export function planMigration(
 /** Returns the statements that `migrate` would run on an empty database, for `holdfast migrate --print`. */
 export function printMigrations(store: Store, sets: readonly TableSet[]): string[] {
   checkArguments('printMigrations', isStore(store), areTableSets(sets))
-  return [...revisionTable(store), ...withNeeded(sets).flatMap((set) => upgradeStatements(store, set, 0))]
+  return [
+    ...revisionTable(store),
+    ...withNeeded(sets).flatMap((set) => upgradeStatements(store, set, 0)),
+    ...revokeDefaultGrants(store),
+  ]
 }
 
 /**
@@ -242,6 +251,7 @@ function newest(set: TableSet): Migration {
 
 function revisionTable(store: Store): string[] {
   return [
+    ...createSchema(store),
     `create table if not exists ${printName(store, store.table('revision'))} (capability varchar(100) primary key, revision integer not null, readable_from integer not null)`,
   ]
 }

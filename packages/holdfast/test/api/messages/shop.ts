@@ -1,0 +1,47 @@
+/** A database with a table of effects, and a topic of orders. Uses only the public API. */
+import * as v from 'valibot'
+import { onTestFinished } from 'vitest'
+import { tempFolder } from '../../../../../test/support/files.ts'
+import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import type { StoreKind } from '../../../../../test/support/stores.ts'
+import { type HoldfastOptions, holdfast, type OwnTransaction, silentLog, sql } from '../../../src/index.ts'
+
+export const Order = v.object({ id: v.string(), n: v.number() })
+
+/** Returns the address of an empty database, which is dropped after the test. */
+export async function emptyAddress(kind: StoreKind): Promise<string> {
+  if (kind === 'sqlite') {
+    const folder = tempFolder()
+    onTestFinished(folder.remove)
+    return `sqlite:${folder.file('shop.db')}`
+  }
+  const { url, drop } = await freshDatabase()
+  onTestFinished(drop)
+  return url
+}
+
+/** Opens one more process of the shop. */
+export function openShop(url: string, options: HoldfastOptions = {}) {
+  const hf = holdfast(url, { log: silentLog, ...options })
+  onTestFinished(() => hf.close())
+  const orders = hf.topic('orders', { events: { placed: Order, cancelled: Order }, key: (order) => order.id })
+  const effects = async (): Promise<string[]> => {
+    const rows = await hf.transaction((tx) =>
+      tx.query<{ what: string }>('select what from effect order by at'),
+    )
+    return rows.map((row) => row.what)
+  }
+  return { url, hf, orders, effects }
+}
+
+export async function freshShop(kind: StoreKind, options?: HoldfastOptions) {
+  const shop = openShop(await emptyAddress(kind), options)
+  await shop.hf.migrate()
+  const serial = kind === 'sqlite' ? 'integer' : 'serial'
+  await shop.hf.transaction((tx) => tx.execute(`create table effect (at ${serial} primary key, what text)`))
+  return shop
+}
+
+export function record(tx: OwnTransaction, what: string): Promise<number> {
+  return tx.execute(sql`insert into effect (what) values (${what})`)
+}

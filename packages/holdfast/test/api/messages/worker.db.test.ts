@@ -1,0 +1,188 @@
+import { describe, expect, it } from 'vitest'
+import { storeKinds } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { advance, memoryBroker } from '../../../src/api/entries/testing.ts'
+import { databaseBroker, directBroker } from '../../../src/index.ts'
+import { emptyAddress, freshShop, openShop, record } from './shop.ts'
+
+const DAY_MS = 86_400_000
+
+describe.each(storeKinds)('a worker on %s', (kind) => {
+  it('drains retries and chains of work, and advances sleeps, delays, schedules and retention', async () => {
+    const { hf, orders, effects } = await freshShop(kind)
+    const hold = hf.saga('hold', async (s) => {
+      await s.transaction('hold', (tx) => record(tx, 'held'))
+      await s.sleep('wait', 15 * 60_000)
+      await s.transaction(
+        'release',
+        async (tx) => void (await orders.publish(tx, 'cancelled', { id: 'a', n: 2 })),
+      )
+    })
+    const consumer = orders.consumer('c', {
+      async placed(tx, _order, { attempt }) {
+        if (attempt < 3) throw new Error('not yet')
+        await hold.start(tx, undefined)
+      },
+      cancelled: (tx, { n }) => record(tx, `cancelled ${n}`),
+    })
+    const worker = hf.worker([hold, consumer, hf.cron('yearly', '@yearly', (tx) => record(tx, 'tick'))])
+    const place = () =>
+      hf.once({ scope: 'ann', key: 'k' }, async (tx) => {
+        await orders.publish(tx, 'placed', { id: 'a', n: 1 })
+        await orders.publish(tx, 'cancelled', { id: 'a', n: 1 }, { delayMs: 60_000 })
+      })
+    await place()
+    expect(await worker.drain()).toBe(true)
+    expect([await effects(), worker.health().state]).toEqual([['held'], 'stopped'])
+    await advance(worker, 60_000)
+    expect(await effects()).toEqual(['held', 'cancelled 1'])
+
+    await worker.start()
+    await advance(worker, 14 * 60_000)
+    expect([(await effects()).at(-1), worker.health().state]).toEqual(['cancelled 2', 'working'])
+    await advance(worker, 366 * DAY_MS)
+    expect((await effects()).at(-1)).toBe('tick')
+    const prefix = kind === 'sqlite' ? 'holdfast_' : 'holdfast.holdfast_'
+    const old = `select 1 from ${prefix}queue_message union all select 1 from ${prefix}saga where name = 'hold'
+      union all select 1 from ${prefix}idempotency_record where scope like 'inbox/%' or scope like 'once%'`
+    expect(await hf.transaction((tx) => tx.query(old))).toEqual([])
+  })
+
+  it('returns false from drain if time runs out, and loses nothing', async () => {
+    const { hf, orders, effects } = await freshShop(kind)
+    let isBroken = true
+    const retry = { maxAttempts: 1_000, initialDelayMs: 20, maxDelayMs: 20 }
+    const placed = (tx: Parameters<typeof record>[0]) =>
+      isBroken ? Promise.reject(new Error('no')) : record(tx, 'done')
+    const worker = hf.worker([orders.consumer('c', { placed }, { retry })])
+    await hf.transaction((tx) => orders.publish(tx, 'placed', { id: 'a', n: 1 }))
+    expect(await worker.drain({ timeoutMs: 300 })).toBe(false)
+    isBroken = false
+    expect(await Promise.all([worker.drain(), worker.drain()])).toEqual([true, true])
+    expect(await effects()).toEqual(['done'])
+  })
+
+  it('waits for missing tables after start, but not in drain', async () => {
+    const { hf, orders } = openShop(await emptyAddress(kind))
+    const worker = hf.worker([orders.consumer('c', { placed() {} })])
+    await expect(worker.drain()).rejects.toMatchObject({ code: 'SCHEMA_REVISION' })
+    const started = worker.start()
+    await until(() => worker.health().lastError?.startsWith('SCHEMA_REVISION'))
+    await hf.migrate()
+    await started
+    expect(Object.keys(worker.health().parts)).toEqual(['worker', 'relay', 'consumer:orders/c'])
+    await hf.close()
+    expect(worker.health().state).toBe('stopped')
+  })
+
+  it('repeats nothing after the queue is tuned, or passed as a broker', async () => {
+    const { hf, url, orders, effects } = await freshShop(kind)
+    const billing = (topic: typeof orders) =>
+      topic.consumer('billing', { placed: (tx, { n }) => record(tx, `${n}`) })
+    await hf.transaction(async (tx) => {
+      await orders.publish(tx, 'placed', { id: 'a', n: 1 })
+      await orders.publish(tx, 'placed', { id: 'a', n: 2 }, { delayMs: 60_000 })
+    })
+    await hf.worker([billing(orders)]).drain()
+    await hf.worker([billing(orders)], { queue: { retentionMs: DAY_MS } }).drain()
+    const next = openShop(url, { broker: () => databaseBroker(hf) })
+    await advance(next.hf.worker([billing(next.orders)]), 60_000)
+    expect(await effects()).toEqual(['1', '2'])
+  })
+
+  it('moves to a broker in a rolling deploy, with each effect once and in order', async () => {
+    const old = await freshShop(kind)
+    const broker = memoryBroker({ partitions: 3 })
+    const next = openShop(old.url, { broker: () => broker })
+    let isStuck = true
+    const workerOf = ({ hf, orders }: typeof old) =>
+      hf.worker(
+        ['billing', 'slow'].map((name) =>
+          orders.consumer(
+            name,
+            {
+              placed: (tx, { id, n }) =>
+                isStuck && name === 'slow' && id < 'k4'
+                  ? Promise.reject(new Error('no'))
+                  : record(tx, `${name} ${id} ${n}`),
+            },
+            { retry: { maxAttempts: 1_000, initialDelayMs: 200, maxDelayMs: 200 } },
+          ),
+        ),
+      )
+    const keys = ['k0', 'k1', 'k2', 'k3', 'k4', 'k5']
+    let rounds = 0
+    const publish = async (count: number) => {
+      await old.hf.transaction(async (tx) => {
+        for (let n = rounds; n < rounds + count; n++)
+          for (const id of keys) await old.orders.publish(tx, 'placed', { id, n }, { id: `${id}/${n}` })
+      })
+      rounds += count
+    }
+    const has = (what: string) => until(async () => (await old.effects()).includes(what), { what })
+    const [before, after, relayOnly] = [workerOf(old), workerOf(next), old.hf.worker([])]
+    await old.hf.transaction((tx) =>
+      old.orders.publish(tx, 'placed', { id: 'late', n: 0 }, { delayMs: 60_000 }),
+    )
+
+    await before.start()
+    await publish(3) // four keys are parked
+    await has('slow k5 2')
+    await after.start()
+    await publish(3) // both versions run
+    await has('slow k5 5')
+    expect(broker.messages).toEqual([])
+    await relayOnly.start()
+    await Promise.all([before.stop(), after.stop()])
+    await publish(20) // queued
+    await relayOnly.drain()
+    await relayOnly.stop()
+    await publish(3) // unsent
+    await old.hf.transaction((tx) => old.orders.publish(tx, 'placed', { id: 'k5', n: 0 }, { id: 'k5/0' }))
+    await after.start()
+    await before.start() // an old process restarts
+    await publish(3)
+    await has(`slow k5 ${rounds - 1}`) // parked keys do not delay the move
+    await until(() => before.health().lastError?.startsWith('ROUTE_CHANGED'))
+    isStuck = false
+    await advance(after, 60_000)
+
+    const effects = await old.effects()
+    for (const name of ['billing', 'slow'])
+      for (const id of [...keys, 'late']) {
+        const expected = Array.from({ length: id === 'late' ? 1 : rounds }, (_, n) => `${name} ${id} ${n}`)
+        expect(effects.filter((what) => what.startsWith(`${name} ${id} `))).toEqual(expected)
+      }
+    expect(broker.messages).toHaveLength(6 * 6 + 2)
+  })
+
+  it('rejects the append of an old relay that has missed the move', async () => {
+    const { hf, orders, effects } = await freshShop(kind)
+    const table = (name: string) => `${kind === 'sqlite' ? '' : 'holdfast.'}holdfast_${name}`
+    const worker = hf.worker([orders.consumer('c', { placed: (tx) => record(tx, 'handled') })])
+    await worker.start()
+    await hf.transaction((tx) => tx.execute(`update ${table('queue_route')} set broker = 'kafka'`))
+    await hf.transaction((tx) => orders.publish(tx, 'placed', { id: 'a', n: 1 }))
+    await until(() => worker.health().parts.relay?.state === 'waiting')
+    expect(await hf.transaction((tx) => tx.query(`select topic from ${table('outbox')}`))).toHaveLength(1)
+    expect(await effects()).toEqual([])
+  })
+})
+
+it('carries events through a queue in another database', async () => {
+  const shared = await freshShop('sqlite')
+  const broker = () => databaseBroker(shared.hf)
+  const [shop, billing] = [await freshShop('sqlite', { broker }), await freshShop('sqlite', { broker })]
+  await shop.hf.transaction((tx) => shop.orders.publish(tx, 'placed', { id: 'a', n: 1 }))
+  await shop.hf.worker([]).drain({ idleMs: 0 })
+  const worker = billing.hf.worker([billing.orders.consumer('c', { placed: (tx, { id }) => record(tx, id) })])
+  await worker.start()
+  await until(async () => (await billing.effects()).join() === 'a')
+})
+
+it('rejects start and stops if a retry cannot fix the error', async () => {
+  const { hf, orders } = await freshShop('sqlite', { broker: () => directBroker({ handle() {} }) })
+  const worker = hf.worker([orders.consumer('c', { placed() {} })])
+  await expect(worker.start()).rejects.toMatchObject({ code: 'UNSUPPORTED' })
+  expect(worker.health().parts.relay?.state).toBe('stopped')
+})
