@@ -16,6 +16,7 @@ const inputs = [
   ...filesUnder('examples', '.ts').filter((path) => !path.startsWith('examples/apps/')),
   'examples/tsconfig.json',
   'package-lock.json',
+  'scripts/build-commonjs.mjs',
   'scripts/build-studio.mjs',
   'scripts/build.mjs',
   'tsconfig.json',
@@ -29,6 +30,7 @@ if (process.argv.includes('--if-stale') && isCurrent()) process.exit(0)
 for (const path of outputs) rmSync(path, { recursive: true, force: true })
 for (const folder of PACKAGES) runOrExit('tsc', ['-p', `${folder}/tsconfig.build.json`])
 runOrExit('tsc', ['-p', 'examples/tsconfig.json'])
+await import('./build-commonjs.mjs')
 await import('./build-studio.mjs')
 copyFileSync(join(root, IDL), join(root, 'packages/holdfast/dist/holdfast.thrift'))
 chmodSync(join(root, 'packages/holdfast/dist/cli/main.js'), 0o755)
