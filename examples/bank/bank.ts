@@ -1,7 +1,6 @@
-/** Access to one account in a real database, both through a Holdfast store and through the plain driver. */
+/** Access to one account in a real database, both through Holdfast and through the plain driver. */
 
-import type { Store } from 'holdfast/legacy'
-import { type PgPoolLike, postgres, type SqliteDatabaseLike, sqlite } from 'holdfast/legacy'
+import { type Holdfast, holdfast, type OwnTransaction } from 'holdfast'
 
 export type Address =
   | { readonly kind: 'sqlite'; readonly path: string }
@@ -22,7 +21,7 @@ export interface RawAccount {
 
 export interface Bank {
   readonly kind: Address['kind']
-  readonly store: Store
+  readonly hf: Holdfast<OwnTransaction>
   connect(): Promise<RawAccount>
   close(): Promise<void>
 }
@@ -32,31 +31,44 @@ export async function openBank(address: Address, clients: number): Promise<Bank>
 }
 
 /** Creates the account, or resets its balance to 0. */
-export async function createAccount({ store }: Bank): Promise<void> {
-  await store.execute(
-    `create table if not exists ${TABLE} (id integer primary key, balance integer not null, version bigint not null)`,
-  )
-  await store.execute(`delete from ${TABLE}`)
-  await store.execute(`insert into ${TABLE} (id, balance, version) values (1, 0, 1)`)
+export async function createAccount({ hf }: Bank): Promise<void> {
+  await hf.transaction(async (tx) => {
+    await tx.execute(
+      `create table if not exists ${TABLE} (id integer primary key, balance integer not null, version bigint not null)`,
+    )
+    await tx.execute(`delete from ${TABLE}`)
+    await tx.execute(`insert into ${TABLE} (id, balance, version) values (1, 0, 1)`)
+  })
 }
 
-export async function balanceOf({ store }: Bank): Promise<number> {
-  const [row] = await store.query<{ balance: number }>(`select balance from ${TABLE} where id = 1`)
+export async function balanceOf({ hf }: Bank): Promise<number> {
+  const [row] = await hf.transaction((tx) =>
+    tx.query<{ balance: number }>(`select balance from ${TABLE} where id = 1`),
+  )
   return row?.balance ?? Number.NaN
 }
 
-export async function removeAccount({ store }: Bank): Promise<void> {
-  await store.execute(`drop table ${TABLE}`)
+export async function removeAccount({ hf }: Bank): Promise<void> {
+  await hf.transaction((tx) => tx.execute(`drop table ${TABLE}`))
+}
+
+/** The members of `node:sqlite` and `libsql` that this example uses. */
+interface SqliteFile {
+  readonly inTransaction?: boolean
+  readonly isTransaction?: boolean
+  exec(text: string): unknown
+  prepare(text: string): { all(): unknown[] }
+  close(): unknown
 }
 
 async function openSqlite(path: string): Promise<Bank> {
   const open = await loadSqlite()
-  const store = sqlite({ open: () => open(path) })
-  await store.query('select 1') // the first connection switches the file to WAL
-  const handles: SqliteDatabaseLike[] = []
+  const hf = holdfast(`sqlite:${path}`)
+  await hf.transaction((tx) => tx.query('select 1')) // the first connection switches the file to WAL
+  const handles: SqliteFile[] = []
   return {
     kind: 'sqlite',
-    store,
+    hf,
     async connect() {
       const db = open(path)
       handles.push(db)
@@ -93,21 +105,21 @@ async function openSqlite(path: string): Promise<Bank> {
     },
     async close() {
       for (const db of handles) db.close()
-      await store.close()
+      await hf.close()
     },
   }
 }
 
 async function openPostgres(url: string, clients: number): Promise<Bank> {
   const { default: pg } = await import('pg')
-  const pool = new pg.Pool({ connectionString: url, max: clients })
+  const hf = holdfast(url)
   const rawPool = new pg.Pool({ connectionString: url, max: clients })
-  for (const p of [pool, rawPool]) p.on('error', () => {})
+  rawPool.on('error', () => {})
   const connected: { release(): void }[] = []
   const read = `select balance from ${TABLE} where id = 1`
   return {
     kind: 'postgres',
-    store: postgres(pool as PgPoolLike),
+    hf,
     async connect() {
       const client = await rawPool.connect()
       connected.push(client)
@@ -124,20 +136,20 @@ async function openPostgres(url: string, clients: number): Promise<Bank> {
     },
     async close() {
       for (const client of connected) client.release()
-      await Promise.all([pool.end(), rawPool.end()])
+      await Promise.all([hf.close(), rawPool.end()])
     },
   }
 }
 
 /** Loads `node:sqlite` (Node 22.13 and later), or `libsql` as a fallback. A process must not mix the two. */
-async function loadSqlite(): Promise<(path: string) => SqliteDatabaseLike> {
+async function loadSqlite(): Promise<(path: string) => SqliteFile> {
   const { emitWarning } = process
   process.emitWarning = () => {} // hides the warning that node:sqlite is experimental
   const builtin = process.getBuiltinModule?.('node:sqlite' as never) as
-    | { readonly DatabaseSync: new (path: string) => SqliteDatabaseLike }
+    | { readonly DatabaseSync: new (path: string) => SqliteFile }
     | undefined
   process.emitWarning = emitWarning
   if (builtin !== undefined) return (path) => new builtin.DatabaseSync(path)
   const { default: Database } = await import('libsql')
-  return (path) => new Database(path) as SqliteDatabaseLike
+  return (path) => new Database(path) as SqliteFile
 }

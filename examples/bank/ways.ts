@@ -1,5 +1,6 @@
 /** Nine ways to add 1 to a balance. They differ only in how they isolate concurrent requests. */
-import { mergeVersioned, sql } from 'holdfast/legacy'
+import { sql } from 'holdfast'
+import { lockRows, mergeVersioned } from 'holdfast/lock'
 import { type Bank, type RawAccount, TABLE } from './bank.ts'
 
 export interface Client {
@@ -68,8 +69,8 @@ export const ways: readonly Way[] = [
     title: 'row lock',
     keeps: always,
     async deposit({ bank }) {
-      await bank.store.transaction(async (tx) => {
-        const [row] = await tx.lockRows<{ balance: number }>(TABLE, { id: 1 })
+      await bank.hf.transaction(async (tx) => {
+        const [row] = await lockRows<{ balance: number }>(bank.hf, tx, TABLE, { id: 1 })
         const balance = await newBalance(row?.balance as number)
         await tx.execute(sql`update ${account} set balance = ${balance} where id = 1`)
       }, RETRY_LIMITS)
@@ -81,7 +82,7 @@ export const ways: readonly Way[] = [
     keeps: always,
     async deposit({ bank }) {
       await mergeVersioned<{ balance: number }>(
-        bank.store,
+        bank.hf,
         TABLE,
         { id: 1 },
         async (row) => ({ balance: await newBalance(row.balance) }),
@@ -94,7 +95,7 @@ export const ways: readonly Way[] = [
     title: 'serializable, with retry',
     keeps: always,
     async deposit({ bank }) {
-      await bank.store.transaction(
+      await bank.hf.transaction(
         async (tx) => {
           const [row] = await tx.query<{ balance: number }>(sql`select balance from ${account} where id = 1`)
           const balance = await newBalance(row?.balance as number)
@@ -109,7 +110,7 @@ export const ways: readonly Way[] = [
     title: 'one UPDATE',
     keeps: always,
     async deposit({ bank }) {
-      await bank.store.transaction(
+      await bank.hf.transaction(
         (tx) => tx.execute(sql`update ${account} set balance = balance + 1 where id = 1`),
         RETRY_LIMITS,
       )
@@ -129,7 +130,7 @@ export const ways: readonly Way[] = [
     title: 'FOR UPDATE outside a transaction, Holdfast',
     keeps: always,
     async deposit({ bank, raw }) {
-      await bank.store.lockRows(TABLE, { id: 1 }) // throws, because no transaction is open
+      await lockRows(bank.hf, bank.hf as never, TABLE, { id: 1 }) // throws, because no transaction is open
       await raw.write(await newBalance(await raw.read()))
     },
   },

@@ -3,8 +3,9 @@
  * framework.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
-import type { Store } from 'holdfast/legacy'
-import { fulfilsIfMatch, parseIfMatch, readVersioned, toEtag, updateVersioned } from 'holdfast/legacy'
+import type { Holdfast } from 'holdfast'
+import { fulfilsIfMatch, parseIfMatch, toEtag } from 'holdfast/http'
+import { readVersioned, updateVersioned } from 'holdfast/lock'
 
 interface Dish {
   readonly id: string
@@ -16,22 +17,26 @@ export const SCHEMA =
   'create table dish (id varchar(40) primary key, name varchar(200) not null, price integer not null, version bigint not null default 1)'
 
 /** `GET /dishes/ID` returns the dish with its ETag. `PUT /dishes/ID` requires that ETag in `If-Match`. */
-export function dishServer(store: Store): Server {
+export function dishServer<Tx extends object>(hf: Holdfast<Tx>): Server {
   return createServer((request, response) => {
-    answer(store, request, response).catch((error: { code?: string }) => {
+    answer(hf, request, response).catch((error: { code?: string }) => {
       const status = { VERSION_CONFLICT: 412, PAYLOAD_INVALID: 400 }[error.code ?? ''] ?? 500
       send(response, status, { error: error.code ?? 'INTERNAL' })
     })
   })
 }
 
-async function answer(store: Store, request: IncomingMessage, response: ServerResponse): Promise<void> {
+async function answer<Tx extends object>(
+  hf: Holdfast<Tx>,
+  request: IncomingMessage,
+  response: ServerResponse,
+): Promise<void> {
   const id = /^\/dishes\/([^/?]+)$/.exec(request.url ?? '')?.[1]
   if (id === undefined) return send(response, 404, { error: 'NOT_FOUND' })
   const key = { id: decodeURIComponent(id) }
 
   if (request.method === 'GET') {
-    const dish = await store.transaction((tx) => readVersioned<Dish>(tx, 'dish', key), { readOnly: true })
+    const dish = await hf.transaction((tx) => readVersioned<Dish>(hf, tx, 'dish', key), { readOnly: true })
     if (dish === undefined) return send(response, 404, { error: 'NOT_FOUND' })
     const { name, price } = dish.row
     return send(response, 200, { name, price }, toEtag(dish.version))
@@ -41,12 +46,12 @@ async function answer(store: Store, request: IncomingMessage, response: ServerRe
   const condition = parseIfMatch(request.headers['if-match'])
   if (condition.kind === 'absent') return send(response, 428, { error: 'IF_MATCH_REQUIRED' })
   const { name, price } = await readDish(request)
-  const version = await store.transaction(async (tx) => {
-    const current = await readVersioned<Dish>(tx, 'dish', key)
+  const version = await hf.transaction(async (tx) => {
+    const current = await readVersioned<Dish>(hf, tx, 'dish', key)
     if (current === undefined || !fulfilsIfMatch(condition, current.version)) return undefined
     // If another PUT has committed since the read, this throws VERSION_CONFLICT, which also becomes status
     // 412.
-    return updateVersioned(tx, 'dish', key, current.version, { name, price })
+    return updateVersioned(hf, tx, 'dish', key, current.version, { name, price })
   })
   if (version === undefined) return send(response, 412, { error: 'PRECONDITION_FAILED' })
   return send(response, 200, { name, price }, toEtag(version))

@@ -3,32 +3,29 @@
  * read.
  */
 
-import type { Store } from 'holdfast/legacy'
-import { createReplica, defineCollection, handlePeerRequest, handleRecordRequest } from 'holdfast/legacy'
+import type { Holdfast, OwnTransaction } from 'holdfast'
+import { createReplica, defineCollection, handlePeerRequest } from 'holdfast/replica'
 import { Hono } from 'hono'
 
 export const COLLECTIONS = {
   cart: defineCollection<readonly string[]>({ merge: 'multi-value', onStale: 'refuse' }),
 }
 
-export function cartReplica(store: Store, id: string, members: readonly string[]) {
-  return createReplica(store, { id, members, collections: COLLECTIONS })
+export function cartReplica(hf: Holdfast<OwnTransaction>, id: string, members: readonly string[]) {
+  return createReplica(hf, { id, members, collections: COLLECTIONS })
 }
 
 /** Serves `/carts/KEY` to clients, and `/replica` to the other replicas, which authenticate with `secret`. */
-export function cartServer(store: Store, replica: ReturnType<typeof cartReplica>, secret: string): Hono {
+export function cartServer(replica: ReturnType<typeof cartReplica>, secret: string): Hono {
   const app = new Hono()
   app.all('/carts/:key', async ({ req }) => {
     const text = await req.text()
-    const { status, headers, body } = await handleRecordRequest(
-      { replica, store, collection: 'cart' },
-      {
-        method: req.method,
-        key: req.param('key'),
-        header: (name) => req.header(name),
-        ...(text !== '' && { body: { text } }),
-      },
-    )
+    const { status, headers, body } = await replica.handleRecordRequest('cart', {
+      method: req.method,
+      key: req.param('key'),
+      header: (name) => req.header(name),
+      ...(text !== '' && { body: { text } }),
+    })
     return new Response(body === '' ? null : body, { status, headers })
   })
   app.post('/replica', async ({ req }) => {

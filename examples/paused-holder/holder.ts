@@ -3,12 +3,13 @@
  * Arguments: the database path, the holder's name, and `guarded` or `unguarded`.
  */
 import { createInterface } from 'node:readline'
-import { createLocks, fence, sql } from 'holdfast/legacy'
-import { openStore } from './store.ts'
+import { holdfast, sql } from 'holdfast'
+import { createLocks, fence } from 'holdfast/lock'
 
 const [, , path = '', name = '', guarded = ''] = process.argv
-const store = openStore(path)
-const locks = createLocks(store)
+process.emitWarning = () => {} // hides the warning that node:sqlite is experimental
+const hf = holdfast(`sqlite:${path}`)
+const locks = createLocks(hf)
 const report = (line: object): void => void process.stdout.write(`${JSON.stringify({ name, ...line })}\n`)
 
 const lock = await locks.acquire('report', { ttlMs: 1_000 })
@@ -18,8 +19,8 @@ for await (const _line of createInterface({ input: process.stdin })) {
   // Checking lock.isHeld() here would not be enough, because the process could be paused right after the
   // check.
   try {
-    await store.transaction(async (tx) => {
-      if (guarded === 'guarded') await fence(tx, lock)
+    await hf.transaction(async (tx) => {
+      if (guarded === 'guarded') await fence(hf, tx, lock)
       await tx.execute(sql`update report set written_by = ${name}`)
     })
     report({ did: 'wrote' })

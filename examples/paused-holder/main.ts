@@ -9,8 +9,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { allTables, migrate, type Store, sql } from 'holdfast/legacy'
-import { openStore } from './store.ts'
+import { holdfast, sql } from 'holdfast'
 
 interface Line {
   readonly name: string
@@ -33,12 +32,15 @@ try {
 }
 
 async function run(way: 'guarded' | 'unguarded'): Promise<string> {
-  print(`\n${way === 'guarded' ? 'with fence(tx, lock)' : 'without fencing'}\n`)
+  print(`\n${way === 'guarded' ? 'with fence(hf, tx, lock)' : 'without fencing'}\n`)
   const path = join(folder, `${way}.db`)
-  const store = openStore(path)
-  await migrate(store, allTables)
-  await store.execute('create table report (written_by text not null)')
-  await store.execute("insert into report values ('nobody')")
+  process.emitWarning = () => {} // hides the warning that node:sqlite is experimental
+  const hf = holdfast(`sqlite:${path}`)
+  await hf.migrate()
+  await hf.transaction(async (tx) => {
+    await tx.execute('create table report (written_by text not null)')
+    await tx.execute("insert into report values ('nobody')")
+  })
 
   const alice = start('alice', path, way)
   await alice.did('acquired')
@@ -52,14 +54,11 @@ async function run(way: 'guarded' | 'unguarded'): Promise<string> {
   print('  alice resumes\n')
   alice.write()
   await alice.did('wrote', 'was refused')
-  const by = await writtenBy(store)
+  const [row] = await hf.transaction((tx) =>
+    tx.query<{ by: string }>(sql`select written_by as by from report`),
+  )
   for (const { child } of [alice, bob]) child.kill('SIGKILL')
-  await store.close()
-  return by
-}
-
-async function writtenBy(store: Store): Promise<string> {
-  const [row] = await store.query<{ by: string }>(sql`select written_by as by from report`)
+  await hf.close()
   return row?.by ?? ''
 }
 

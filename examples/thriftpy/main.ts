@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { allTables, migrate, postgres } from 'holdfast/legacy'
+import { holdfast } from 'holdfast'
 import pg from 'pg'
 import { startEmbeddedPostgres } from '../bank/embedded-postgres.ts'
 
@@ -59,7 +59,9 @@ async function createDatabases(url: string): Promise<void> {
       await pool.query(`create database with_holdfast_${service}`)
     })
     // The same as `holdfast migrate --store URL`.
-    await withPool(`${url}with_holdfast_${service}`, (pool) => migrate(postgres(pool), allTables))
+    const hf = holdfast(`${url}with_holdfast_${service}`)
+    await hf.migrate()
+    await hf.close()
   }
 }
 

@@ -259,6 +259,7 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       acquire: [must('n'), options()],
       tryAcquire: [must('n'), options()],
+      withLock: [must('n'), must(() => {}, 'a function'), options()],
       acquireShared: [must('n'), options()],
       tryAcquireShared: [must('n'), options()],
       acquirePermit: [must('n'), required({ permits: 1 })],

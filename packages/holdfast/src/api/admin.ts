@@ -1,13 +1,20 @@
 /** The functions for operators. They read and change Holdfast's tables, and need no worker. */
+
 import type { IncomingMessage } from 'node:http'
 import type { StudioOptions } from '../admin/studio/options.ts'
 import { type StudioHandler, studio } from '../admin/studio/studio.ts'
-import { checkArguments, isList } from '../core/validation/arguments.ts'
+import { checkArguments, isList, isObject } from '../core/validation/arguments.ts'
 import { type DeadLetters, deadLetters } from '../messaging/dead-letters/dead-letters.ts'
 import { checkUpgrade as checkSagas, type UpgradeReport } from '../workflows/saga/admin/check-upgrade.ts'
 import { type SagaOperations, sagaOperations } from '../workflows/saga/admin/operations.ts'
 import type { AnySaga } from '../workflows/saga/definition.ts'
 import { type AnyHoldfast, internalsOf, WORK, type WorkDefinition } from './internals.ts'
+
+export interface CreateStudioOptions<Request = IncomingMessage>
+  extends Omit<StudioOptions<Request>, 'participants'> {
+  /** The participants of two-phase commits, as passed to `createTwoPhase`. Recovery needs them. */
+  readonly participants?: Readonly<Record<string, AnyHoldfast>> | undefined
+}
 
 /**
  * Returns a request handler that serves the studio in node:http, Express, Fastify or Hono. Route the GET and
@@ -21,9 +28,15 @@ import { type AnyHoldfast, internalsOf, WORK, type WorkDefinition } from './inte
  */
 export function createStudio<Request = IncomingMessage>(
   hf: AnyHoldfast,
-  options: StudioOptions<Request>,
+  options: CreateStudioOptions<Request>,
 ): StudioHandler<Request> {
-  return studio(internalsOf('createStudio', hf).store, options)
+  const storeOf = (one: AnyHoldfast) => internalsOf('createStudio', one).store
+  const store = storeOf(hf)
+  checkArguments('createStudio', isObject('options', options))
+  const { participants = {}, ...rest } = options
+  checkArguments('createStudio', isObject('participants', participants))
+  const stores = Object.entries(participants).map(([name, one]) => [name, storeOf(one)])
+  return studio(store, { ...rest, ...(stores.length > 0 && { participants: Object.fromEntries(stores) }) })
 }
 
 /**

@@ -28,7 +28,7 @@ import { assembleHoldfast, type Holdfast, type HoldfastOptions } from './holdfas
  * ```
  */
 export function holdfast(
-  ...given: [] | [url: string | undefined, options?: HoldfastOptions]
+  ...given: [] | [url: string | undefined, options?: HoldfastOptions | undefined]
 ): Holdfast<OwnTransaction> {
   const [url, options = {}] = given.length === 0 ? ['sqlite:holdfast.db'] : given
   // The message never repeats the address, which may contain a password.

@@ -104,7 +104,7 @@ export interface RecordReplica<Tx, C extends Collections>
  *   members: ['berlin', 'tokyo'],
  *   collections: { cart: defineCollection<string[]>({ merge: 'multi-value' }) },
  * })
- * await hf.worker([replica.replication({ peers: { tokyo: httpPeer(url) } })]).start()
+ * await hf.worker([replica.replication({ peers: { tokyo: httpPeer({ url }) } })]).start()
  * await hf.transaction((tx) => replica.put(tx, 'cart', 'ada', ['soup']))
  * ```
  */

@@ -2,8 +2,9 @@ import type { HoldfastError } from '../core/errors/errors.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
 
 /**
- * Returns the outcome of a transaction that threw COMMIT_UNKNOWN. The result is final: if it is `not-applied`,
- * the transaction cannot commit later. If you can repeat the operation with a key, `hf.once` is simpler.
+ * Returns the outcome of a transaction that threw COMMIT_UNKNOWN. The result is final: if it is
+ * `not-applied`, the transaction cannot commit later. If you can repeat the operation with a key, `hf.once`
+ * is simpler.
  *
  * @throws CONFIG_INVALID if the transaction did not use `commitMarker: true`
  * @example

@@ -21,7 +21,7 @@ import { type AnyHoldfast, internalsOf } from './internals.ts'
  * Locks the rows that match `where` until the transaction ends, and returns their current values. On
  * PostgreSQL this is `SELECT … FOR UPDATE`. SQLite locks the whole file.
  *
- * @throws LOCK_NOT_AVAILABLE with `wait: 'nowait'`, and LOCK_TIMEOUT after `wait.waitTimeoutMs`
+ * @throws ROW_LOCKED with `wait: 'nowait'`, and LOCK_TIMEOUT after `wait.waitTimeoutMs`
  * @example
  * ```ts
  * await hf.transaction(async (tx) => {

@@ -1,7 +1,7 @@
 // holdfast/id: opaque 64-bit ids that can be decoded, and their text forms.
 
 export { type FeistelKeys, feistel } from '../../id/feistel.ts'
-export { fileCounter } from '../../id/file-counter.ts'
+export { fileCounter, inspectFileCounter } from '../../id/file-counter.ts'
 export { defineIdType, type IdType, type IdTypeOptions, type TypedId } from '../../id/id-type.ts'
 export { bigintsAsText } from '../../id/json.ts'
 export type { IdParts } from '../../id/layout.ts'

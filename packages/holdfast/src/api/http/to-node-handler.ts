@@ -33,7 +33,7 @@ interface FastifyReply {
  */
 export function toNodeHandler<Context = IncomingMessage>(
   route: (request: Request, context: Context) => Response | PromiseLike<Response>,
-): (request: [Context] extends [void] ? object : Context, response: object) => Promise<void> {
+): (request: object, response: object) => Promise<void> {
   checkArguments('toNodeHandler', isFunction('the route', route))
   return async (given, outgoing) => {
     const incoming = (given as FrameworkRequest).raw ?? (given as IncomingMessage)

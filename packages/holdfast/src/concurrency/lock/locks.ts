@@ -8,6 +8,7 @@ import {
   checkArguments,
   hasMethods,
   isCount,
+  isFunction,
   isName,
   show,
 } from '../../core/validation/arguments.ts'
@@ -79,6 +80,18 @@ export interface Locks extends AsyncDisposable {
    */
   acquire(name: string, options?: AcquireLockOptions): Promise<ExclusiveLock>
   acquire(names: readonly string[], options?: AcquireLockOptions): Promise<LockSet>
+  /**
+   * Runs `work` while this process holds the exclusive lock `name`, and releases the lock afterwards.
+   *
+   * A paused process can outlive its lock. Pass `lock` to `fence` in each transaction that the lock protects.
+   * @throws LOCK_NOT_ACQUIRED if the lock is not free within `waitTimeoutMs` (default 30,000). `work` has not
+   * run.
+   */
+  withLock<T>(
+    name: string,
+    work: (lock: ExclusiveLock) => T | PromiseLike<T>,
+    options?: AcquireLockOptions,
+  ): Promise<T>
   /** Acquires the exclusive lock without waiting. Returns undefined if the lock has a holder or a waiter. */
   tryAcquire(name: string, options?: TryAcquireOptions): Promise<ExclusiveLock | undefined>
   /** Acquires a read lock, which several callers can hold. Waits behind earlier exclusive requests. */
@@ -167,6 +180,24 @@ class EngineLocks implements Locks {
     const options = resolveOptions('locks.acquire', WaitOptions, given)
     if (Array.isArray(name)) return this.#acquireAll(name, options)
     return this.#acquire<ExclusiveLock>(name as string, EXCLUSIVE, options, given?.[LOCK_OBSERVER])
+  }
+
+  async withLock<T>(
+    name: string,
+    work: (lock: ExclusiveLock) => T | PromiseLike<T>,
+    given?: AcquireLockOptions,
+  ): Promise<T> {
+    checkArguments('locks.withLock', isFunction('the work', work))
+    const lock = await this.#acquire<ExclusiveLock>(
+      name,
+      EXCLUSIVE,
+      resolveOptions('locks.withLock', WaitOptions, given),
+    )
+    try {
+      return await work(lock)
+    } finally {
+      await lock[Symbol.asyncDispose]()
+    }
   }
 
   async tryAcquire(name: string, given?: TryAcquireOptions): Promise<ExclusiveLock | undefined> {

@@ -145,8 +145,8 @@ const storeErrors = {
     outcome: 'not-applied',
     message: () => 'the store is closed',
     cause:
-      '`store.close()` or `pool.end()` was called. Background parts that still use the store stop with this error.',
-    remedy: 'Stop relays, consumers and runners before you close the store.',
+      '`hf.close()` or `pool.end()` was called. Background parts that still use the store stop with this error.',
+    remedy: 'Call `hf.close()`, which stops its workers, before you end your pool.',
     permanent: true,
   },
   COMMIT_UNKNOWN: {
@@ -164,13 +164,13 @@ const storeErrors = {
     cause: 'The connection was lost after COMMIT was sent.',
     remedy: 'Call `resolveCommit(hf, error)` if the transaction ran with `commitMarker: true`.',
   },
-  WITNESS_EXPIRED: {
+  COMMIT_MARKER_EXPIRED: {
     outcome: 'unknown',
     message: (d: { readonly transactionId: string }) =>
       `the outcome of transaction ${d.transactionId} is no longer stored; check the rows that it would have written`,
     cause:
-      '`store.resolve` was called too late: more than half of `commitMarkerRetentionMs` after the connection was lost.',
-    remedy: 'Check the rows that the transaction would have written. In future, call `store.resolve` sooner.',
+      '`resolveCommit` was called too late: more than half of `commitMarkerRetentionMs` after the connection was lost.',
+    remedy: 'Check the rows that the transaction would have written. In future, call `resolveCommit` sooner.',
   },
   AFTER_COMMIT_FAILED: {
     outcome: 'applied',

@@ -1,11 +1,7 @@
 export { type FencedLock, type FenceOptions, fence } from './fence.ts'
 export {
   FENCING_HEADER,
-  type FencingOptions,
-  type FencingRequest,
-  type FencingResponse,
   fencingHeader,
-  fencingMiddleware,
   readFencingHeader,
 } from './http.ts'
 export { fenceSql } from './sql.ts'

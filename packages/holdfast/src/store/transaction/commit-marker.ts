@@ -51,7 +51,7 @@ export async function resolveCommitMarker(
   // Commit markers are deleted after `retentionMs`. Rely on them for only half of that time, because the
   // clock of the deleting process might be ahead.
   if (store.clock.now() - atMs > retentionMs / 2)
-    throw new HoldfastError('WITNESS_EXPIRED', { transactionId })
+    throw new HoldfastError('COMMIT_MARKER_EXPIRED', { transactionId })
   return store.transaction(async (tx) => {
     const inserted = await tx.execute(
       store.dialect.insertRows(

@@ -1,22 +1,25 @@
 import type { AddressInfo } from 'node:net'
+import { type Holdfast, holdfast, type OwnTransaction } from 'holdfast'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { dishServer, SCHEMA } from '../../../../../examples/etag-handler/handler.ts'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
 
 let database: FreshPool
 let server: ReturnType<typeof dishServer>
+let hf: Holdfast<OwnTransaction>
 let url: string
 beforeAll(async () => {
   database = await freshPool()
   await database.pool.query(SCHEMA)
-  server = dishServer(postgres(database.pool))
+  hf = holdfast(database.url)
+  server = dishServer(hf)
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/dishes`
 })
 afterAll(async () => {
   server.closeAllConnections()
   await new Promise((resolve) => server.close(resolve))
+  await hf.close()
   await database.drop()
 })
 beforeEach(() =>

@@ -1,15 +1,16 @@
 /** Tests fencing in TypeScript, in SQL and over HTTP, on both stores. */
+
 import { readFileSync } from 'node:fs'
 import express from 'express'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { createLocks, type ExclusiveLock, type Locks } from '../../../src/concurrency/lock/index.ts'
+import { isHoldfastError } from '../../../src/core/errors/errors.ts'
 import {
   type FencedLock,
-  type FencingRequest,
   fence,
   fenceSql,
   fencingHeader,
-  fencingMiddleware,
+  readFencingHeader,
 } from '../../../src/primitives/fence/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -102,16 +103,14 @@ describe.each(stores)('fence on $name', ({ name, open }) => {
 
   it('works over HTTP', async () => {
     const app = express()
-    app.post(
-      '/invoices/:id/close',
-      fencingMiddleware({
-        resource: (request) => `invoice:${(request as { params?: { id: string } }).params?.id}`,
-      }),
-      async (request, response) => {
-        const code = await codeOf(present((request as FencingRequest).fencing as FencedLock))
+    app.post('/invoices/:id/close', async (request, response) => {
+      try {
+        const code = await codeOf(present(readFencingHeader(request.get('fencing-token'))))
         response.status(code === 'fulfilled' ? 200 : 409).end()
-      },
-    )
+      } catch (error) {
+        response.status(isHoldfastError(error, 'FENCING_TOKEN_INVALID') ? error.details.status : 500).end()
+      }
+    })
     const server = app.listen(0, '127.0.0.1')
     await new Promise((resolve) => server.once('listening', resolve))
     const at = `http://127.0.0.1:${(server.address() as { port: number }).port}/invoices`
@@ -120,7 +119,6 @@ describe.each(stores)('fence on $name', ({ name, open }) => {
     try {
       expect(await status('42', fencingHeader(next))).toBe(200)
       expect(await status('42', fencingHeader(old))).toBe(409)
-      expect(await status('43', fencingHeader(next))).toBe(400)
       expect(await status('42', {})).toBe(428)
       for (const bad of [
         'x',

@@ -1,16 +1,15 @@
 import { describe, expect, it } from 'vitest'
 import { cartReplica, cartServer } from '../../../../../examples/etag-replica/server.ts'
-import type { StoreAt } from '../../../../../test/support/store-at.ts'
-import { freshStore } from '../../../../../test/support/stores.ts'
+import { type FreshHoldfast, freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
 import { httpPeer } from '../../../src/replication/replica/index.ts'
 
 const MEMBERS = ['berlin', 'paris']
 const SECRET = 'only in this test'
 
 /** Creates the HTTP application of one member. Requests call it directly, without a socket. */
-function open({ store }: StoreAt, id: string) {
-  const replica = cartReplica(store, id, MEMBERS)
-  const app = cartServer(store, replica, SECRET)
+function open({ hf }: FreshHoldfast, id: string) {
+  const replica = cartReplica(hf, id, MEMBERS)
+  const app = cartServer(replica, SECRET)
   const ask = async (method: string, headers: Record<string, string> = {}, body?: unknown) => {
     const response = await app.request('/carts/c1', {
       method,
@@ -30,12 +29,12 @@ function open({ store }: StoreAt, id: string) {
     headers: { authorization: `Bearer ${SECRET}` },
     fetch: ((_url: string, init: RequestInit) => app.request('/replica', init)) as unknown as typeof fetch,
   })
-  return { id, store, replica, app, ask, link }
+  return { id, hf, replica, app, ask, link }
 }
 
 describe('records over HTTP', () => {
   it('a write requires a precondition, and replaces only the version that was read', async () => {
-    await using opened = await freshStore('sqlite')
+    await using opened = await freshHoldfast('sqlite')
     const { ask } = open(opened, 'berlin')
     expect(await ask('GET')).toMatchObject({ status: 404 })
     expect(await ask('PUT', {}, ['pear'])).toMatchObject({ status: 428 })
@@ -64,7 +63,7 @@ describe('records over HTTP', () => {
     ['POST', {}, ['x'], 405],
     ['GET', { 'replica-context': 'nonsense' }, undefined, 400],
   ])('%s with %o is refused', async (method, headers, body, status) => {
-    await using opened = await freshStore('sqlite')
+    await using opened = await freshHoldfast('sqlite')
     const answer = await open(opened, 'berlin').ask(method, headers as never, body)
     expect([answer.status, answer.headers.get('replica'), answer.headers.get('replica-stale-ms')]).toEqual([
       status,
@@ -77,7 +76,7 @@ describe('records over HTTP', () => {
     ['weakens tags', (tag: string) => `W/${tag}`],
     ['adds a suffix', (tag: string) => `${tag.slice(0, -1)}-gzip"`],
   ])('evaluates conditions behind a proxy that %s', async (_name, proxied) => {
-    await using opened = await freshStore('sqlite')
+    await using opened = await freshHoldfast('sqlite')
     const { ask } = open(opened, 'berlin')
     const old = proxied((await ask('PUT', { 'if-none-match': '*' }, [])).etag)
     const tag = proxied((await ask('PUT', { 'if-match': old }, ['pear'])).etag)
@@ -102,14 +101,15 @@ describe('records over HTTP', () => {
   })
 
   it('a client that switches replicas never misses its own write', async () => {
-    await using one = await freshStore('sqlite')
-    await using two = await freshStore('sqlite')
+    await using one = await freshHoldfast('sqlite')
+    await using two = await freshHoldfast('sqlite')
     const [berlin, paris] = [open(one, 'berlin'), open(two, 'paris')]
     const { etag } = await berlin.ask('PUT', { 'if-none-match': '*' }, ['pear'])
     const early = await paris.ask('GET', { 'replica-context': etag })
     expect(early).toMatchObject({ status: 503, body: { error: 'REPLICA_BEHIND' } })
     expect(early.headers.get('retry-after')).toBe('1')
-    await using running = paris.replica.start({ peers: { berlin: berlin.link } })
+    const running = paris.replica.replication({ peers: { berlin: berlin.link } })
+    await paris.hf.worker([running]).start()
     await running.pull('berlin')
     expect(await paris.ask('GET', { 'replica-context': etag })).toMatchObject({ status: 200, body: ['pear'] })
     const there = await paris.ask('PUT', { 'if-match': etag }, ['pear', 'plum'])
@@ -120,7 +120,7 @@ describe('records over HTTP', () => {
   })
 
   it('unauthorized and malformed peer requests are refused', async () => {
-    await using opened = await freshStore('sqlite')
+    await using opened = await freshHoldfast('sqlite')
     const { app } = open(opened, 'berlin')
     const ask = (body: string, authorization: string) =>
       app.request('/replica', { method: 'POST', body, headers: { authorization } })

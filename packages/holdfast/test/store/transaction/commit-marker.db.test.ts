@@ -110,7 +110,7 @@ describe.each(Object.entries(stores))('commit markers on %s', (_, open) => {
     expect(await store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('applied')
     await clock.advance(DAY_MS / 2 + 1)
     await expect(store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).rejects.toMatchObject({
-      code: 'WITNESS_EXPIRED',
+      code: 'COMMIT_MARKER_EXPIRED',
       outcome: 'unknown',
     })
   })

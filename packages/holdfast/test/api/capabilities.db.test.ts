@@ -1,0 +1,174 @@
+/** Reaches each capability through `hf`. The tests of the engines cover their faults. */
+import { holdfast, type OwnTransaction, resolveCommit, sql } from 'holdfast'
+import { checkUpgrade, createDeadLetterAdmin, createSagaAdmin, createStudio } from 'holdfast/admin'
+import { toEtag } from 'holdfast/http'
+import { createIdGenerator, feistel, memoryCounter } from 'holdfast/id'
+import { createLocks, defineLeader, fence, lockRows, mergeVersioned, readVersioned, updateVersioned } from 'holdfast/lock'
+import { createMetrics } from 'holdfast/prometheus'
+import { createReplica, defineCollection } from 'holdfast/replica'
+import { createTwoPhase } from 'holdfast/two-phase'
+import { beforeAll, describe, expect, it } from 'vitest'
+import { type FreshHoldfast, freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
+import { failpoints } from '../../src/api/testing/failpoints.ts'
+
+let main: FreshHoldfast
+let other: FreshHoldfast
+let file: FreshHoldfast
+beforeAll(async () => {
+  ;[main, other, file] = await Promise.all([freshHoldfast('postgres'), freshHoldfast('postgres'), freshHoldfast('sqlite')])
+  return async () => {
+    for (const db of [main, other, file]) await db[Symbol.asyncDispose]()
+  }
+})
+
+describe('holdfast(url)', () => {
+  it.each([[undefined], [''], ['mysql://me:secret@host/db'], [{ query() {} }]])('refuses %j without repeating it', (url) => {
+    expect(() => holdfast(url as never)).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID', message: expect.not.stringContaining('secret') }))
+  })
+
+  it('can be closed twice', async () => {
+    const hf = holdfast(main.url)
+    await hf.transaction((tx) => tx.query('select 1'))
+    await hf.close()
+    await hf.close()
+  })
+
+  it('resolves a lost reply to COMMIT', async () => {
+    failpoints.arm('store.commit.after', 'throw', { times: 1 })
+    const error = await main.hf.transaction(() => {}, { commitMarker: true }).catch((thrown) => thrown)
+    expect(await resolveCommit(main.hf, error)).toBe('applied')
+  })
+})
+
+describe('locks', () => {
+  it("refuses a former holder's write", async () => {
+    const { hf } = main
+    const locks = createLocks(hf)
+    const first = await locks.acquire('invoice')
+    await first.release()
+    await locks.withLock('invoice', (second) => hf.transaction((tx) => fence(hf, tx, second)))
+    await expect(hf.transaction((tx) => fence(hf, tx, first))).rejects.toMatchObject({ code: 'STALE_FENCE' })
+  })
+
+  it('refuses the transaction of another database', async () => {
+    const lock = { resource: 'r', token: 1n, holder: 'h' }
+    await expect(other.hf.transaction((tx) => fence(main.hf, tx, lock))).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+  })
+
+  it('runs a leader in one of two workers, and then in the other', async () => {
+    const leading: string[] = []
+    const workers = ['a', 'b'].map((name) => {
+      const leader = defineLeader(main.hf, 'importer', async ({ signal }) => {
+        leading.push(name)
+        await new Promise((resolve) => signal.addEventListener('abort', resolve))
+      })
+      return main.hf.worker([leader])
+    })
+    for (const worker of workers) await worker.start()
+    await expect.poll(() => leading).toEqual(['a'])
+    await workers[0]?.stop()
+    await expect.poll(() => leading).toEqual(['a', 'b'])
+    await workers[1]?.stop()
+  })
+})
+
+describe('rows', () => {
+  beforeAll(async () => {
+    await main.query('create domain settings as jsonb')
+    await main.query(`create table event (id int primary key, tags jsonb, extra settings, seats int[], name text, likes int default 0, version bigint default 1)`)
+    await main.query(`insert into event (id, tags) select n, '["jazz"]' from generate_series(1, 9) as n`)
+  })
+  const save = (id: number, changes: Record<string, object>) => main.hf.transaction((tx) => updateVersioned(main.hf, tx, 'event', { id }, 1, changes))
+
+  it.each([
+    [1, 'tags', [], '[]'],
+    [2, 'tags', ['a', { b: 1 }], '["a", {"b": 1}]'],
+    [3, 'extra', [], '[]'],
+    [4, 'extra', { dark: true }, '{"dark": true}'],
+    [5, 'seats', [1, 2], '{1,2}'],
+  ])('row %i: stores in %s the value %j', async (id, column, value, stored) => {
+    expect(toEtag(await save(id, { [column]: value }))).toBe(toEtag(2))
+    expect(await main.query(sql`select ${sql.ident(column)}::text as stored from event where id = ${id}`)).toEqual([{ stored }])
+  })
+
+  it.each([[{ name: [] }], [{ name: { a: 1 } }], [{ seats: { a: 1 } }]])('refuses %j', async (changes) => {
+    await expect(save(6, changes)).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+  })
+
+  it('stores an array as JSON on SQLite', async () => {
+    await file.query('create table event (id integer primary key, tags text, version integer default 1)')
+    await file.query('insert into event (id) values (1)')
+    await file.hf.transaction((tx) => updateVersioned(file.hf, tx, 'event', { id: 1 }, 1n, { tags: [] }))
+    expect(await file.query('select tags from event')).toEqual([{ tags: '[]' }])
+  })
+
+  it('loses no increment with row locks or with merges', async () => {
+    const { hf } = main
+    type Likes = { likes: number }
+    const locked = () =>
+      hf.transaction(async (tx) => {
+        const [row] = await lockRows<Likes>(hf, tx, 'event', { id: 7 })
+        await tx.execute(sql`update event set likes = ${(row as Likes).likes + 1} where id = 7`)
+      })
+    const merged = () => mergeVersioned<Likes>(hf, 'event', { id: 8 }, ({ likes }) => ({ likes: likes + 1 }))
+    await Promise.all([1, 2, 3, 4].flatMap(() => [locked(), merged()]))
+    for (const id of [7, 8]) expect((await hf.transaction((tx) => readVersioned<Likes>(hf, tx, 'event', { id })))?.row.likes).toBe(4)
+  })
+})
+
+it('generates distinct ids from the counter of the database, with a leased instance, and without a database', async () => {
+  const permutation = feistel({ key: 7n })
+  const generators = [
+    createIdGenerator(main.hf, { permutation }),
+    createIdGenerator(main.hf, { permutation }),
+    createIdGenerator(main.hf, { permutation, instance: { leased: { count: 4 } } }),
+    createIdGenerator(memoryCounter(), { permutation, instance: 9 }),
+  ]
+  expect(new Set(await Promise.all(generators.map((ids) => ids.next()))).size).toBe(4)
+  for (const ids of generators) await ids.close()
+  expect(() => createIdGenerator(memoryCounter())).toThrow('needs its own instance number')
+})
+
+it('commits in all selected databases or in none', async () => {
+  const dbs = [file, main, other]
+  for (const db of dbs) await db.query('create table entry (what text)')
+  const all = createTwoPhase(file.hf, { log: file.hf, shop: main.hf, bank: other.hf })
+  const add = (tx: OwnTransaction) => tx.execute(`insert into entry values ('x')`)
+  const failing = all.transaction(async (tx) => {
+    await Promise.all([add(tx.log), add(tx.shop), add(tx.bank)])
+    throw new Error('no')
+  })
+  await expect(failing).rejects.toThrow('no')
+  await all.transaction((tx) => Promise.all([add(tx.log), add(tx.bank)]), { only: ['log', 'bank'] })
+  expect(await Promise.all(dbs.map(async (db) => (await db.query('select what from entry')).length))).toEqual([1, 0, 1])
+  const worker = file.hf.worker([all.recovery])
+  await worker.start()
+  await worker.stop()
+})
+
+it('replicates a record from one database to another', async () => {
+  const options = { members: ['a', 'b'], collections: { cart: defineCollection<string[]>({ merge: 'multi-value' }) } }
+  const [a, b] = [createReplica(main.hf, { id: 'a', ...options }), createReplica(file.hf, { id: 'b', ...options })]
+  const replication = b.replication({ peers: { a: { ask: (request) => a.answer(request) } } })
+  const worker = file.hf.worker([replication])
+  await main.hf.transaction((tx) => a.put(tx, 'cart', 'ada', ['soup']))
+  await worker.start()
+  await replication.pull('a')
+  await worker.stop()
+  expect((await b.get('cart', 'ada')).value).toEqual(['soup'])
+  expect(await b.handleRecordRequest('cart', { method: 'GET', key: 'ada', header: () => undefined })).toMatchObject({ status: 200, body: '["soup"]' })
+})
+
+it('shows a waiting saga to operators', async () => {
+  const { hf } = other
+  const waiting = hf.saga('waiting', (s) => s.sleep('nap', 60_000))
+  await hf.transaction((tx) => waiting.start(tx, undefined, { id: 'w-1' }))
+  expect(await createSagaAdmin(hf).list()).toMatchObject([{ id: 'w-1' }])
+  expect(await checkUpgrade(hf, [waiting])).toEqual({ checked: 1, problems: [] })
+  expect(await createDeadLetterAdmin(hf).list()).toEqual([])
+  using metrics = createMetrics(hf)
+  expect(await metrics()).toMatch(/^holdfast_sagas\{saga="waiting",.* 1$/m)
+  const studio = createStudio<Request>(hf, { authorize: () => 'ada' })
+  const response = await studio(new Request('http://localhost/?read=access'))
+  expect(await response.json()).toMatchObject({ actor: 'ada' })
+})

@@ -1,0 +1,88 @@
+import { type OwnTransaction, sql } from 'holdfast'
+import { advance } from 'holdfast/testing'
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { type FreshHoldfast, freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
+import { storeKinds } from '../../../../test/support/stores.ts'
+import { failpoints } from '../../src/api/testing/failpoints.ts'
+
+describe.each(storeKinds)('once on %s', (kind) => {
+  let db: FreshHoldfast
+  beforeAll(async () => {
+    db = await freshHoldfast(kind, { once: { retentionMs: 3_600_000 } })
+    await db.query('create table debit (what text)')
+    return () => db[Symbol.asyncDispose]()
+  })
+  beforeEach(async () => void (await db.query('delete from debit')))
+  afterAll(() => failpoints.reset())
+
+  const debit = (tx: OwnTransaction, what = 'seat') => tx.execute(sql`insert into debit (what) values (${what})`)
+  const debits = async () => (await db.query('select what from debit')).length
+
+  it('replays a row with a date, a bigint and bytes', async () => {
+    const row = { at: new Date(5), cents: 2n ** 60n, pdf: Buffer.from('x'), note: null }
+    const place = () => db.hf.once({ key: 'row' }, (tx) => debit(tx).then(() => row))
+    expect([await place(), await place()]).toStrictEqual([row, row])
+    expect(await debits()).toBe(1)
+  })
+
+  it('replays a missing result as undefined', async () => {
+    const place = () => db.hf.once({ key: 'void' }, async (tx) => void (await debit(tx)))
+    expect([await place(), await place(), await debits()]).toEqual([undefined, undefined, 1])
+  })
+
+  it('refuses the key with another input, and ignores the order of object keys', async () => {
+    const place = (input: unknown) => db.hf.once({ key: 'input', input }, (tx) => debit(tx))
+    await place({ seats: 2, at: new Date(5) })
+    await place({ at: new Date(5), seats: 2 })
+    for (const other of [{ seats: 3, at: new Date(5) }, { seats: 2, at: new Date(5).toISOString() }, undefined])
+      await expect(place(other)).rejects.toMatchObject({ code: 'IDEMPOTENCY_KEY_REUSED' })
+    expect(await debits()).toBe(1)
+  })
+
+  it('keeps the keys of two scopes apart', async () => {
+    const place = (scope: string) => db.hf.once({ scope, key: 'shared' }, () => scope)
+    expect([await place('ada'), await place('bob'), await place('ada')]).toEqual(['ada', 'bob', 'ada'])
+  })
+
+  it('commits one debit if the caller catches the error of the first attempt', async () => {
+    for (const attempt of [1, 2, 3]) {
+      const work = async (tx: OwnTransaction) => {
+        await debit(tx)
+        if (attempt === 1) throw new Error('the seat is held')
+      }
+      await db.hf.once({ key: 'caught' }, work).catch(() => 409)
+    }
+    expect(await debits()).toBe(1)
+  })
+
+  it('refuses to run inside another transaction, whose caller could catch its error and commit', async () => {
+    const nested = db.hf.transaction(() => db.hf.once({ key: 'nested' }, (tx) => debit(tx)), { timeoutMs: 5_000 })
+    await expect(nested).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+    expect(await debits()).toBe(0)
+  })
+
+  it('runs the work once for concurrent calls', async () => {
+    const place = (caller: number) => db.hf.once({ key: 'crowd' }, (tx) => debit(tx).then(() => caller))
+    expect(new Set(await Promise.all([1, 2, 3, 4, 5, 6].map(place))).size).toBe(1)
+    expect(await debits()).toBe(1)
+  })
+
+  it('returns the stored result after a lost reply to COMMIT', async () => {
+    const place = (result: string) => db.hf.once({ key: 'lost' }, (tx) => debit(tx).then(() => result))
+    failpoints.arm('store.commit.after', 'throw', { times: 1 })
+    await expect(place('first')).rejects.toMatchObject({ code: 'COMMIT_UNKNOWN' })
+    expect([await place('second'), await debits()]).toEqual(['first', 1])
+  })
+
+  it('forgets a key only after a worker has pruned it at the end of its retention', async () => {
+    const worker = db.hf.worker([])
+    const place = () => db.hf.once({ key: 'old' }, (tx) => debit(tx))
+    await place()
+    await advance(worker, 3_000_000)
+    await place()
+    expect(await debits()).toBe(1)
+    await advance(worker, 700_000)
+    await place()
+    expect(await debits()).toBe(2)
+  })
+})

@@ -1,0 +1,30 @@
+import { type Holdfast, type HoldfastOptions, holdfast, type OwnTransaction, type Sql } from 'holdfast'
+import { tempFolder } from './files.ts'
+import { freshDatabase } from './postgres.ts'
+import type { StoreKind } from './stores.ts'
+
+export interface FreshHoldfast extends AsyncDisposable {
+  readonly hf: Holdfast<OwnTransaction>
+  readonly url: string
+  /** Runs one statement in its own transaction. */
+  query<Row extends object = Record<string, unknown>>(statement: Sql | string): Promise<Row[]>
+}
+
+/** Creates and migrates a database as an application does. Disposing of the result drops the database. */
+export async function freshHoldfast(kind: StoreKind, options?: HoldfastOptions): Promise<FreshHoldfast> {
+  const database = kind === 'postgres' ? await freshDatabase() : undefined
+  const folder = database === undefined ? tempFolder('holdfast') : undefined
+  const url = database?.url ?? `sqlite:${folder?.file('test.db')}`
+  const hf = holdfast(url, options)
+  await hf.migrate()
+  return {
+    hf,
+    url,
+    query: (statement) => hf.transaction((tx) => tx.query(statement)),
+    async [Symbol.asyncDispose]() {
+      await hf.close()
+      await database?.drop()
+      folder?.remove()
+    },
+  }
+}
