@@ -75,7 +75,7 @@ describe.each(stores)('on $name', ({ open }) => {
       outcome: 'not-applied',
     })
     expect(await applied(store)).toEqual([])
-    expect((await rows(store)).map((r) => r.phase)).toEqual(['charge/do', 'charge/compensate'])
+    expect((await rows(store)).map((r) => r.phase)).toEqual(['charge/compensate', 'charge/do'])
   })
 
   it('rejects a try that arrives after its cancel (hanging try)', async () => {

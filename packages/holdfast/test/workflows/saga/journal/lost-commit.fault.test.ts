@@ -109,7 +109,7 @@ it.each([
         how === 'completes' ? ['packed', 'reserved'] : ['packed', 'released', 'reserved', 'unpacked 2'],
       )
       expect(await publishedPhases(direct, id), id).toEqual(
-        how === 'completes' ? ['do'] : ['do', 'compensate'],
+        how === 'completes' ? ['do'] : ['compensate', 'do'],
       )
       const shown = await sagaOperations(direct).get(id)
       const steps = shown.entries.map((entry) => entry.step)
