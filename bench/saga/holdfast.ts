@@ -11,7 +11,7 @@ export async function open(job: Job): Promise<SagaSystem> {
     for (let i = 0; i < steps; i++) {
       if (job.kind === 'trivial') await s.step('step', async () => i)
       else {
-        await s.transaction('step', store, (tx) =>
+        await s.transaction('step', (tx) =>
           tx.execute(sql`insert into business (id, v) values (${`${s.sagaId}/${i}`}, ${'x'})`),
         )
       }

@@ -8,12 +8,12 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { bookingsOf, openStores } from './stores.ts'
+import { bookingsOf, openDatabases } from './databases.ts'
 import { bookTrip } from './trip.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'holdfast-travel-'))
-const stores = await openStores(folder)
-const trip = bookTrip(stores)
+const databases = await openDatabases(folder)
+const trip = bookTrip(databases)
 const worker = (killAt = ''): ChildProcess =>
   spawn(
     process.execPath,
@@ -30,7 +30,7 @@ const worker = (killAt = ''): ChildProcess =>
 
 console.log('three trips: to Lisbon, to Oslo (whose cars are sold out), and to Rome')
 const handles = await Promise.all(
-  ['Lisbon', 'Oslo', 'Rome'].map((to) => trip.start(stores.trips, { to }, { id: `trip-to-${to}` })),
+  ['Lisbon', 'Oslo', 'Rome'].map((to) => trip.start(databases.trips, { to }, { id: `trip-to-${to}` })),
 )
 const first = worker('hotel')
 await new Promise((resolve) => first.once('exit', resolve))
@@ -47,11 +47,11 @@ second.kill('SIGTERM')
 await new Promise((resolve) => second.once('exit', resolve))
 let wrong = 0
 for (const { id } of handles) {
-  const bookings = await bookingsOf(stores, id)
+  const bookings = await bookingsOf(databases, id)
   console.log(`${id}: ${bookings.length === 0 ? 'nothing is booked' : bookings.join(', ')}`)
   if (bookings.length !== 0 && bookings.length !== 3) wrong += 1
 }
-await stores.close()
+await databases.close()
 rmSync(folder, { recursive: true, force: true })
 console.log(
   wrong === 0

@@ -1,5 +1,5 @@
-import { HoldfastError, type Saga, type SagaContext, type Store, saga, sql } from 'holdfast/legacy'
-import type { TravelStores } from './stores.ts'
+import { HoldfastError, type SagaContext, sql } from 'holdfast'
+import type { Database, Databases } from './databases.ts'
 
 export interface Trip {
   readonly to: string
@@ -12,26 +12,22 @@ export interface Booked {
 }
 
 /** Books with one service. The booking and its compensation each commit at most once, even after retries. */
-function book(s: SagaContext, name: string, store: Store, what: string): Promise<string> {
+function book(s: SagaContext, name: string, service: Database, what: string): Promise<string> {
   return s.transaction(
     name,
-    store,
     async (tx) => {
       if (what.startsWith('car') && what.endsWith('Oslo'))
         throw new HoldfastError('STEP_REFUSED', { reason: 'sold_out' })
       await tx.execute(sql`insert into bookings (trip, what) values (${s.sagaId}, ${what})`)
       return what
     },
-    { compensate: (tx) => tx.execute(sql`delete from bookings where trip = ${s.sagaId}`) },
+    { on: service, compensate: (tx) => tx.execute(sql`delete from bookings where trip = ${s.sagaId}`) },
   )
 }
 
 /** Books a flight, then a hotel and a car concurrently. If a booking fails, the others are cancelled. */
-export function bookTrip(
-  { flights, hotels, cars }: TravelStores,
-  onHotel = (): void => {},
-): Saga<Trip, Booked> {
-  return saga('book-trip', async (s, { to }: Trip) => {
+export function bookTrip({ trips, flights, hotels, cars }: Databases, onHotel = (): void => {}) {
+  return trips.saga('book-trip', async (s, { to }: Trip): Promise<Booked> => {
     const flight = await book(s, 'flight', flights, `flight to ${to}`)
     const { hotel, car } = await s.all('there', {
       hotel: async (b) => {

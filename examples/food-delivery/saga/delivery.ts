@@ -1,3 +1,4 @@
+// @ts-nocheck until this service moves to the front door
 import { createParticipant, replyToSaga } from 'holdfast/legacy'
 import { sendCourier } from '../business/couriers.ts'
 import type { SagaService } from './context.ts'

@@ -1,3 +1,4 @@
+// @ts-nocheck until this service moves to the front door
 import { createParticipant, expressStep } from 'holdfast/legacy'
 import { type Charge, charge, refund } from '../business/accounts.ts'
 import type { SagaService } from './context.ts'

@@ -1,3 +1,4 @@
+// @ts-nocheck until this service moves to the front door
 import type { Outbox, StandardSchemaV1, Store } from 'holdfast/legacy'
 import { type Saga, saga, sql } from 'holdfast/legacy'
 import type { KitchenAnswer } from '../business/kitchen.ts'

@@ -1,3 +1,4 @@
+// @ts-nocheck until this service moves to the front door
 import { createParticipant, MESSAGE_HEADERS, replyToSaga } from 'holdfast/legacy'
 import { createTicket, decideTicket, withdrawTicket } from '../business/kitchen.ts'
 import type { Order } from '../business/orders.ts'

@@ -7,7 +7,8 @@ export type { WorkDefinition } from './api/internals.ts'
 export type { OnceRequest } from './api/once.ts'
 export { holdfast } from './api/open-url.ts'
 export { resolveCommit } from './api/resolve-commit.ts'
-export type { SagaDefinition, SagaSteps } from './api/saga.ts'
+export type { CronOptions, SagaDefinition } from './api/saga.ts'
+export { defineSagaReplies, replyToSaga, type SagaCommandContext, sagaHandler } from './api/saga-messages.ts'
 export type {
   BatchConsumerOptions,
   EventContext,
@@ -19,9 +20,11 @@ export type {
   TopicDefinition,
 } from './api/topic.ts'
 export type { Worker, WorkerDrainOptions, WorkerOptions } from './api/worker.ts'
+export type { ContextCarrier } from './core/context/carrier.ts'
 export { type Log, type Logger, silentLog } from './core/diagnostics/log.ts'
 export type { Outcome, PayloadIssue } from './core/errors/error-table.ts'
 export { HoldfastError, isHoldfastError } from './core/errors/errors.ts'
+export type { Stored } from './core/validation/codec.ts'
 export type { RetryOptions } from './core/validation/retry-option.ts'
 export type { StandardSchemaV1 } from './core/validation/standard-schema.ts'
 export type { Broker, Message } from './messaging/broker/broker.ts'
@@ -31,3 +34,15 @@ export type { Health, HealthState } from './primitives/worker/health.ts'
 export type { Isolation } from './store/sql/dialect.ts'
 export { type Sql, type SqlValue, sql } from './store/sql/sql.ts'
 export type { OwnTransaction } from './store/store.ts'
+export type {
+  AttemptContext,
+  CompensationContext,
+  ForwardContext,
+  RetryPolicy,
+  SagaContext,
+  SagaHandle,
+  SagaOptions,
+  SagaState,
+  StartOptions,
+  StepOptions,
+} from './workflows/saga/index.ts'

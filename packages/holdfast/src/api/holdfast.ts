@@ -1,6 +1,7 @@
 /** The front door: one object that connects Holdfast to the application's database library. */
 
 import { allTables } from '../admin/tables/index.ts'
+import type { ContextCarrier } from '../core/context/carrier.ts'
 import { type Logger, toLog } from '../core/diagnostics/log.ts'
 import { checkArguments, isName, isObject } from '../core/validation/arguments.ts'
 import type { Stored } from '../core/validation/codec.ts'
@@ -13,10 +14,11 @@ import { migrate } from '../store/migrations/migration-runner.ts'
 import { DEFAULT_SCHEMA } from '../store/migrations/private-schema.ts'
 import { applicationTx } from '../store/orm/application-tx.ts'
 import type { TransactionOptions } from '../store/store.ts'
+import type { SagaContext } from '../workflows/saga/definition.ts'
 import type { SagaOptions } from '../workflows/saga/saga.ts'
 import { type AnyHoldfast, INTERNALS, type Internals, type WorkDefinition } from './internals.ts'
 import { OnceOptions, type OnceRequest, type OnceSettings, runOnce } from './once.ts'
-import { type CronOptions, defineCron, defineSaga, type SagaDefinition, type SagaSteps } from './saga.ts'
+import { type CronOptions, type CronWork, defineCron, defineSaga, type SagaDefinition } from './saga.ts'
 import { defineTopic, type Events, type Topic, type TopicDefinition } from './topic.ts'
 import { createWorker, type Worker, type WorkerOptions } from './worker.ts'
 
@@ -36,6 +38,12 @@ export interface HoldfastOptions {
    */
   readonly notify?: boolean | undefined
   readonly log?: Logger | undefined
+  /**
+   * Stores a value, such as a tenant, with each message and saga, and restores it around their callbacks.
+   * Without this option, handlers and sagas see no AsyncLocalStorage value of any caller.
+   */
+  // biome-ignore lint/suspicious/noExplicitAny: the application chooses the type
+  readonly context?: ContextCarrier<any> | undefined
 }
 
 export type HoldfastTransactionOptions = Pick<
@@ -55,17 +63,40 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * ```
    */
   topic<const E extends Events>(name: string, definition: TopicDefinition<E>): Topic<Tx, E>
+  /**
+   * Defines a durable function that either completes, or compensates its completed steps in reverse order.
+   *
+   * `code` must use `s` for every side effect and for anything that is not deterministic. After a crash or a
+   * long wait it runs again from the start, and finished calls return their stored results.
+   *
+   * @throws CONFIG_INVALID if the name or an option is invalid
+   * @see Garcia-Molina and Salem, "Sagas" (1987)
+   * @example
+   * ```ts
+   * const checkout = hf.saga('checkout', async (s, order: Order) => {
+   *   await s.transaction('reserve', (tx) => reserve(tx, order), { compensate: (tx) => release(tx, order) })
+   *   await s.step('charge', ({ key }) => charge(order, key), { compensate: () => refund(order) })
+   * })
+   * ```
+   */
   saga<Input = undefined, Output = void>(
     name: string,
-    code: (s: SagaSteps<Tx>, input: Input) => Promise<Output>,
+    code: (s: SagaContext<Tx>, input: Input) => Promise<Output>,
     options?: SagaOptions<Input>,
   ): SagaDefinition<Tx, Input, Output>
-  cron(
-    name: string,
-    schedule: string,
-    work: (tx: Tx, tick: Date) => unknown,
-    options?: CronOptions,
-  ): WorkDefinition
+  /**
+   * Defines a schedule. At each tick, `work` commits exactly once, however many workers run it. After an
+   * outage, only the latest missed tick runs. `work` can also be a saga, which receives the tick as its input.
+   *
+   * `schedule` is a cron expression with five or six fields, or a shortcut such as `@daily`.
+   *
+   * @throws CONFIG_INVALID if the expression, the time zone or an option is invalid
+   * @example
+   * ```ts
+   * const nightly = hf.cron('report', '0 3 * * *', (tx, tick) => report(tx, tick), { timezone: 'Europe/Berlin' })
+   * ```
+   */
+  cron(name: string, schedule: string, work: CronWork<Tx>, options?: CronOptions): WorkDefinition
   transaction<T>(work: (tx: Tx) => T | PromiseLike<T>, options?: HoldfastTransactionOptions): Promise<T>
   /**
    * Runs `work` in a transaction, once per `scope` and `key`. A repeated call returns the stored result
@@ -131,7 +162,7 @@ export function assembleHoldfast<Tx>(
       typeof options.broker === 'function' ||
       'broker must be a function that returns the broker, such as () => kafkaBroker(…)',
   )
-  const store = createStore(engine, { schema, log })
+  const store = createStore(engine, { schema, log, context: options.context })
   const internals: Internals = {
     store,
     outbox: createOutbox(store, { log, notify: options.notify }),

@@ -2,6 +2,7 @@
 
 import type { Log } from '../core/diagnostics/log.ts'
 import { checkArguments, show } from '../core/validation/arguments.ts'
+import { INTERNALS, WORK } from '../core/validation/private-keys.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
 import type { ConsumerBase } from '../messaging/inbox/consumer-options.ts'
 import type { ConsumerWork } from '../messaging/inbox/inbox.ts'
@@ -12,9 +13,7 @@ import type { Store } from '../store/store.ts'
 import type { AnySaga } from '../workflows/saga/definition.ts'
 import type { Recurring } from '../workflows/saga/runner/recurring.ts'
 
-// `Symbol.for`, because the command line and a bundled application can have different copies of this module.
-export const INTERNALS: unique symbol = Symbol.for('holdfast.internals')
-export const WORK: unique symbol = Symbol.for('holdfast.work')
+export { INTERNALS, WORK }
 
 export interface Internals {
   readonly store: Store

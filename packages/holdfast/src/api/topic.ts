@@ -2,6 +2,7 @@
  * Topics with named events. A message's payload is `{ "type": …, "data": … }`, so all events of an entity
  * share one topic and keep their order.
  */
+
 import * as v from 'valibot'
 import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isFunction, isName, isObject, isSchema, show } from '../core/validation/arguments.ts'
@@ -33,8 +34,9 @@ import { EncodedPayload, type OutboundMessage } from '../messaging/outbox/messag
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { applicationTx } from '../store/orm/application-tx.ts'
 import type { AnyTransaction } from '../store/store.ts'
-import { type Steps, wait } from '../store/transaction/steps.ts'
-import { type DefinedConsumer, type Internals, WORK, type WorkDefinition } from './internals.ts'
+import { runSteps, type Steps, wait } from '../store/transaction/steps.ts'
+import type { CommandTopic } from '../workflows/saga/definition.ts'
+import { type DefinedConsumer, INTERNALS, type Internals, WORK, type WorkDefinition } from './internals.ts'
 
 /** The schema of each event type. Any Standard Schema works, for example from zod, valibot or arktype. */
 export type Events = Readonly<Record<string, StandardSchemaV1>>
@@ -103,7 +105,7 @@ export interface BatchConsumerOptions extends TopicConsumerOptions {
   readonly maxBatchSize?: number | undefined
 }
 
-export interface Topic<Tx, E extends Events> {
+export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
   readonly name: string
   /**
    * Adds an event to your transaction. If the transaction commits, each consumer handles the event. If it
@@ -238,6 +240,11 @@ export function defineTopic<Tx, E extends Events>(
   }
 
   return {
+    [INTERNALS]: {
+      outbox: owner.outbox,
+      events: definition.events,
+      toMessage: (type, data) => runSteps(toMessage(type, data, undefined)),
+    },
     name: topic,
 
     publish: (tx, type, data, options) =>

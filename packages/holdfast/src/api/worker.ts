@@ -1,5 +1,5 @@
 import * as v from 'valibot'
-import { asOwnWork } from '../core/diagnostics/channels.ts'
+import { asBackgroundWork } from '../core/diagnostics/channels.ts'
 import { withInfoAsDebug } from '../core/diagnostics/log.ts'
 import { isHoldfastError, isPermanent } from '../core/errors/errors.ts'
 import { anySignal, orAbort, throwIfAborted } from '../core/time/abort.ts'
@@ -30,9 +30,11 @@ import { every } from '../primitives/worker/every.ts'
 import { type GroupHealth, healthOfParts } from '../primitives/worker/group.ts'
 import { runTogether } from '../primitives/worker/run-together.ts'
 import { requireRevision } from '../store/migrations/migration-runner.ts'
+import { stepRetentionMs } from '../workflows/participant/participant.ts'
 import { purgeEnded } from '../workflows/saga/runner/retention.ts'
 import { sagaRunner } from '../workflows/saga/runner/runner.ts'
 import { resolveRunner, type SagaRunnerOptions } from '../workflows/saga/runner/runner-options.ts'
+import { pruneParticipants } from './barriers.ts'
 import { hasDueWork } from './due-work.ts'
 import { type DefinedWork, INTERNALS, type Internals, WORK, type WorkDefinition } from './internals.ts'
 import { closeBrokerLast, MessageParts } from './message-parts.ts'
@@ -66,6 +68,12 @@ export interface WorkerOptions {
    * again. Default: 7 days.
    */
   readonly inbox?: { readonly retentionMs?: number | undefined } | undefined
+  /**
+   * `retentionMs` is how long `sagaStep` and `sagaHandler` remember a step. After that, a duplicate runs again
+   * and a compensation has no effect. Set it on all workers, above the duration of the longest saga that calls
+   * this service. Default: 30 days.
+   */
+  readonly participants?: { readonly retentionMs?: number | undefined } | undefined
   /** Tunes how sagas and schedules run, for example their `concurrency` and `retentionMs`. */
   readonly sagas?: Omit<SagaRunnerOptions, SetByWorker> | undefined
 }
@@ -124,6 +132,7 @@ const Options = v.object({
   relay: tuning<WorkerOptions['relay']>(),
   queue: tuning<WorkerOptions['queue']>(),
   inbox: v.optional(v.object({ retentionMs: inboxEntries.retentionMs }), {}),
+  participants: v.optional(v.object({ retentionMs: stepRetentionMs }), {}),
   sagas: tuning<WorkerOptions['sagas']>(),
 } satisfies EntriesOf<WorkerOptions>)
 
@@ -165,7 +174,7 @@ export function createWorker(
     closeBrokerLast(owner)
     owner.closers.add(stop)
     const previous = run?.stopped
-    run = asOwnWork(() => new WorkerRun(owner, all, options, isDrain, previous))
+    run = asBackgroundWork(() => new WorkerRun(owner, all, options, isDrain, previous))
     return run
   }
 
@@ -231,19 +240,22 @@ function checkDefinitions(owner: Internals, definitions: readonly WorkDefinition
     ...all.flatMap((work, i): Check[] => [
       work.owner === owner || `${names[i]} belongs to another holdfast()`,
       names.indexOf(names[i] as string) === i || `${names[i]} is listed twice`,
+      all.every(({ saga }) => saga === work.saga || saga?.name !== work.saga?.name) ||
+        `the saga name "${work.saga?.name}" is listed twice`,
     ]),
   )
   return all
 }
 
-function nameOf({ consumer, saga, part }: DefinedWork): string {
+function nameOf({ consumer, saga, recurring, part }: DefinedWork): string {
+  if (recurring !== undefined) return `schedule "${recurring.name}"`
   if (consumer !== undefined) return `consumer "${consumer.group}" of "${consumer.topic}"`
   return saga === undefined ? `"${part?.name}"` : `saga "${saga.name}"`
 }
 
 /** Checks the options of each part now, although the parts are created only by `start`. */
 function resolveWorkerOptions({ store }: Internals, all: readonly DefinedWork[], given?: WorkerOptions) {
-  const { owner, ttlMs, inbox, ...parts } = resolveOptions('hf.worker', Options, given)
+  const { owner, ttlMs, inbox, participants, ...parts } = resolveOptions('hf.worker', Options, given)
   checkArguments(
     'hf.worker',
     ...Object.entries(parts).flatMap(([part, options = {}]) =>
@@ -256,11 +268,11 @@ function resolveWorkerOptions({ store }: Internals, all: readonly DefinedWork[],
     owner,
     ttlMs,
     ...parts.sagas,
-    sagas: all.flatMap(({ saga }) => saga ?? []),
+    sagas: [...new Set(all.flatMap(({ saga }) => saga ?? []))],
     recurring: all.flatMap(({ recurring }) => recurring ?? []),
   }
   const sagaRetentionMs = sagas.sagas.length > 0 && resolveRunner(sagas).retentionMs
-  return { owner, ttlMs, inbox, relay, queue: parts.queue, sagas, sagaRetentionMs }
+  return { owner, ttlMs, inbox, participants, relay, queue: parts.queue, sagas, sagaRetentionMs }
 }
 
 type Resolved = ReturnType<typeof resolveWorkerOptions>
@@ -409,6 +421,7 @@ class WorkerRun {
   /** Deletes the old records that no other part deletes. The queue sweeps itself only while it has readers. */
   async #pruneShared(signal: AbortSignal): Promise<void> {
     await pruneOnce(this.#owner, signal)
+    await pruneParticipants(this.#owner, this.#options.participants.retentionMs, signal)
     for (const { prune } of this.#all) await prune?.(signal)
     while ((await this.#queue.sweep()).removed > 0) signal.throwIfAborted()
   }

@@ -1,9 +1,17 @@
 import * as v from 'valibot'
+import type { ContextCarrier } from '../core/context/carrier.ts'
 import { type Logger, toLog } from '../core/diagnostics/log.ts'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { type Clock, systemClock } from '../core/time/clock.ts'
 import { checkArguments, hasMethods, isFunction, isObject } from '../core/validation/arguments.ts'
-import { clock, type EntriesOf, log, storedName, valueThat } from '../core/validation/option-schemas.ts'
+import {
+  clock,
+  type EntriesOf,
+  log,
+  objectWith,
+  storedName,
+  valueThat,
+} from '../core/validation/option-schemas.ts'
 import type { Engine } from './engine/engine.ts'
 import { ENGINE, joinIn, requireTransaction } from './orm/call-in.ts'
 import { findTransaction } from './orm/find.ts'
@@ -27,6 +35,7 @@ export interface StoreOptions {
   /** The schema that holds Holdfast's tables. Default: none, which means the connection's search path. */
   readonly schema?: string | undefined
   readonly clock?: Clock | undefined
+  readonly context?: ContextCarrier | undefined
   /**
    * How long the outcome of a transaction with `commitMarker: true` is stored. Call `store.resolve` within
    * half of this time. Older outcomes are deleted as more such transactions commit. Default 604,800,000 (7
@@ -54,6 +63,7 @@ export const storeEntries = {
   ),
   schema: v.optional(storedName(63)),
   clock: v.optional(clock, systemClock),
+  context: v.optional(objectWith<ContextCarrier>('{ capture, restore }', 'capture', 'restore')),
   commitMarkerRetentionMs: v.optional(
     valueThat<number>(
       'at least 1000 milliseconds',
@@ -91,6 +101,7 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
     dialect: engine.dialect,
     clock,
     schema,
+    context: options.context,
     table(name) {
       let table = tables.get(name)
       if (table === undefined) {

@@ -4,6 +4,7 @@
  * in `postgres/postgres-begin.ts` or `sqlite/sqlite-session.ts`.
  */
 
+import type { ContextCarrier } from '../core/context/carrier.ts'
 import type { HoldfastError } from '../core/errors/errors.ts'
 import type { Clock } from '../core/time/clock.ts'
 import type { RetryOptions } from '../core/validation/retry-option.ts'
@@ -49,6 +50,8 @@ export interface Store extends AsyncDisposable {
   readonly clock: Clock
   /** The PostgreSQL schema of Holdfast's tables. Undefined if the search path decides, and on SQLite. */
   readonly schema: string | undefined
+  /** Carries the application's async context with messages and sagas. */
+  readonly context?: ContextCarrier | undefined
   /** Returns the quoted name of one of Holdfast's tables, with the configured schema and prefix. */
   table(name: string): Sql
   /** Returns the prefixed name without quotes or schema, for naming indexes and constraints. */

@@ -2,5 +2,7 @@
 
 export { fulfilsIfMatch, type IfMatch, parseIfMatch, toEtag } from '../../concurrency/optimistic/etag.ts'
 export { fencingHeader, readFencingHeader } from '../../primitives/fence/http.ts'
+export type { HttpStep, StepContext } from '../../workflows/participant/index.ts'
 export { type IdempotentOptions, idempotent } from '../http/idempotent.ts'
+export { sagaStep } from '../http/saga-step.ts'
 export { toNodeHandler } from '../http/to-node-handler.ts'

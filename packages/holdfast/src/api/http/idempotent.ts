@@ -10,11 +10,11 @@ import {
   functionOf,
   resolveOptions,
 } from '../../core/validation/option-schemas.ts'
+import { readBody } from '../../core/validation/read-body.ts'
 import { isolation } from '../../store/transaction/transaction-options.ts'
 import type { Holdfast } from '../holdfast.ts'
 import { internalsOf } from '../internals.ts'
 import { type OnceSettings, runOnce } from '../once.ts'
-import { readBody } from './read-body.ts'
 
 export interface IdempotentOptions<Context> extends Pick<OnceSettings, 'isolation' | 'timeoutMs'> {
   /**

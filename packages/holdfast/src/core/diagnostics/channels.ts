@@ -5,7 +5,9 @@
  * synchronous, and a rejection is unhandled only if the caller ignores it. Node's `tracePromise` wraps every
  * result in a promise, so `trace` publishes the events itself.
  */
+
 import { channel } from 'node:diagnostics_channel'
+import { inEmptyContext } from './async-context.ts'
 import type { ChannelCalls, ContextChange } from './channel-calls.ts'
 
 /**
@@ -111,9 +113,14 @@ export function asOwnWork<T>(run: () => T): T {
   return changeContext({ owner: 'holdfast' }, run)
 }
 
-/** Runs an application callback from within `asOwnWork`, and turns tracing back on for the callback. */
+/** Like `asOwnWork`, for work that outlives its caller or serves many callers. It sees none of their contexts. */
+export function asBackgroundWork<T>(run: () => T): T {
+  return inEmptyContext(() => asOwnWork(run))
+}
+
+/** Runs an application callback in an empty async context, and turns tracing back on for the callback. */
 export function asApplicationWork<T>(run: () => T, message?: ContextChange['message']): T {
-  return changeContext({ owner: 'application', message }, run)
+  return inEmptyContext(() => changeContext({ owner: 'application', message }, run))
 }
 
 function changeContext<T>(change: ContextChange, run: () => T): T {

@@ -51,13 +51,27 @@ const TAG = '$holdfast'
  * @throws PAYLOAD_INVALID if the text exceeds `maxBytes`, or if a getter or `toJSON` of the value throws
  */
 export function encodeResult(subject: string, value: unknown, maxBytes: number): string | null {
+  return encode(subject, value, maxBytes, false)
+}
+
+/**
+ * Encodes a value whose reader expects the same type, such as the input of a saga. Nothing has happened yet,
+ * so this function refuses the parts that `encodeResult` would replace or drop.
+ * @throws PAYLOAD_INVALID, also for a function, a symbol or an object with `toJSON`
+ */
+export function encodeInput(subject: string, value: unknown, maxBytes: number): string | null {
+  return encode(subject, value, maxBytes, true)
+}
+
+function encode(subject: string, value: unknown, maxBytes: number, isExact: boolean): string | null {
   if (value === undefined) return null
   const refusal = (message: string, options?: { cause: unknown }) =>
     new HoldfastError('PAYLOAD_INVALID', { subject, issues: [{ path: '$', message }] }, options)
   let text: string
   try {
-    text = JSON.stringify(toJson(value, maxBytes))
+    text = JSON.stringify(toJson(value, maxBytes, isExact))
   } catch (cause) {
+    if (cause instanceof Inexact) throw refusal(cause.message)
     if (cause === TOO_LARGE) throw refusal(`the value has more than ${maxBytes} bytes as JSON`)
     const problem = cause instanceof RangeError ? 'is nested too deeply' : 'threw an error when it was read'
     throw refusal(`the value ${problem}`, { cause })
@@ -74,16 +88,22 @@ export function decodeResult(text: string | null): unknown {
   return text.includes(TAG) ? fromJson(json, []) : json
 }
 
+/** Decodes a value that has arrived inside other JSON, such as a participant's response. */
+export function reviveResult(json: unknown): unknown {
+  return fromJson(json, [])
+}
+
+class Inexact extends Error {}
 const TOO_LARGE = Symbol('too large')
 const CIRCULAR = Symbol('circular')
 
-function toJson(value: unknown, maxValues: number): unknown {
-  if (typeof value !== 'object' || value === null) return primitiveToJson(value)
+function toJson(value: unknown, maxValues: number, isExact: boolean): unknown {
+  if (typeof value !== 'object' && isData(value)) return primitiveToJson(value)
   try {
-    return new Encoder(maxValues, false).encode(value)
+    return new Encoder(maxValues, { isExact, usesReferences: false }).encode(value)
   } catch (error) {
     if (error !== CIRCULAR) throw error
-    return new Encoder(maxValues, true).encode(value)
+    return new Encoder(maxValues, { isExact, usesReferences: true }).encode(value)
   }
 }
 
@@ -108,15 +128,18 @@ function primitiveToJson(value: unknown): unknown {
 class Encoder {
   readonly #seen = new Map<object, number>()
   readonly #usesReferences: boolean
+  readonly #isExact: boolean
   #valuesLeft: number
 
-  constructor(maxValues: number, usesReferences: boolean) {
+  constructor(maxValues: number, { isExact, usesReferences }: { isExact: boolean; usesReferences: boolean }) {
+    this.#isExact = isExact
     this.#valuesLeft = maxValues
     this.#usesReferences = usesReferences
   }
 
   encode(given: unknown): unknown {
     if (this.#valuesLeft-- < 0) throw TOO_LARGE
+    if (this.#isExact) assertExact(given)
     if (typeof given !== 'object' || given === null) return primitiveToJson(given)
     const number = this.#seen.get(given)
     if (number !== undefined) {
@@ -140,7 +163,9 @@ class Encoder {
       const named = namedEntries(value)
       return named.length === 0 ? items : tagged('Array', [items, this.#entries(named)])
     }
-    const entries = Object.entries(value).filter(([, member]) => isData(member))
+    const entries = Object.entries(value).filter(([, member]) =>
+      this.#isExact ? member !== undefined : isData(member),
+    )
     if (entries.some(([key]) => key === TAG || !isPlainText(key)))
       return tagged('Object', this.#entries(entries))
     return Object.fromEntries(entries.map(([key, member]) => [key, this.encode(member)]))
@@ -153,6 +178,15 @@ class Encoder {
   #entries(entries: readonly (readonly unknown[])[]): unknown[] {
     return entries.map((entry) => this.#items(entry))
   }
+}
+
+function assertExact(value: unknown): void {
+  if (value !== undefined && !isData(value)) throw new Inexact(`a ${typeof value} cannot be stored`)
+  if (typeof value !== 'object' || value === null || isLeaf(value)) return
+  if (typeof Reflect.get(value, 'toJSON') === 'function')
+    throw new Inexact(
+      `an instance of ${value.constructor?.name} would change its type; pass the result of its toJSON()`,
+    )
 }
 
 /** Returns the part of an object that is data. */

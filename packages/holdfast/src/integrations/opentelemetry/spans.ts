@@ -49,7 +49,7 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
         'holdfast.saga.phase': call.phase,
         'holdfast.attempt': call.attempt,
       }
-      const span = enter(call, `saga ${call.saga} ${call.phase}`, attributes, ROOT_CONTEXT)
+      const span = enter(call, `saga ${call.saga} ${call.phase}`, attributes)
       return () => end(span, call)
     },
     'holdfast:lock'(call) {
@@ -125,8 +125,8 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
   function handle(call: ChannelCalls['holdfast:handle']): () => void {
     const { messages } = call
     const single = messages.length === 1 ? messages[0] : undefined
-    // A direct call of `inbox.handle` (no broker) inherits the caller's trace context. A consumer does not.
-    const ambient = call.broker === undefined ? context.active() : ROOT_CONTEXT
+    // For a consumer, the active context is empty unless `context.restore` has set one.
+    const ambient = context.active()
     const parent = contextOf(single, ambient)
     const links = [...messages.map((message) => contextOf(message)), ambient].flatMap(linksTo)
     const attributes = {

@@ -1,3 +1,5 @@
+import { CONTEXT_HEADER, restoreContext } from '../../core/context/carrier.ts'
+import { asApplicationWork } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Life } from '../../primitives/worker/background.ts'
@@ -322,7 +324,9 @@ export class HandlerRunner {
     const { group, broker } = this.#options
     const messages = works.map((work) => work.message)
     const call = { group, topic: source.topic, messages, broker: broker.name, attempt: works[0]?.attempt }
-    return traceHandling(call, () => this.#transaction(source, run, true))
+    const attempt = () => traceHandling(call, () => this.#transaction(source, run, true))
+    const stored = messages[0]?.headers[CONTEXT_HEADER]
+    return asApplicationWork(() => restoreContext(this.#store.context, stored, attempt))
   }
 
   #add({ kind }: Handled<unknown>): void {

@@ -1,3 +1,4 @@
+import { CONTEXT_HEADER } from '../../core/context/carrier.ts'
 import type { Life } from '../../primitives/worker/background.ts'
 import type { Delivery, Message } from '../broker/index.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
@@ -148,8 +149,11 @@ export class MessageScheduler {
     const { maxBatchSize } = this.#options
     if (maxBatchSize === 1 || !mayBatch(work)) return [{ keyQueue: first, works: [work] }]
     let left = maxBatchSize
+    // A batch runs in one context, so it must not mix the messages of two tenants.
+    const context = work.message.headers[CONTEXT_HEADER]
+    const fits = (other: Work) => mayBatch(other) && other.message.headers[CONTEXT_HEADER] === context
     const part = (keyQueue: KeyQueue<Work, MessageSource>) => {
-      const end = keyQueue.items.findIndex((w, i) => i === left || !mayBatch(w))
+      const end = keyQueue.items.findIndex((w, i) => i === left || !fits(w))
       const works = keyQueue.items.slice(0, end === -1 ? undefined : end)
       left -= works.length
       return { keyQueue, works }
@@ -157,7 +161,7 @@ export class MessageScheduler {
     const batch = [part(first)]
     for (const keyQueue of this.#keyQueues.readyOf(first.owner)) {
       if (left === 0) break
-      if (!mayBatch(keyQueue.items[0] as Work)) continue
+      if (!fits(keyQueue.items[0] as Work)) continue
       this.#keyQueues.take(keyQueue)
       batch.push(part(keyQueue))
     }

@@ -1,3 +1,4 @@
+import { CONTEXT_HEADER, captureContext } from '../../core/context/carrier.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isObject } from '../../core/validation/arguments.ts'
@@ -167,7 +168,7 @@ class StoreOutbox implements Outbox {
 
   *#publish(tx: Transaction, message: OutboundMessage): Steps<Published> {
     this.#assertOwn(tx)
-    const row = yield* wait(createRow(this.#options, message))
+    const row = yield* wait(createRow(this.#options, withContext(this.#store, message)))
     if (!(tx instanceof JoinedScope) || tx.batches) tx.beforeCommit(this.#flush, row)
     else if (tx.store.dialect.name === 'postgres' && row.delayMs === 0 && row.lockId === undefined) {
       yield tx.runLast(insertOne(tx.store, this.name, row))
@@ -314,4 +315,12 @@ function splitByDelay(rows: readonly OutboxRow[]): {
     ready: rows.filter((row) => row.delayMs === 0),
     later: rows.filter((row) => row.delayMs > 0),
   }
+}
+
+/** Adds the caller's context, unless the message already has one, as the message of a saga does. */
+function withContext({ context }: Store, message: OutboundMessage): OutboundMessage {
+  const captured = captureContext(context)
+  return captured === null
+    ? message
+    : { ...message, headers: { [CONTEXT_HEADER]: captured, ...message.headers } }
 }

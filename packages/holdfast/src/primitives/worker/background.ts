@@ -17,7 +17,7 @@
  * Invariant: a part never ends silently. Either `stop` was called, or an error is logged.
  */
 import { setMaxListeners } from 'node:events'
-import { asOwnWork } from '../../core/diagnostics/channels.ts'
+import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
 import type { Log, LogFields } from '../../core/diagnostics/log.ts'
 import { isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
 import { toInspectable } from '../../core/errors/thrown.ts'
@@ -158,7 +158,7 @@ export class BackgroundPart implements Background {
   }
 
   start(): void {
-    if (!this.#stopping.signal.aborted) this.#running ??= asOwnWork(() => this.#runUntilStopped())
+    if (!this.#stopping.signal.aborted) this.#running ??= asBackgroundWork(() => this.#runUntilStopped())
   }
 
   health(): Health {

@@ -1,6 +1,7 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { decodeResult } from '../../core/validation/codec.ts'
 import type { OutOfOrderCode } from './errors.ts'
-import { COMPENSATED_MARK, decodeRefusal, decodeResult, decodeStepState } from './result-encoding.ts'
+import { COMPENSATED_MARK, decodeRefusal, decodeStepState } from './result-encoding.ts'
 import { describeStepCall, forwardOf, type StepCall, type StepPhase } from './step.ts'
 
 /**

@@ -24,10 +24,12 @@
  *
  * @see docs/design/0007-participants-and-two-phase.md
  */
+
 import * as v from 'valibot'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isFunction, isObject } from '../../core/validation/arguments.ts'
+import { decodeResult } from '../../core/validation/codec.ts'
 import {
   abortSignal,
   type EntriesOf,
@@ -58,17 +60,19 @@ export interface ParticipantOptions {
   readonly retentionMs?: number
 }
 
+export const stepRetentionMs = v.optional(
+  valueThat<number>('at least 1000 milliseconds', (ms) => Number.isFinite(ms) && Number(ms) >= 1_000),
+  30 * 86_400_000,
+)
+
 const Options = v.object({
   name: v.optional(storedName(150), 'default'),
-  retentionMs: v.optional(
-    valueThat<number>('at least 1000 milliseconds', (ms) => Number.isFinite(ms) && Number(ms) >= 1_000),
-    30 * 86_400_000,
-  ),
+  retentionMs: stepRetentionMs,
 } satisfies EntriesOf<ParticipantOptions>)
 
 const PruneStepsOptions = v.object({ signal: v.optional(abortSignal) })
 
-/** The outcome of a call. The result is always converted to JSON and back, even for the first call. */
+/** The outcome of a call. The result is always the stored value, even for the first call. */
 export interface StepOutcome<Result> {
   /**
    * - `done`: the work ran.
@@ -79,9 +83,9 @@ export interface StepOutcome<Result> {
   readonly result: Result | undefined
 }
 
-export interface StepContext extends StepCall {
+export interface StepContext<Forward = unknown> extends StepCall {
   /** The result of the step's first phase. Available in the phases `compensate`, `confirm` and `cancel`. */
-  readonly forward: unknown
+  readonly forward: Forward
   readonly signal: AbortSignal
 }
 
@@ -106,7 +110,7 @@ export interface Participant {
    * back. In the phases `do` and `try`, a new call adds one SQL statement, or two if it returns a result.
    * @throws STALE_EPOCH, STEP_COMPENSATED, STEP_CONFIRMED, STEP_NOT_TRIED
    * @throws STEP_REFUSED if the step was refused earlier
-   * @throws PAYLOAD_INVALID if the result cannot be encoded as JSON or exceeds 1,000,000 bytes
+   * @throws PAYLOAD_INVALID if the result exceeds 1,000,000 bytes
    */
   run<Result>(
     tx: AnyTransaction,
@@ -183,7 +187,7 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
       if (result === undefined) return { kind: 'done', result: undefined }
       const text = encodeBarrierResult(describeStepCall(call), result)
       tx.beforeCommit(storeResults, { scope, id: call.saga, phase: stepRowKey(call.step, call.phase), text })
-      return { kind: 'done', result: JSON.parse(text) as Result }
+      return { kind: 'done', result: decodeResult(text) as Result }
     } catch (error) {
       // Delete the step's rows, because the caller might catch the error and commit. If the transaction has
       // already failed, the delete fails too. That is harmless, because the rows cannot commit.

@@ -5,6 +5,7 @@
 
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
+import { encodeResult } from '../../core/validation/codec.ts'
 import { encodeJson } from '../../core/validation/json.ts'
 
 /** Marks a step as compensated if its compensation arrives before the step itself. */
@@ -25,13 +26,9 @@ export function decodeStepState(text: string | null): StoredStepState {
   return { kind: 'result', text }
 }
 
-/** @throws PAYLOAD_INVALID if the result cannot be encoded as JSON or is too large */
-export function encodeBarrierResult(subject: string, result: unknown): string {
-  return encodeJson(`result of ${subject}`, result, RESULT_LIMIT_BYTES)
-}
-
-export function decodeResult(text: string | null): unknown {
-  return text === null ? undefined : JSON.parse(text)
+/** @throws PAYLOAD_INVALID if the result is too large */
+export function encodeBarrierResult(subject: string, result: NonNullable<unknown> | null): string {
+  return encodeResult(`result of ${subject}`, result, RESULT_LIMIT_BYTES) as string
 }
 
 /** @throws CONFIG_INVALID if the application has thrown a malformed refusal */

@@ -3,11 +3,14 @@
  * file because each refers to the other. saga.ts implements the definition, and calls/ implements `s`.
  */
 
-import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+import type { Stored } from '../../core/validation/codec.ts'
+import type { INTERNALS, WORK } from '../../core/validation/private-keys.ts'
+import type { SchemaInput, StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import type { Outbox } from '../../messaging/outbox/index.ts'
+import type { OutboundMessage } from '../../messaging/outbox/message.ts'
 import type { AnyTransaction, OwnTransaction, Store, SyncTransaction } from '../../store/store.ts'
 import type { ThriftClientTls } from '../participant/index.ts'
-import type { RunOptions, TransactionsOf, TwoPhase } from '../two-phase/index.ts'
+import type { RunOptions, TwoPhase } from '../two-phase/index.ts'
 import type { RetryPolicy } from './attempts/retry-policy.ts'
 import type { AttemptContext } from './attempts/single-attempt.ts'
 import type { SagaHandle } from './handle.ts'
@@ -27,8 +30,6 @@ export interface Saga<Input, Output> {
    * Guarantee: idempotent by `id`. Repeating a start changes nothing. Reusing an id with a different
    * definition or input is an error.
    *
-   * The input must be `undefined` or plain JSON of at most 1 MiB. Bigints, dates, class instances, non-finite
-   * numbers and circular references are rejected.
    * @throws PAYLOAD_INVALID, CONFIG_INVALID before anything was written; SAGA_ID_TAKEN
    */
   start(target: AnyTransaction | Store, input: Input, options?: StartOptions): Promise<SagaHandle<Output>>
@@ -69,8 +70,8 @@ export interface StartOptions {
 export interface CompensationContext<Input, Result> extends AttemptContext {
   /** The step's declared input, or undefined if it has none. */
   readonly input: Input
-  /** The step's result, converted to JSON and back. Undefined if the step's outcome is unknown. */
-  readonly result: Result | undefined
+  /** The step's stored result. Undefined if the step's outcome is unknown. */
+  readonly result: Stored<Result> | undefined
 }
 
 export interface StepOptions<Input, Result> {
@@ -92,29 +93,50 @@ export interface StepOptions<Input, Result> {
 }
 
 /** Options of a step after the pivot. Such steps are never compensated. */
-export type ForwardOptions = Omit<
-  StepOptions<unknown, unknown>,
+export type ForwardOptions<Options = StepOptions<unknown, unknown>> = Omit<
+  Options,
   'compensate' | 'compensateLater' | 'compensateRetry'
 >
 
-export interface TransactionStepOptions<Result> extends Omit<StepOptions<undefined, Result>, 'compensate'> {
-  readonly compensate?: (
-    tx: OwnTransaction,
-    context: CompensationContext<undefined, Result>,
-  ) => Promise<unknown>
+/** A result of `holdfast(db)`, as far as a step needs it. */
+export interface StepDatabase<Tx> {
+  readonly [INTERNALS]: { readonly store: Store }
+  transaction(work: (tx: Tx) => never): unknown
 }
 
-/** Options of a two-phase step after the pivot. */
-export type TwoPhaseForwardOptions = ForwardOptions & Pick<RunOptions, 'isolation'>
+export interface TransactionStepOptions<Tx, Result>
+  extends Omit<StepOptions<undefined, Result>, 'compensate'> {
+  /** Runs the step on another database, which needs Holdfast's tables. Default: the saga's own database. */
+  readonly on?: StepDatabase<Tx>
+  /** Runs exactly once if the saga compensates, and only if the step's transaction has committed. */
+  readonly compensate?: (tx: NoInfer<Tx>, context: CompensationContext<undefined, Result>) => unknown
+}
 
-export interface TwoPhaseStepOptions<Stores extends readonly Store[], Result>
+/** A result of `createTwoPhase`, as far as a step needs it. */
+export interface StepCoordinator<Txs> {
+  readonly [INTERNALS]: {
+    readonly engine: TwoPhase
+    select(names: readonly string[] | undefined): {
+      readonly stores: readonly Store[]
+      named(open: readonly OwnTransaction[]): never
+    }
+  }
+  transaction(work: (transactions: Txs) => never): unknown
+}
+
+export interface TwoPhaseStepOptions<Txs, Result, Name extends string = string>
   extends Omit<StepOptions<undefined, Result>, 'compensate'>,
     Pick<RunOptions, 'isolation'> {
-  /** Compensates the step in a transaction over the same stores. Takes effect exactly once. */
-  readonly compensate?: (
-    transactions: TransactionsOf<Stores>,
-    context: CompensationContext<undefined, Result>,
-  ) => Promise<unknown>
+  /** The names of the databases that take part. Default: all. */
+  readonly only?: readonly Name[]
+  /** Compensates the step in a transaction over the same databases. Takes effect exactly once. */
+  readonly compensate?: (transactions: Txs, context: CompensationContext<undefined, Result>) => unknown
+}
+
+/** A result of `hf.saga`, as far as its parent needs it. */
+export interface ChildSaga<Input, Output> {
+  readonly [WORK]?: { readonly owner: { readonly store: Store }; readonly saga?: AnySaga }
+  start(tx: never, input: Input): Promise<{ result(): Promise<Output> }>
 }
 
 export interface Tcc<Tried> {
@@ -135,7 +157,7 @@ export interface Tcc<Tried> {
 
 export interface HttpCall<Result> {
   readonly url: string | URL
-  /** Sent as JSON. A replay checks that the input has not changed. */
+  /** Sent as plain JSON, so a Date arrives as a string. A replay checks that the input has not changed. */
   readonly input?: unknown
   readonly headers?: Readonly<Record<string, string>>
   /** Validates the result. An invalid result fails the step. */
@@ -156,16 +178,32 @@ export interface ThriftCall<Result> extends Omit<HttpCall<Result>, 'headers' | '
   readonly tls?: ThriftClientTls | undefined
 }
 
-export interface MessageCall<Reply> {
-  /** Must use the saga's store, so that the message and the journal entry commit together. */
-  readonly outbox: Outbox
-  readonly topic: string
-  readonly key?: string
-  readonly payload: unknown
-  /** If set, the call waits for a reply. */
-  readonly reply?: { readonly schema?: StandardSchemaV1<unknown, Reply>; readonly timeoutMs?: number }
-  /** The message that compensates the step. The saga does not wait for a reply to it. */
-  readonly compensate?: { readonly topic?: string; readonly payload: unknown }
+export type Schemas = Readonly<Record<string, StandardSchemaV1>>
+
+/** A result of `hf.topic`, as far as a step needs it. */
+export interface CommandTopic<Events extends Schemas> {
+  readonly [INTERNALS]: {
+    readonly outbox: Outbox
+    readonly events: Events
+    /** Validates an event and returns its message. */
+    toMessage(type: string, data: unknown): OutboundMessage | Promise<OutboundMessage>
+  }
+}
+
+/** A result of `defineSagaReplies`. */
+export interface ReplyTopic {
+  readonly [INTERNALS]: { readonly replyTopic: string }
+}
+
+type EventOf<Events extends Schemas> = {
+  [Type in keyof Events & string]: { readonly type: Type; readonly data: SchemaInput<Events[Type]> }
+}[keyof Events & string]
+
+export interface MessageOptions<Reply, Events extends Schemas> {
+  /** If set, the call waits for a reply. After `timeoutMs`, it is compensated and fails with WAIT_TIMEOUT. */
+  readonly reply?: ReceiveOptions<Reply> & { readonly on: ReplyTopic }
+  /** The event that compensates the step, by default on the same topic. The saga does not wait for a reply. */
+  readonly compensate?: { readonly topic?: CommandTopic<Events> } & NoInfer<EventOf<Events>>
 }
 
 export interface ReceiveOptions<Payload> {
@@ -213,67 +251,75 @@ interface Common<Self> {
 }
 
 /** The context before the pivot, while the saga can still compensate. */
-export interface SagaContext extends Common<SagaContext> {
+export interface SagaContext<Tx = OwnTransaction> extends Common<SagaContext<Tx>> {
   /**
    * Runs a function that has a side effect, at least once. Every attempt receives the same `key`, so that the
-   * called service can detect duplicates. Returns the result, converted to JSON and back.
+   * called service can detect duplicates. Returns the stored result, on the first run as on a replay.
    * @throws SAGA_STEP_FAILED if the step fails permanently
    */
   step<Result>(
     name: string,
-    work: (context: AttemptContext) => Result | Promise<Result>,
+    work: (context: AttemptContext) => Result | PromiseLike<Result>,
     options?: StepOptions<undefined, Result>,
-  ): Promise<Result>
+  ): Promise<Stored<Result>>
   /** Runs a step with a declared input. A replay checks that the input has not changed. */
   step<const Input, Result>(
     name: string,
     input: Input,
-    work: (context: AttemptContext & { readonly input: Input }) => Result | Promise<Result>,
+    work: (context: AttemptContext & { readonly input: Input }) => Result | PromiseLike<Result>,
     options?: StepOptions<Input, Result>,
-  ): Promise<Result>
+  ): Promise<Stored<Result>>
   /**
-   * Runs a transaction that takes effect exactly once. If `store` also holds the saga's journal, the
-   * transaction commits together with the journal entry. On any other store, a participant barrier detects
-   * duplicates.
+   * Runs a transaction that takes effect exactly once. It commits together with its journal entry, so a
+   * step that rolls back is never compensated. On another database (`on`), a barrier detects duplicates.
+   * @throws SAGA_STEP_FAILED if the step fails permanently
    */
-  transaction<Result>(
+  transaction<Result, On = Tx>(
     name: string,
-    store: Store,
-    work: (tx: OwnTransaction, context: AttemptContext) => Promise<Result>,
-    options?: TransactionStepOptions<Result>,
-  ): Promise<Result>
+    work: (tx: NoInfer<On>, context: AttemptContext) => Result | PromiseLike<Result>,
+    options?: TransactionStepOptions<On, Result>,
+  ): Promise<Stored<Result>>
   /**
-   * Runs a transaction over several stores with two-phase commit. It takes effect exactly once, because the
-   * step is marked as done together with the commit decision. This requires the idempotency record tables in
-   * the store of the decision log.
+   * Runs a transaction over several databases with two-phase commit. It takes effect exactly once, because the
+   * step is marked as done together with the commit decision.
    *
    * After a crash, the next attempt resolves the transactions that were left prepared. You must still run
-   * `twoPhase.recovery()`, because there may be no further attempt, or a participant may be down. An attempt
+   * the coordinator's `recovery`, because there may be no further attempt, or a participant may be down. An attempt
    * must reach its decision within `timeoutMs` or 30 s, whichever is shorter.
    */
-  twoPhase<const Stores extends readonly Store[], Result>(
+  twoPhase<Txs, Result, Name extends keyof Txs & string = keyof Txs & string>(
     name: string,
-    twoPhase: TwoPhase,
-    stores: Stores,
-    work: (transactions: TransactionsOf<Stores>, context: AttemptContext) => Promise<Result>,
-    options?: TwoPhaseStepOptions<Stores, Result>,
-  ): Promise<Result>
+    coordinator: StepCoordinator<Txs>,
+    work: (transactions: NoInfer<Pick<Txs, Name>>, context: AttemptContext) => Result | PromiseLike<Result>,
+    options?: TwoPhaseStepOptions<NoInfer<Pick<Txs, Name>>, Result, Name>,
+  ): Promise<Stored<Result>>
   /** Try-confirm-cancel: makes a reservation now, and later either confirms or cancels it. */
-  tcc<Tried>(name: string, phases: Tcc<Tried>): Promise<Tried>
+  tcc<Tried>(name: string, phases: Tcc<Tried>): Promise<Stored<Tried>>
   /** Calls a participant over HTTP. */
   http<Result = unknown>(name: string, call: HttpCall<Result>): Promise<Result>
   /** Calls a participant over Thrift. */
   thrift<Result = unknown>(name: string, call: ThriftCall<Result>): Promise<Result>
-  /** Sends a message through the outbox, and awaits its reply. */
-  message<Reply = unknown>(name: string, call: MessageCall<Reply>): Promise<Reply>
+  /** Publishes an event together with the journal entry, and can wait for a reply. See `sagaHandler`. */
+  message<
+    Events extends Schemas,
+    Type extends keyof Events & string,
+    Reply = unknown,
+    Reversals extends Schemas = Events,
+  >(
+    name: string,
+    topic: CommandTopic<Events>,
+    type: Type,
+    data: SchemaInput<Events[Type]>,
+    options?: MessageOptions<Reply, Reversals>,
+  ): Promise<Reply>
   /**
    * Runs a child saga and waits for its result. If the parent compensates, it cancels the child. If the child
    * has already completed, the parent calls `compensate` instead.
    */
   child<Input, Output>(
     name: string,
-    saga: Saga<Input, Output>,
-    input: Input,
+    saga: ChildSaga<Input, Output>,
+    input: NoInfer<Input>,
     options?: Pick<StepOptions<Input, Output>, 'compensate' | 'compensateRetry' | 'compensateLater'>,
   ): Promise<Output>
   /**
@@ -282,45 +328,48 @@ export interface SagaContext extends Common<SagaContext> {
    */
   pivot<Result>(
     name: string,
-    work: (context: AttemptContext) => Result | Promise<Result>,
+    work: (context: AttemptContext) => Result | PromiseLike<Result>,
     options?: ForwardOptions,
-  ): Promise<ForwardContext & { readonly result: Result }>
+  ): Promise<ForwardContext<Tx> & { readonly result: Stored<Result> }>
 }
 
 /** The context after the pivot. If a step fails permanently here, the saga becomes stuck. */
-export interface ForwardContext extends Common<ForwardContext> {
+export interface ForwardContext<Tx = OwnTransaction> extends Common<ForwardContext<Tx>> {
   step<Result>(
     name: string,
-    work: (context: AttemptContext) => Result | Promise<Result>,
+    work: (context: AttemptContext) => Result | PromiseLike<Result>,
     options?: ForwardOptions,
-  ): Promise<Result>
+  ): Promise<Stored<Result>>
   step<const Input, Result>(
     name: string,
     input: Input,
-    work: (context: AttemptContext & { readonly input: Input }) => Result | Promise<Result>,
+    work: (context: AttemptContext & { readonly input: Input }) => Result | PromiseLike<Result>,
     options?: ForwardOptions,
-  ): Promise<Result>
-  transaction<Result>(
+  ): Promise<Stored<Result>>
+  transaction<Result, On = Tx>(
     name: string,
-    store: Store,
-    work: (tx: OwnTransaction, context: AttemptContext) => Promise<Result>,
-    options?: ForwardOptions,
-  ): Promise<Result>
-  twoPhase<const Stores extends readonly Store[], Result>(
+    work: (tx: NoInfer<On>, context: AttemptContext) => Result | PromiseLike<Result>,
+    options?: ForwardOptions<TransactionStepOptions<On, Result>>,
+  ): Promise<Stored<Result>>
+  twoPhase<Txs, Result, Name extends keyof Txs & string = keyof Txs & string>(
     name: string,
-    twoPhase: TwoPhase,
-    stores: Stores,
-    work: (transactions: TransactionsOf<Stores>, context: AttemptContext) => Promise<Result>,
-    options?: TwoPhaseForwardOptions,
-  ): Promise<Result>
-  http<Result = unknown>(
+    coordinator: StepCoordinator<Txs>,
+    work: (transactions: NoInfer<Pick<Txs, Name>>, context: AttemptContext) => Result | PromiseLike<Result>,
+    options?: ForwardOptions<TwoPhaseStepOptions<NoInfer<Pick<Txs, Name>>, Result, Name>>,
+  ): Promise<Stored<Result>>
+  http<Result = unknown>(name: string, call: ForwardOptions<HttpCall<Result>>): Promise<Result>
+  thrift<Result = unknown>(name: string, call: ForwardOptions<ThriftCall<Result>>): Promise<Result>
+  message<
+    Events extends Schemas,
+    Type extends keyof Events & string,
+    Reply = unknown,
+    Reversals extends Schemas = Events,
+  >(
     name: string,
-    call: Omit<HttpCall<Result>, 'compensate' | 'compensateLater' | 'compensateRetry'>,
-  ): Promise<Result>
-  thrift<Result = unknown>(
-    name: string,
-    call: Omit<ThriftCall<Result>, 'compensate' | 'compensateLater' | 'compensateRetry'>,
-  ): Promise<Result>
-  message<Reply = unknown>(name: string, call: Omit<MessageCall<Reply>, 'compensate'>): Promise<Reply>
-  child<Input, Output>(name: string, saga: Saga<Input, Output>, input: Input): Promise<Output>
+    topic: CommandTopic<Events>,
+    type: Type,
+    data: SchemaInput<Events[Type]>,
+    options?: ForwardOptions<MessageOptions<Reply, Reversals>>,
+  ): Promise<Reply>
+  child<Input, Output>(name: string, saga: ChildSaga<Input, Output>, input: NoInfer<Input>): Promise<Output>
 }

@@ -3,6 +3,7 @@ import { asOwnWork } from '../../core/diagnostics/channels.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isName } from '../../core/validation/arguments.ts'
+import { decodeResult } from '../../core/validation/codec.ts'
 import { abortSignal, resolveOptions, storedName, valueThat } from '../../core/validation/option-schemas.ts'
 import { isStore } from '../../store/arguments.ts'
 import { callIn, wakeAfter } from '../../store/orm/call-in.ts'
@@ -11,10 +12,10 @@ import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
 import type { ErrorRecord } from './journal/describe-thrown.ts'
 import type { SagaEnd, SagaState } from './journal/rows.ts'
 import { insertSignal, requestCancel } from './journal/signals.ts'
-import { decodeSagaValue, encodeSagaValue } from './journal/value.ts'
+import { encodeSagaValue } from './journal/value.ts'
 import { runnersOf } from './local-runners.ts'
 
-export interface SagaHandle<Output = unknown> {
+export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
   readonly id: string
   /**
    * Waits for the saga to end, in whichever process it runs, and returns its output.
@@ -28,7 +29,7 @@ export interface SagaHandle<Output = unknown> {
    * Asks the saga to stop and compensate. A saga that has passed its pivot ignores the request. Returns false
    * if the saga has already ended.
    */
-  cancel(options?: { readonly tx?: AnyTransaction }): Promise<boolean>
+  cancel(options?: { readonly tx?: Tx }): Promise<boolean>
   /**
    * Sends a signal, which is stored until the saga calls `s.receive(name)`. Signals with the same name and
    * `id` are delivered only once. Returns false if the saga has already ended.
@@ -36,7 +37,7 @@ export interface SagaHandle<Output = unknown> {
   signal(
     name: string,
     payload?: unknown,
-    options?: { readonly id?: string; readonly tx?: AnyTransaction },
+    options?: { readonly id?: string; readonly tx?: Tx },
   ): Promise<boolean>
 }
 
@@ -134,7 +135,7 @@ function rejectOnAbort(signal: AbortSignal): Promise<never> {
 }
 
 function outputOrThrow<Output>(id: string, { state, output, reason }: SagaEnd): Output {
-  if (state === 'completed') return decodeSagaValue(output) as Output
+  if (state === 'completed') return decodeResult(output) as Output
   const error = JSON.parse(reason ?? '{}') as ErrorRecord
   if (state === 'cancelled') throw new HoldfastError('SAGA_CANCELLED', { sagaId: id, reason: error.message })
   if (state === 'stuck') throw new HoldfastError('SAGA_STUCK', { sagaId: id, reason: error.message })

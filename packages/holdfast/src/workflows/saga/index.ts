@@ -15,7 +15,7 @@ export type {
   ForwardContext,
   ForwardOptions,
   HttpCall,
-  MessageCall,
+  MessageOptions,
   ReceiveOptions,
   Saga,
   SagaContext,
@@ -24,14 +24,13 @@ export type {
   Tcc,
   ThriftCall,
   TransactionStepOptions,
-  TwoPhaseForwardOptions,
   TwoPhaseStepOptions,
 } from './definition.ts'
 export { type SagaHandle, sagaHandle } from './handle.ts'
 export type { ErrorRecord } from './journal/describe-thrown.ts'
 export type { CallKind, CallRow, SagaState, Stage } from './journal/rows.ts'
 export { sagaTables } from './journal/tables.ts'
-export { deliverReply, MESSAGE_HEADERS, replyToSaga } from './message-step.ts'
+export { deliverReply, MESSAGE_HEADERS, replyAddressOf, replyMessage } from './message-step.ts'
 export type { Recurring } from './runner/recurring.ts'
 export { type SagaRunner, type SagaRunnerStats, sagaRunner } from './runner/runner.ts'
 export type { SagaRunnerOptions } from './runner/runner-options.ts'

@@ -1,19 +1,19 @@
 import { createHash } from 'node:crypto'
 import * as v from 'valibot'
+import { CONTEXT_HEADER } from '../../core/context/carrier.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { checkArguments, hasMethods, isName, isObject } from '../../core/validation/arguments.ts'
-import { resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { encodeResult, reviveResult } from '../../core/validation/codec.ts'
+import { parseJsonOr } from '../../core/validation/json.ts'
 import type { Message } from '../../messaging/broker/index.ts'
-import type { OutboundMessage, Outbox } from '../../messaging/outbox/index.ts'
-import { callIn } from '../../store/orm/call-in.ts'
-import type { AnyTransaction } from '../../store/store.ts'
+import type { OutboundMessage } from '../../messaging/outbox/index.ts'
+import type { Transaction } from '../../store/store.ts'
 import type { AttemptPhase } from './attempts/single-attempt.ts'
-import type { MessageCall } from './definition.ts'
 import type { PositionedCall } from './execution/branch-position.ts'
 import type { SagaRun } from './execution/saga-run.ts'
 import { parseIdentity } from './journal/rows.ts'
 import { insertSignal } from './journal/signals.ts'
-import { encodeSagaValue } from './journal/value.ts'
+import { encodeSagaResult } from './journal/value.ts'
 
 /** The headers of a saga's message, and of the reply to it. */
 export const MESSAGE_HEADERS = {
@@ -21,21 +21,24 @@ export const MESSAGE_HEADERS = {
   step: 'holdfast-step',
   phase: 'holdfast-phase',
   epoch: 'holdfast-epoch',
+  replyTopic: 'holdfast-reply-topic',
 } as const
 
 export function stepMessage(
   run: SagaRun,
   { step, row }: PositionedCall,
   phase: AttemptPhase,
-  { topic, key, payload }: Pick<MessageCall<unknown>, 'topic' | 'key' | 'payload'>,
+  message: OutboundMessage,
+  replyTopic: string | undefined,
 ): OutboundMessage {
   const caller = row?.caller ?? run.identity
   return {
-    topic,
-    key: key ?? shortened(run.id),
-    payload,
+    ...message,
     id: shortened(`${caller}/${step}:${phase}`),
     headers: {
+      ...message.headers,
+      ...(run.row.context !== null && { [CONTEXT_HEADER]: run.row.context }),
+      ...(replyTopic !== undefined && { [MESSAGE_HEADERS.replyTopic]: replyTopic }),
       [MESSAGE_HEADERS.saga]: caller,
       [MESSAGE_HEADERS.step]: step,
       [MESSAGE_HEADERS.phase]: phase,
@@ -44,9 +47,9 @@ export function stepMessage(
   }
 }
 
-/** Returns the default message keys of a saga's commands and replies. */
-export function sagaMessageKeys(sagaId: string, callers: readonly string[]): string[] {
-  return [...new Set([sagaId, ...callers])].map(shortened)
+/** Returns the message key of the replies to a saga. */
+export function replyKey(caller: string): string {
+  return shortened(caller)
 }
 
 const NAME_MAX = 200
@@ -58,61 +61,52 @@ function shortened(name: string): string {
   return `${name.slice(0, NAME_MAX - hash.length - 1).toWellFormed()}~${hash}`
 }
 
-const ReplySchema = v.object({ topic: storedName(), payload: v.optional(v.unknown()) })
+/** Returns the text that tells `replyMessage` where to reply, or undefined if the saga does not wait. */
+export function replyAddressOf(headers: Message['headers']): string | undefined {
+  const topic = headers[MESSAGE_HEADERS.replyTopic]
+  return topic && JSON.stringify([topic, headers[MESSAGE_HEADERS.saga], headers[MESSAGE_HEADERS.step]])
+}
 
-/**
- * Publishes the reply to a message from a saga. Call it in the transaction that handles `message`.
- * @throws CONFIG_INVALID if the message does not come from a saga
- */
-export function replyToSaga(
-  tx: AnyTransaction,
-  outbox: Outbox,
-  message: Pick<Message, 'headers'>,
-  reply: { readonly topic: string; readonly payload: unknown },
-): Promise<void> {
-  return callIn(tx, { subject: 'replyToSaga', store: 'dialect' }, async () => {
-    checkArguments(
-      'replyToSaga',
-      hasMethods('outbox', outbox, 'an outbox from createOutbox()', 'publish'),
-      isObject('message', message),
-      isObject('reply', reply),
-    )
-    resolveOptions('replyToSaga', ReplySchema, reply)
-    checkArguments('replyToSaga', isObject('message.headers', message.headers))
-    const { saga, step } = readSagaHeaders('replyToSaga', message.headers)
-    await outbox.publish(tx, {
-      topic: reply.topic,
-      key: shortened(saga),
-      payload: reply.payload,
-      headers: { [MESSAGE_HEADERS.saga]: saga, [MESSAGE_HEADERS.step]: step },
-    })
-  })
+const ReplyAddress = v.tuple([v.string(), v.string(), v.string()])
+
+/** @throws CONFIG_INVALID if `replyTo` is not a result of `replyAddressOf`; PAYLOAD_INVALID */
+export function replyMessage(replyTo: string, reply: unknown): OutboundMessage {
+  const address = parseJsonOr(replyTo, undefined)
+  checkArguments(
+    'replyToSaga',
+    v.is(ReplyAddress, address) || 'replyTo must come from the context of sagaHandler',
+  )
+  const [topic, saga, step] = address as v.InferOutput<typeof ReplyAddress>
+  const text = encodeResult('the reply', reply, 1_000_000)
+  return {
+    topic,
+    key: replyKey(saga),
+    payload: { type: 'reply', data: text === null ? undefined : JSON.parse(text) },
+    headers: { [MESSAGE_HEADERS.saga]: saga, [MESSAGE_HEADERS.step]: step },
+  }
 }
 
 /**
  * Delivers a reply to its saga in the consumer's transaction. Duplicate replies are ignored. Returns false if
  * the saga has ended or does not exist in this store.
  */
-export function deliverReply(
-  tx: AnyTransaction,
+export async function deliverReply(
+  tx: Transaction,
   message: Pick<Message, 'headers' | 'id'> & { readonly payload: unknown },
 ): Promise<boolean> {
-  return callIn(tx, { subject: 'deliverReply', store: 'tables' }, async (open) => {
-    checkArguments('deliverReply', isObject('message', message))
-    checkArguments(
-      'deliverReply',
-      isObject('message.headers', message.headers),
-      isName('message.id', message.id, 1_000),
-    )
-    const { saga, step } = readSagaHeaders('deliverReply', message.headers)
-    const identity = parseIdentity(saga)
-    return insertSignal(open, {
-      sagaId: identity?.id ?? saga,
-      ...(identity !== undefined && { incarnation: identity.incarnation }),
-      name: `reply:${step}`,
-      id: message.id,
-      payload: encodeSagaValue('a reply', message.payload),
-    })
+  const { saga, step } = readSagaHeaders('a reply to a saga', message.headers)
+  const { type, data } = (message.payload ?? {}) as { type?: unknown; data?: unknown }
+  checkArguments(
+    'a reply to a saga',
+    type === 'reply' || 'the payload must be { "type": "reply", "data": … }',
+  )
+  const identity = parseIdentity(saga)
+  return insertSignal(tx, {
+    sagaId: identity?.id ?? saga,
+    ...(identity !== undefined && { incarnation: identity.incarnation }),
+    name: `reply:${step}`,
+    id: message.id,
+    payload: encodeSagaResult('a reply', reviveResult(data)),
   })
 }
 

@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { captureContext } from '../../core/context/carrier.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, hasMethods, isFunction, isName, isObject } from '../../core/validation/arguments.ts'
 import {
@@ -70,7 +71,7 @@ export function saga<Input = undefined, Output = void>(
     start(target, input, startOptions = {}) {
       if (isStore(target) === true) return startOn(target as Store, input, startOptions)
       return stepsIn(target as AnyTransaction, { subject, store: 'database' }, function* (tx) {
-        const row = yield* wait(prepare(input, startOptions))
+        const row = yield* wait(prepare(tx.store, input, startOptions))
         yield* startSteps(tx, row)
         return sagaHandle<Output>(tx.store, row.id)
       })
@@ -81,7 +82,7 @@ export function saga<Input = undefined, Output = void>(
         hasMethods('tx', tx, 'a transaction from store.joinSync()', 'querySync'),
         isObject('options', startOptions),
       )
-      const row = prepareStart(definition as Saga<unknown, unknown>, input, startOptions)
+      const row = prepare(tx.store, input, startOptions)
       if (row instanceof Promise) {
         row.catch(() => {})
         throw new HoldfastError('CONFIG_INVALID', {
@@ -101,9 +102,14 @@ export function saga<Input = undefined, Output = void>(
   }
   return Object.freeze(definition)
 
-  function prepare(input: Input, startOptions: StartOptions) {
+  function prepare(store: Store, input: Input, startOptions: StartOptions) {
     checkArguments(subject, isObject('options', startOptions))
-    return prepareStart(definition as Saga<unknown, unknown>, input, startOptions)
+    return prepareStart(
+      definition as Saga<unknown, unknown>,
+      input,
+      startOptions,
+      captureContext(store.context),
+    )
   }
 
   async function startOn(
@@ -111,7 +117,7 @@ export function saga<Input = undefined, Output = void>(
     input: Input,
     startOptions: StartOptions,
   ): Promise<SagaHandle<Output>> {
-    const row = await prepare(input, startOptions)
+    const row = await prepare(store, input, startOptions)
     await startOnStore(store, row)
     return sagaHandle<Output>(store, row.id)
   }

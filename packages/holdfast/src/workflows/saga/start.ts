@@ -49,6 +49,7 @@ export function newSaga(
     readonly delayMs?: number
     readonly timeoutMs?: number | undefined
     readonly key?: string | undefined
+    readonly context: string | null
   },
 ): NewSaga {
   const { parentId = null, parentIncarnation = null, priority = 0, delayMs = 0, key } = about
@@ -69,6 +70,7 @@ export function newSaga(
     inputHash: hashValue(input),
     input,
     continues: null,
+    context: about.context,
   }
 }
 
@@ -80,6 +82,7 @@ export function prepareStart<Input>(
   saga: Saga<Input, unknown>,
   given: Input,
   options: StartOptions,
+  context: string | null,
 ): NewSaga | Promise<NewSaga> {
   const {
     id = randomUUID(),
@@ -94,6 +97,7 @@ export function prepareStart<Input>(
       delayMs,
       timeoutMs,
       key: key?.(input as never),
+      context,
     })
   if (schema === undefined) return make(given)
   const checked = checkSchema(`input of saga "${saga.name}"`, schema, given) as Input | Promise<Input>

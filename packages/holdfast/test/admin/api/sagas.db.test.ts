@@ -6,7 +6,14 @@ import { createOperations } from '../../../src/admin/api/index.ts'
 import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
 import { createInbox } from '../../../src/messaging/inbox/index.ts'
 import { createOutbox } from '../../../src/messaging/outbox/index.ts'
-import { deliverReply, replyToSaga, saga, sagaOperations } from '../../../src/workflows/saga/index.ts'
+import {
+  deliverReply,
+  replyAddressOf,
+  replyMessage,
+  saga,
+  sagaOperations,
+} from '../../../src/workflows/saga/index.ts'
+import { commands, replies } from '../../workflows/saga/parts.ts'
 import { startRunner } from '../../workflows/saga/stores.ts'
 import { ANN, addDeadLetter, exactly, finish, hideCard, run } from './scene.ts'
 
@@ -83,7 +90,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     const operations = createOperations(store)
     const outbox = createOutbox(store)
     const order = saga('order', async (s) => {
-      await s.message('cook', { outbox, topic: 'dishes', payload: 1, reply: {} })
+      await s.message('cook', commands(outbox, 'dishes'), 'cook', 1, { reply: { on: replies() } })
       await s.receive('paid')
       for (let i = 0; i < 501; i++) await s.sleep(`pause ${i}`, 0)
     })
@@ -94,7 +101,9 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       .toMatchObject({ waitsFor: 'reply', why: 'It waits for the reply to "cook"', awaitedSignals: [] })
     for (const name of ['other', 'paid']) await handle.signal(name)
     const headers = { 'holdfast-saga': 'o', 'holdfast-step': 'cook' }
-    await store.transaction((tx) => deliverReply(tx, { id: 'r', headers, payload: 1 }))
+    await store.transaction((tx) =>
+      deliverReply(tx, { id: 'r', headers, payload: { type: 'reply', data: 1 } }),
+    )
     await handle.result()
     for (const shown of [await operations.saga('o'), await sagaOperations(store).get('o')])
       expect(shown?.signals.map(({ received }) => received)).toEqual([false, true, true])
@@ -107,8 +116,8 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     const outbox = createOutbox(store)
     const inbox = createInbox(store)
     const order = saga('order', async (s) => {
-      await s.message('notify', { outbox, topic: 'answers', payload: 1 })
-      await s.message('cook', { outbox, topic: 'dishes', payload: 1, reply: {} })
+      await s.message('notify', commands(outbox, 'answers'), 'notify', 1)
+      await s.message('cook', commands(outbox, 'dishes'), 'cook', 1, { reply: { on: replies() } })
     })
     const broken = new Set(['dishes', 'answers'])
     await using broker = storeQueue(store)
@@ -117,7 +126,9 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       ...options,
       topic: 'dishes',
       handler: (tx, message) =>
-        broken.has('dishes') ? fail() : replyToSaga(tx, outbox, message, { topic: 'answers', payload: 1 }),
+        broken.has('dishes')
+          ? fail()
+          : outbox.publish(tx, replyMessage(replyAddressOf(message.headers) as string, 1)),
     })
     await using _answers = inbox.consumer({
       ...options,
@@ -127,8 +138,8 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     await using _relay = outbox.relay({ broker })
     await using _runner = await startRunner(store, [order], { parkDelayMs: 50 })
     const handle = await order.start(store, undefined, { id })
-    // This dead letter and that of "notify" have the saga's key, but the saga does not wait for them.
-    await addDeadLetter(store, id)
+    // This dead letter and that of "notify" have the command's key, but the saga does not wait for them.
+    await addDeadLetter(store, 'key')
     await until(async () => (await operations.deadLetters())?.total.value === 3)
     for (const [role, topic] of [
       ['command', 'dishes'],

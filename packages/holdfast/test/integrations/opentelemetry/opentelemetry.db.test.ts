@@ -98,7 +98,7 @@ const CREATED = 'request > holdfast transaction > create t'
 it('traces application work but not polling, even if a request started the background parts', async () => {
   await using broker = storeQueue(store, { partitions: 2 })
   await using locks = createLocks(store)
-  const trip = saga('trip', (s) => s.transaction('book', store, (tx) => tx.execute('select 2')))
+  const trip = saga('trip', (s) => s.transaction('book', (tx) => tx.execute('select 2')))
   await using parts = await inSpan('starter', async () => {
     await locks.acquire('held', { ttlMs: 3_000 })
     return backgroundGroup({

@@ -1,21 +1,21 @@
 /** The account service that the conformance suite tests, for each supported web framework. */
+
 import { createServer } from 'node:http'
 import express from 'express'
 import fastify from 'fastify'
 import { Hono } from 'hono'
 import { z } from 'zod'
 import { migrate } from '../../../src/admin/tables/index.ts'
+import { toNodeHandler } from '../../../src/api/http/to-node-handler.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { effectTables } from '../../../src/primitives/idempotency/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../src/store/store.ts'
 import {
   createParticipant,
-  expressStep,
-  fastifyStep,
   type HttpStep,
-  honoStep,
   type Participant,
+  stepRoute,
 } from '../../../src/workflows/participant/index.ts'
 import { serve as serveHono } from './hono-server.ts'
 import { listen, type Service } from './listen.ts'
@@ -88,7 +88,8 @@ export async function serveAccounts(
       return overFastify(participant, step)
     case 'hono': {
       const app = new Hono()
-      app.post('/step', honoStep(participant, step))
+      const route = stepRoute(participant, step)
+      app.post('/step', (c) => route(c.req.raw))
       app.get('/accounts/:id', async (c) => c.json(await readAccount(store, c.req.param('id'))))
       return serveHono(app)
     }
@@ -102,7 +103,7 @@ async function overExpress(
 ): Promise<Service> {
   const app = express()
   if (parsed) app.use('/step', express.json())
-  app.post('/step', expressStep(participant, step))
+  app.post('/step', toNodeHandler(stepRoute(participant, step)))
   app.get('/accounts/:id', async (request, response) => {
     response.json(await readAccount(participant.store, request.params.id))
   })
@@ -117,7 +118,10 @@ async function overExpress(
 
 async function overFastify(participant: Participant, step: HttpStep<Input>): Promise<Service> {
   const app = fastify()
-  app.route(fastifyStep(participant, '/step', step))
+  // Fastify's own parsers would answer a malformed body with their own error format.
+  app.removeAllContentTypeParsers()
+  app.addContentTypeParser('*', (_request, _body, done) => done(null))
+  app.post('/step', toNodeHandler<object>(stepRoute(participant, step)))
   app.get('/accounts/:id', (request) => readAccount(participant.store, (request.params as { id: string }).id))
   const url = await app.listen({ host: '127.0.0.1', port: 0 })
   return { url, [Symbol.asyncDispose]: () => app.close() }

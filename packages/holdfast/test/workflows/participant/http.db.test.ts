@@ -5,10 +5,11 @@ import { z } from 'zod'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { toNodeHandler } from '../../../src/api/http/to-node-handler.ts'
 import { describeParticipantConformance } from '../../../src/api/testing/index.ts'
 import { postgres } from '../../../src/store/postgres/index.ts'
 import { sqlite } from '../../../src/store/sqlite/index.ts'
-import { callStep, createParticipant, expressStep } from '../../../src/workflows/participant/index.ts'
+import { callStep, createParticipant, stepRoute } from '../../../src/workflows/participant/index.ts'
 import { holdfast } from '../../cli/run.ts'
 import { accountStep, frameworks, prepareAccounts, readAccount, serveAccounts } from './account-step.ts'
 import { listen, type Service } from './listen.ts'
@@ -52,7 +53,7 @@ describe('holdfast participant check', () => {
           options,
         )) as typeof participant.transaction,
     }
-    const step = expressStep(forgetful, accountStep)
+    const step = toNodeHandler(stepRoute(forgetful, accountStep))
     const app = express()
     app.post('/step', step)
     app.get('/accounts/:id', async (q, a) => void a.json(await readAccount(store, q.params.id)))

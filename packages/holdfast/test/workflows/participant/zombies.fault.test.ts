@@ -3,7 +3,8 @@ import { describe, expect, it } from 'vitest'
 import { startFixture } from '../../../../../test/support/process.ts'
 import { isStopped } from '../../../../../test/support/process-killer.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { callStep, createParticipant, expressStep } from '../../../src/workflows/participant/index.ts'
+import { toNodeHandler } from '../../../src/api/http/to-node-handler.ts'
+import { callStep, createParticipant, stepRoute } from '../../../src/workflows/participant/index.ts'
 import { applied, apply, stores } from '../../messaging/inbox/stores.ts'
 import { listen } from './listen.ts'
 
@@ -51,9 +52,12 @@ describe('a saga runner that is suspended until another runner has taken over', 
     async (step) => {
       await using opened = await pgStore.open()
       const { store, at } = opened
-      const serve = expressStep(createParticipant(store), {
-        do: async (tx, input) => void (await tx.execute(apply('order-1', (input as { note: string }).note))),
-      })
+      const serve = toNodeHandler(
+        stepRoute(createParticipant(store), {
+          do: async (tx, input) =>
+            void (await tx.execute(apply('order-1', (input as { note: string }).note))),
+        }),
+      )
       await using service = await listen(createServer((q, a) => void serve(q, a)))
       const zombie = start({ at, url: service.url, name: 'zombie', step: 'charge', stopAt: 'send' })
       await stopped(zombie.pid)

@@ -16,6 +16,7 @@ import {
   saga,
 } from '../../../src/workflows/saga/index.ts'
 import type { TwoPhase } from '../../../src/workflows/two-phase/index.ts'
+import { coordinator, database } from './parts.ts'
 import { traceAttempt, traceTransaction } from './trace.ts'
 
 export interface Step {
@@ -178,12 +179,16 @@ export function toChild(stores: ProgramStores): Saga<{ id: string; step: Step },
   return saga<{ id: string; step: Step }, string>('child', async (s, { id, step: { name, fails } }) => {
     await s.transaction(
       name,
-      stores.other,
       async (tx) => {
         if (fails === 'refused') throw new HoldfastError('STEP_REFUSED', { reason: 'no' })
         await note(tx, id, `do ${name}`)
       },
-      { retry: quick, compensate: (tx) => note(tx, id, `compensate ${name}`), compensateRetry: quick },
+      {
+        on: database(stores.other),
+        retry: quick,
+        compensate: (tx) => note(tx, id, `compensate ${name}`),
+        compensateRetry: quick,
+      },
     )
     return 'done'
   })
@@ -288,15 +293,14 @@ async function runNode(
       if (node.kind === 'both') {
         await s.twoPhase(
           name,
-          stores.twoPhase as TwoPhase,
-          [stores.own, stores.other],
+          coordinator(stores.twoPhase as TwoPhase, stores.own, stores.other),
           async (txs, { attempt }) => {
             misbehave(attempt)
-            await noteInBoth(txs, id, `do ${name}`)
+            await noteInBoth([txs.a, txs.b], id, `do ${name}`)
           },
           {
             retry: quick,
-            compensate: (txs) => noteInBoth(txs, id, `compensate ${name}`),
+            compensate: (txs) => noteInBoth([txs.a, txs.b], id, `compensate ${name}`),
             compensateRetry: quick,
           },
         )
@@ -304,7 +308,6 @@ async function runNode(
       }
       await s.transaction(
         name,
-        node.kind === 'own' ? stores.own : stores.other,
         async (tx, context) => {
           misbehave(context.attempt)
           if (node.kind === 'other') await traceTransaction(stores.own, context)
@@ -312,6 +315,7 @@ async function runNode(
           if (fails === 'lost') throw new Error('the reply is lost')
         },
         {
+          on: database(node.kind === 'own' ? stores.own : stores.other),
           retry: fails === 'lost' ? { ...quick, maxAttempts: 2 } : quick,
           compensate: (tx) => note(tx, id, `compensate ${name}`),
           compensateRetry: quick,

@@ -5,6 +5,7 @@ import { createOutbox } from '../../../src/messaging/outbox/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../src/store/store.ts'
 import { type Saga, saga } from '../../../src/workflows/saga/index.ts'
+import { commands, database, replies } from './parts.ts'
 
 export interface TripServices {
   readonly own: Store
@@ -21,14 +22,15 @@ export interface Trip {
 const note = (tx: OwnTransaction, id: string, what: string) =>
   tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
 
-export function tripSaga({ own, other, url }: TripServices): Saga<Trip, string> {
+export function tripSaga({ other, url }: TripServices): Saga<Trip, string> {
   return saga('trip', async (s, { poison = false }: Trip) => {
     const id = s.sagaId
-    await s.transaction('own', own, (tx) => note(tx, id, 'own'), {
+    await s.transaction('own', (tx) => note(tx, id, 'own'), {
       compensate: (tx) => note(tx, id, 'compensate own'),
     })
     if (poison) await s.step('poison', () => process.kill(process.pid, 'SIGKILL'))
-    await s.transaction('other', other, (tx) => note(tx, id, 'other'), {
+    await s.transaction('other', (tx) => note(tx, id, 'other'), {
+      on: database(other),
       compensate: (tx) => note(tx, id, 'compensate other'),
     })
     if (url !== undefined) {
@@ -45,12 +47,22 @@ export function tripSaga({ own, other, url }: TripServices): Saga<Trip, string> 
 }
 
 /** Defines a saga that records the tick for which it was started. */
-export function tickSaga({ own }: Pick<TripServices, 'own'>): Saga<string, number> {
-  return saga('tick', (s, at: string) => s.transaction('note', own, (tx) => note(tx, 'tick', at)))
+export function tickSaga(): Saga<string, number> {
+  return saga('tick', (s, at: string) => s.transaction('note', (tx) => note(tx, 'tick', at)))
 }
 
 /** Defines a saga that sends a message and returns the reply. */
 export function askSaga({ own }: Pick<TripServices, 'own'>): Saga<undefined, number> {
   const outbox = createOutbox(own)
-  return saga('ask', (s) => s.message<number>('ask', { outbox, topic: 'question', payload: {}, reply: {} }))
+  return saga(
+    'ask',
+    (s) =>
+      s.message(
+        'ask',
+        commands(outbox, 'question'),
+        'asked',
+        {},
+        { reply: { on: replies() } },
+      ) as Promise<number>,
+  )
 }

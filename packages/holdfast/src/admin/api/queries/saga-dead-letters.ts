@@ -1,7 +1,7 @@
 import { parseJsonOr } from '../../../core/validation/json.ts'
 import { SUMMARY, type SummaryRow } from '../../../messaging/dead-letters/dead-letters.ts'
 import { sql } from '../../../store/index.ts'
-import { MESSAGE_HEADERS, sagaMessageKeys } from '../../../workflows/saga/message-step.ts'
+import { MESSAGE_HEADERS, replyKey } from '../../../workflows/saga/message-step.ts'
 import type { SagaDeadLetter } from '../model.ts'
 import { limited } from '../paging/content.ts'
 import type { BoundedReader } from '../paging/reader.ts'
@@ -15,21 +15,22 @@ export interface AwaitedReply {
   readonly step: string
   /** Identifies the sending saga in the headers of the command and its reply. */
   readonly caller: string
+  readonly commandKey: string | null
 }
 
 /**
  * Finds dead letters that keep a saga step waiting: the step's command or its reply. Looks them up by message
  * key, then checks their headers to exclude other steps and earlier sagas with the same id.
- * A command with a custom `key` cannot be found, because the journal does not record that key.
  */
 export async function findSagaDeadLetters(
   reader: BoundedReader,
-  sagaId: string,
   awaited: readonly AwaitedReply[],
 ): Promise<SagaDeadLetter[]> {
   const deadLetters: SagaDeadLetter[] = []
-  const callers = awaited.map(({ caller }) => caller)
-  for (const key of sagaMessageKeys(sagaId, callers)) {
+  const keys = new Set(
+    awaited.flatMap(({ caller, commandKey }) => [replyKey(caller), commandKey ?? []].flat()),
+  )
+  for (const key of keys) {
     const rows = await readRows<SummaryRow & PositionedRow & { headers: string | null }>(
       reader,
       await scanDeadLetters(reader, { key }),

@@ -1,3 +1,4 @@
+import { parseJsonOr } from '../../../core/validation/json.ts'
 import { sql } from '../../../store/index.ts'
 import { readReason } from '../../../workflows/saga/admin/queries.ts'
 import type { CompensationCause } from '../../../workflows/saga/execution/cancellation.ts'
@@ -32,7 +33,7 @@ export async function readSagaDetails({ read }: Context, id: string): Promise<Sa
   if (found === null) return null
   const { awaitedReplies, ...details } = found
   if (awaitedReplies.length === 0) return { ...details, deadLetters: [] }
-  const deadLetters = await read('dead-letter', (reader) => findSagaDeadLetters(reader, id, awaitedReplies))
+  const deadLetters = await read('dead-letter', (reader) => findSagaDeadLetters(reader, awaitedReplies))
   return { ...details, deadLetters: deadLetters ?? [] }
 }
 
@@ -59,7 +60,11 @@ async function readJournal(
     awaitedSignals,
     awaitedReplies: (summary.state === 'running' ? calls : [])
       .filter(({ kind, stage }) => kind === 'message' && Number(stage) === STAGE.begun)
-      .map(({ step, caller }) => ({ step, caller: caller ?? sagaIdentity(id, Number(row.incarnation)) })),
+      .map(({ step, caller, result }) => ({
+        step,
+        caller: caller ?? sagaIdentity(id, Number(row.incarnation)),
+        commandKey: parseJsonOr(result ?? 'null', null) as string | null,
+      })),
     input: content('input', row.input),
     output: content('output', row.output),
     timeline: calls
@@ -80,7 +85,10 @@ async function readJournal(
           dueAtMs: numberOrNull(call.due_at_ms),
           childId:
             call.kind === 'child' ? `${parseIdentity(call.caller ?? '')?.id ?? id}/${call.step}` : null,
-          result: cause ? null : content(call.kind === 'receive' ? 'signal' : 'result', call.result),
+          result:
+            cause || (call.kind === 'message' && call.outcome === null)
+              ? null
+              : content(call.kind === 'receive' ? 'signal' : 'result', call.result),
         }
       }),
     hasEarlierCalls: calls.length > CALLS_MAX,

@@ -1,7 +1,9 @@
 import * as v from 'valibot'
 import { type Logger, toLog } from '../../../core/diagnostics/log.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
-import { checkArguments, hasMethods, isObject } from '../../../core/validation/arguments.ts'
+import { checkArguments } from '../../../core/validation/arguments.ts'
+import type { Stored } from '../../../core/validation/codec.ts'
+import { encodeResult } from '../../../core/validation/codec.ts'
 import {
   count,
   durationMs,
@@ -11,15 +13,21 @@ import {
   resolveOptions,
   storedName,
 } from '../../../core/validation/option-schemas.ts'
+import { readBody } from '../../../core/validation/read-body.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
 import type { OwnTransaction } from '../../../store/index.ts'
+import { applicationTx } from '../../../store/orm/application-tx.ts'
 import { standardSchemaOption } from '../call-options.ts'
 import type { Participant, StepContext } from '../participant.ts'
 import { isForward, STEP_MAX, STEP_PHASES, type StepPhase } from '../step.ts'
 import { answerOfError, invalidCall, readStepHeaders, STEP_HEADERS } from './wire.ts'
 
 /** Runs one phase of a step. The handler must make all its changes through `tx`. */
-export type StepHandler<Input> = (tx: OwnTransaction, input: Input, context: StepContext) => Promise<unknown>
+export type StepHandler<Input, Tx = OwnTransaction, Result = unknown, Forward = undefined> = (
+  tx: Tx,
+  input: Input,
+  context: StepContext<Forward>,
+) => Result | PromiseLike<Result>
 
 /**
  * One step as an HTTP endpoint. Define `do` with an optional `compensate`, or `try`, `confirm` and `cancel`.
@@ -27,16 +35,16 @@ export type StepHandler<Input> = (tx: OwnTransaction, input: Input, context: Ste
  * The input of `compensate`, `confirm` and `cancel` is not validated, because these calls must eventually
  * succeed.
  */
-export interface HttpStep<Input = unknown> {
+export interface HttpStep<Input = unknown, Tx = OwnTransaction, Result = unknown> {
   /** If set, the endpoint rejects calls with any other step name. */
   readonly step?: string
   /** Validates the input of `do` and `try`. Invalid input is rejected with STEP_INVALID. */
   readonly schema?: StandardSchemaV1<unknown, Input>
-  readonly do?: StepHandler<Input>
-  readonly compensate?: StepHandler<unknown>
-  readonly try?: StepHandler<Input>
-  readonly confirm?: StepHandler<unknown>
-  readonly cancel?: StepHandler<unknown>
+  readonly do?: StepHandler<Input, Tx, Result>
+  readonly compensate?: StepHandler<unknown, Tx, unknown, Stored<NoInfer<Result>>>
+  readonly try?: StepHandler<Input, Tx, Result>
+  readonly confirm?: StepHandler<unknown, Tx, unknown, Stored<NoInfer<Result>>>
+  readonly cancel?: StepHandler<unknown, Tx, unknown, Stored<NoInfer<Result>>>
   /** The maximum size of a request body. Default 1,000,000. */
   readonly maxPayloadBytes?: number
   /** The time limit for the transaction. Default 10,000. */
@@ -44,21 +52,6 @@ export interface HttpStep<Input = unknown> {
   /** Logs the errors that cause 5xx responses. The responses do not reveal these errors to the caller. */
   readonly log?: Logger
 }
-
-/** A request in a form that is independent of the web framework. The body is raw text or parsed JSON. */
-export interface StepRequest {
-  readonly method: string
-  header(name: string): string | undefined
-  readonly body: { readonly text: string } | { readonly json: unknown }
-}
-
-export interface StepAnswer {
-  readonly status: number
-  readonly headers: Readonly<Record<string, string>>
-  readonly body: string
-}
-
-export const BODY_LIMIT_BYTES = 1_000_000
 
 const Options = v.object({
   step: v.optional(storedName(STEP_MAX)),
@@ -73,16 +66,31 @@ const Options = v.object({
   log,
 } satisfies EntriesOf<HttpStep>)
 
-/** @throws CONFIG_INVALID */
-export function checkHttpStep<Input>(participant: Participant, step: HttpStep<Input>): void {
+/**
+ * Returns a route that reads the headers, runs the phase through the barrier, and responds. It never rejects.
+ * @throws CONFIG_INVALID
+ */
+export function stepRoute<Input, Tx = OwnTransaction, Result = unknown>(
+  participant: Participant,
+  given: HttpStep<Input, Tx, Result>,
+): (request: Request) => Promise<Response> {
+  const step = given as HttpStep
+  checkHttpStep(step)
+  return async (request) => {
+    try {
+      const { kind, result = null } = await performRequest(participant, step, request)
+      const body = `{"result":${encodeResult('the result', result, Number.POSITIVE_INFINITY)}}`
+      return respond(200, body, kind === 'done' ? {} : { [STEP_HEADERS.repeated]: 'true' })
+    } catch (error) {
+      return answerError(error, step.log)
+    }
+  }
+}
+
+function checkHttpStep(step: HttpStep): void {
+  resolveOptions('sagaStep', Options, step)
   checkArguments(
-    'http step',
-    hasMethods('participant', participant, 'the result of createParticipant', 'run', 'transaction'),
-    isObject('step', step),
-  )
-  resolveOptions('http step', Options, step)
-  checkArguments(
-    'http step',
+    'sagaStep',
     STEP_PHASES.some((phase) => step[phase] !== undefined) || 'a step must define "do" or "try"',
     step.compensate === undefined || step.do !== undefined || '"compensate" requires "do"',
     (step.try === undefined) === (step.confirm === undefined) || 'define "try" and "confirm" together',
@@ -90,35 +98,18 @@ export function checkHttpStep<Input>(participant: Participant, step: HttpStep<In
   )
 }
 
-/**
- * Handles one request: reads the headers, runs the phase through the barrier, and returns the HTTP response.
- * Never rejects.
- */
-export async function answerStep<Input>(
-  participant: Participant,
-  step: HttpStep<Input>,
-  request: StepRequest,
-): Promise<StepAnswer> {
-  try {
-    const { kind, result } = await performRequest(participant, step, request)
-    return json(200, { result: result ?? null }, kind === 'done' ? {} : { [STEP_HEADERS.repeated]: 'true' })
-  } catch (error) {
-    return answerError(error, step.log)
-  }
-}
-
 /** Returns the HTTP response for an error. Logs the error if the status is 5xx. */
-export function answerError(error: unknown, log?: Logger): StepAnswer {
+function answerError(error: unknown, log?: Logger): Response {
   const { status, body, retryAfterS } = answerOfError(error)
   if (status >= 500) toLog(log).error('a step failed', { error })
   const headers: Record<string, string> = retryAfterS === undefined ? {} : { 'retry-after': `${retryAfterS}` }
   if (status === 405) headers.allow = 'POST'
-  return json(status, body, headers)
+  return respond(status, JSON.stringify(body), headers)
 }
 
-async function performRequest<Input>(participant: Participant, step: HttpStep<Input>, request: StepRequest) {
+async function performRequest(participant: Participant, step: HttpStep, request: Request) {
   if (request.method !== 'POST') throw invalidCall('the method must be POST', { status: 405 })
-  const call = readStepHeaders((name) => request.header(name))
+  const call = readStepHeaders((name) => request.headers.get(name) ?? undefined)
   if (step.step !== undefined && step.step !== call.step) {
     throw invalidCall(`this endpoint serves only the step "${step.step}"`, { status: 404 })
   }
@@ -127,17 +118,26 @@ async function performRequest<Input>(participant: Participant, step: HttpStep<In
     throw invalidCall(`this step does not have the phase "${call.phase}"`, { status: 404 })
   }
   const input = await readInput(step, call.phase, request)
-  return participant.transaction(call, (tx, context) => handler(tx, input as Input, context), {
-    timeoutMs: step.timeoutMs ?? 10_000,
-  })
+  return participant.transaction(
+    call,
+    async (tx, context) => handler(applicationTx(tx), input, context as StepContext<never>),
+    {
+      timeoutMs: step.timeoutMs ?? 10_000,
+    },
+  )
 }
 
-async function readInput<Input>(
-  { schema, maxPayloadBytes = BODY_LIMIT_BYTES }: HttpStep<Input>,
+async function readInput(
+  { schema, maxPayloadBytes = 1_000_000 }: HttpStep,
   phase: StepPhase,
-  { body, header }: StepRequest,
+  request: Request,
 ): Promise<unknown> {
-  const value = 'json' in body ? body.json : parseBodyText(body.text, header('content-type'), maxPayloadBytes)
+  const body = await readBody(request, maxPayloadBytes).catch((cause: unknown) => {
+    throw invalidCall('cannot read the body', { cause })
+  })
+  if (body === undefined)
+    throw invalidCall(`the body has more than ${maxPayloadBytes} bytes`, { status: 413 })
+  const value = parseBodyText(Buffer.from(body).toString('utf8'), request.headers.get('content-type'))
   if (schema === undefined || !isForward(phase)) return value
   try {
     return await checkSchema('input of the step', schema, value)
@@ -147,11 +147,9 @@ async function readInput<Input>(
   }
 }
 
-function parseBodyText(text: string, contentType: string | undefined, maxPayloadBytes: number): unknown {
+function parseBodyText(text: string, contentType: string | null): unknown {
   if (text === '') return null
-  if (Buffer.byteLength(text) > maxPayloadBytes)
-    throw invalidCall(`the body has more than ${maxPayloadBytes} bytes`, { status: 413 })
-  if (contentType !== undefined && !/^application\/(?:[\w.-]+\+)?json\b/i.test(contentType.trim()))
+  if (contentType !== null && !/^application\/(?:[\w.-]+\+)?json\b/i.test(contentType.trim()))
     throw invalidCall('the content type must be application/json', { status: 415 })
   try {
     return JSON.parse(text)
@@ -160,19 +158,9 @@ function parseBodyText(text: string, contentType: string | undefined, maxPayload
   }
 }
 
-function json(status: number, body: unknown, headers: Readonly<Record<string, string>>): StepAnswer {
-  return {
+function respond(status: number, body: string, headers: Readonly<Record<string, string>>): Response {
+  return new Response(body, {
     status,
     headers: { 'content-type': 'application/json; charset=utf-8', 'cache-control': 'no-store', ...headers },
-    body: JSON.stringify(body),
-  }
-}
-
-export function invalidBody(error: unknown): Error {
-  if (isHoldfastError(error)) return invalidCall(error.message, { cause: error })
-  const status = Number((error as { statusCode?: unknown; status?: unknown })?.statusCode)
-  return invalidCall('cannot read the body', {
-    status: status >= 400 && status < 500 ? status : 400,
-    cause: error,
   })
 }

@@ -3,6 +3,7 @@ import { HoldfastError } from '../../../core/errors/errors.ts'
 import { anySignal, throwIfAborted } from '../../../core/time/abort.ts'
 import { systemClock } from '../../../core/time/clock.ts'
 import { checkArguments, isObject, isUrl } from '../../../core/validation/arguments.ts'
+import { reviveResult } from '../../../core/validation/codec.ts'
 import { encodeJson, parseJsonOr } from '../../../core/validation/json.ts'
 import {
   type EntriesOf,
@@ -10,6 +11,7 @@ import {
   resolveOptions,
   valueThat,
 } from '../../../core/validation/option-schemas.ts'
+import { readBody } from '../../../core/validation/read-body.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
 import { remoteCallEntries } from '../call-options.ts'
 import { isOutOfOrderCode, type RefusalDetails } from '../errors.ts'
@@ -89,10 +91,11 @@ export async function callStep<Result = unknown>(
       reason: 'the field "result" is missing',
     })
   const kind = response.headers.get(STEP_HEADERS.repeated) === 'true' ? 'repeated' : 'done'
-  const result = (parsed.result ?? undefined) as Result | undefined
-  if (schema === undefined || !isForward(call.phase)) return { kind, result }
   try {
-    return { kind, result: await checkSchema(`result of ${subject}`, schema, parsed.result) }
+    const result = reviveResult(parsed.result)
+    if (schema === undefined || !isForward(call.phase))
+      return { kind, result: (result ?? undefined) as Result }
+    return { kind, result: await checkSchema(`result of ${subject}`, schema, result) }
   } catch (cause) {
     throw new HoldfastError(
       'STEP_ANSWER_INVALID',
@@ -134,14 +137,9 @@ function addressOf(url: string | URL): string {
 }
 
 async function readText(response: Response, maxPayloadBytes: number): Promise<string> {
-  const chunks: Uint8Array[] = []
-  let bytes = 0
-  for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array>) {
-    bytes += chunk.byteLength
-    if (bytes > maxPayloadBytes) throw new Error(`the response has more than ${maxPayloadBytes} bytes`)
-    chunks.push(chunk)
-  }
-  return Buffer.concat(chunks).toString('utf8')
+  const body = await readBody(response, maxPayloadBytes)
+  if (body === undefined) throw new Error(`the response has more than ${maxPayloadBytes} bytes`)
+  return Buffer.from(body).toString('utf8')
 }
 
 /** Converts a response to an error. Ignores the body's error code if it does not match the HTTP status. */

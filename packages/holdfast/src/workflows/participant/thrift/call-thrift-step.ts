@@ -5,6 +5,7 @@ import { orAbort, throwIfAborted } from '../../../core/time/abort.ts'
 import { systemClock } from '../../../core/time/clock.ts'
 import { within } from '../../../core/time/timer.ts'
 import { isName } from '../../../core/validation/arguments.ts'
+import { reviveResult } from '../../../core/validation/codec.ts'
 import { encodeJson } from '../../../core/validation/json.ts'
 import { type EntriesOf, resolveOptions, storedName } from '../../../core/validation/option-schemas.ts'
 import { checkSchema } from '../../../core/validation/standard-schema.ts'
@@ -64,7 +65,7 @@ export async function callThriftStep<Result = unknown>(
   try {
     // The saga ignores the result of a compensation or confirmation, so do not validate that result.
     if (!isForward(resolved.phase)) return { kind, result: JSON.parse(resultJson) ?? undefined }
-    const result = parseExactJson('result', resultJson)
+    const result = reviveResult(parseExactJson('result', resultJson))
     if (options.schema === undefined) return { kind, result: (result ?? undefined) as Result | undefined }
     return { kind, result: await checkSchema('result', options.schema, result) }
   } catch (cause) {

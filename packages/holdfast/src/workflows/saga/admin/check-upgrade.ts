@@ -1,5 +1,6 @@
 import { silentLog } from '../../../core/diagnostics/log.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
+import { decodeResult } from '../../../core/validation/codec.ts'
 import { isStore } from '../../../store/arguments.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
@@ -12,7 +13,6 @@ import { SagaRun } from '../execution/saga-run.ts'
 import { Journal } from '../journal/journal.ts'
 import { readCalls } from '../journal/journal-statements.ts'
 import type { CallRow, SagaRow } from '../journal/rows.ts'
-import { decodeSagaValue } from '../journal/value.ts'
 import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from '../runner/claim.ts'
 
 export interface UpgradeProblem {
@@ -97,7 +97,10 @@ async function replay(
     forward: false,
     lastMs: row.startedAtMs,
   })
-  void executeSaga(run, root, async () => definition.code(contextOf(root), decodeSagaValue(row.input)))
+  const code = async () => definition.code(contextOf(root), decodeResult(row.input))
+  await new Promise((resolve, reject) => {
+    run.inContext(async () => resolve(void executeSaga(run, root, code))).catch(reject)
+  })
   // A replay does no I/O, so it finishes within a few turns of the event loop.
   for (let turn = 0; turn < 5; turn++) await new Promise((resolve) => setImmediate(resolve))
   run.checkReplayed('')

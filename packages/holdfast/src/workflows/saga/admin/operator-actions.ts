@@ -15,7 +15,7 @@ import {
   STAGE,
   sagaIdentity,
 } from '../journal/rows.ts'
-import { encodeSagaValue } from '../journal/value.ts'
+import { encodeSagaResult } from '../journal/value.ts'
 import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from '../runner/claim.ts'
 
 const SkipOptions = v.object({ result: v.optional(v.unknown()) })
@@ -50,7 +50,7 @@ export function skipStep(store: Store, id: string, options: { result?: unknown }
     if (phase === 'do' || phase === 'try')
       await tx.execute(
         sql`update ${table('saga_call')} set stage = ${STAGE.settled}, outcome = 'done', attempts = 0, failures = 0, settled_at_ms = ${dialect.nowMs},
-          result = ${encodeSagaValue('the result of a skipped step', result)} where ${at} and stage = ${STAGE.begun}`,
+          result = ${encodeSagaResult('the result of a skipped step', result)} where ${at} and stage = ${STAGE.begun}`,
       )
     else
       await tx.execute(

@@ -44,6 +44,8 @@ interface AttemptLimits {
   /** How long to wait for the work after its signal has fired. */
   readonly abandonTimeoutMs: number
   readonly signal: AbortSignal
+  /** Provides the async context of the attempt. */
+  readonly run: { inContext<T>(run: () => Promise<T>): Promise<T> }
 }
 
 /**
@@ -53,7 +55,7 @@ interface AttemptLimits {
  */
 export async function attemptOnce<T>(
   context: Omit<AttemptContext, 'signal'> & { readonly phase: AttemptPhase; readonly sagaName: string },
-  { timeoutMs, abandonTimeoutMs, signal }: AttemptLimits,
+  { timeoutMs, abandonTimeoutMs, signal, run }: AttemptLimits,
   work: (context: AttemptContext) => T | Promise<T>,
 ): Promise<T> {
   signal.throwIfAborted()
@@ -81,12 +83,13 @@ export async function attemptOnce<T>(
   try {
     await failpoint('saga.step.before')
     const call = { saga: sagaName, id: identity.saga, step: identity.step, phase, attempt: identity.attempt }
-    const value = await channels.sagaStep.trace(call, () => {
+    const attempt = () => {
       running = runningStep.run({ saga: identity.caller, key: identity.key, drawn: 0 }, async () =>
         work({ ...identity, signal: controller.signal }),
       )
       return Promise.race([running, abandoned])
-    })
+    }
+    const value = await run.inContext(() => channels.sagaStep.trace(call, attempt))
     await failpoint('saga.step.after')
     return value
   } catch (error) {

@@ -1,7 +1,10 @@
 import { HoldfastError } from '../../../core/errors/errors.ts'
+import { checkArguments } from '../../../core/validation/arguments.ts'
+import { decodeResult } from '../../../core/validation/codec.ts'
+import { WORK } from '../../../core/validation/private-keys.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import { resolvePolicy } from '../attempts/retry-policy.ts'
-import type { Saga, StepOptions } from '../definition.ts'
+import type { AnySaga, ChildSaga, StepOptions } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
 import { compensateCalls, NEVER_ABORTED } from '../execution/compensate.ts'
@@ -9,7 +12,7 @@ import type { SagaRun } from '../execution/saga-run.ts'
 import { insertSagas } from '../journal/journal-statements.ts'
 import { type CallRow, parseIdentity, type SagaState, STAGE } from '../journal/rows.ts'
 import { requestCancel } from '../journal/signals.ts'
-import { decodeSagaValue, encodeSagaValue, hashValue } from '../journal/value.ts'
+import { encodeSagaValue, hashValue } from '../journal/value.ts'
 import { runnersOf } from '../local-runners.ts'
 import { newSaga } from '../start.ts'
 import { COMPENSATION_ATTEMPTS, mayBegin, STEP_TIMEOUT_MS, settledAs, wrapCompensation } from './perform.ts'
@@ -20,12 +23,21 @@ type ChildOptions = Pick<StepOptions<unknown, unknown>, 'compensate' | 'compensa
 export function callChild(
   branch: BranchPosition,
   name: string,
-  child: Saga<unknown, unknown>,
+  definition: ChildSaga<unknown, unknown>,
   input: unknown,
   options: ChildOptions = {},
 ): Promise<unknown> {
   return branch.begin('child', name, async (call) => {
     const { run } = branch
+    const { saga: child = definition as AnySaga, owner } = definition?.[WORK] ?? {}
+    checkArguments(
+      `child "${name}"`,
+      typeof child?.code === 'function' || 'the child must be a result of hf.saga',
+      owner === undefined ||
+        owner.store === run.env.store ||
+        run.env.dry ||
+        'the child must be defined with the same hf as its parent',
+    )
     const parent = parentOf(run, call.row)
     const childId = `${parent.id}/${call.step}`
     const text = encodeSagaValue(`input of saga "${childId}"`, input)
@@ -47,6 +59,7 @@ export function callChild(
         parentId: parent.id,
         parentIncarnation: parent.incarnation,
         key: child.options.key?.(input as never),
+        context: run.row.context,
       })
       row = run.put(branch.newRow(call, { inputHash: hashValue(text) }))
       run.addStatement((tx) => insertSagas(tx, [saga]))
@@ -55,7 +68,7 @@ export function callChild(
     }
     if (row.stage === STAGE.begun) row = await awaitEnd(branch, childId, row)
     branch.advanceTime(row)
-    if (row.outcome === 'done') return decodeSagaValue(row.result)
+    if (row.outcome === 'done') return decodeResult(row.result)
     if (!branch.signal.aborted && !(await compensateCalls(run, [row], { includeSucceeded: false })))
       return never()
     throw branch.failure(row)
@@ -135,14 +148,14 @@ async function cancelChild(
   childId: string,
   row: CallRow,
 ): Promise<false | { result: unknown }> {
-  if (row.outcome === 'done') return { result: decodeSagaValue(row.result) }
+  if (row.outcome === 'done') return { result: decodeResult(row.result) }
   const { store } = run.env
   for (let isCancelRequested = false; ; isCancelRequested = true) {
     const end = await readChild(run, childId, row)
     if (end === 'taken') return false
     if (end === 'stuck')
       throw new Error(`saga "${childId}" is stuck; resolve that child saga, then retry its parent`)
-    if (end !== 'running') return end.state === 'completed' && { result: decodeSagaValue(end.output) }
+    if (end !== 'running') return end.state === 'completed' && { result: decodeResult(end.output) }
     if (!isCancelRequested) {
       await run.retryStatement('cancel a child saga', () =>
         store.transaction((tx) => requestCancel(tx, childId)),

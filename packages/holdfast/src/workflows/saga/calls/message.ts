@@ -1,11 +1,14 @@
 import { HoldfastError } from '../../../core/errors/errors.ts'
-import type { OutboundMessage } from '../../../messaging/outbox/index.ts'
-import type { MessageCall } from '../definition.ts'
+import { checkArguments } from '../../../core/validation/arguments.ts'
+import { INTERNALS } from '../../../core/validation/private-keys.ts'
+import type { Transaction } from '../../../store/store.ts'
+import type { CommandTopic, MessageOptions, Schemas } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import type { BranchPosition, PositionedCall } from '../execution/branch-position.ts'
 import { compensateCalls } from '../execution/compensate.ts'
+import type { SagaRun } from '../execution/saga-run.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
-import { encodeSagaValue, hashValue } from '../journal/value.ts'
+import { encodeSagaResult, hashValue } from '../journal/value.ts'
 import { stepMessage } from '../message-step.ts'
 import { COMPENSATION_POLICY, mayBegin, STEP_TIMEOUT_MS, settledAs } from './perform.ts'
 import { nextSignal, received } from './wait.ts'
@@ -17,39 +20,68 @@ import { nextSignal, received } from './wait.ts'
 export function callMessage(
   branch: BranchPosition,
   name: string,
-  message: MessageCall<unknown>,
+  topic: CommandTopic<Schemas>,
+  type: string,
+  data: unknown,
+  options: MessageOptions<unknown, Schemas> = {},
 ): Promise<unknown> {
-  return branch.begin('message', name, (call) => publishAndWait(branch, call, name, message))
+  return branch.begin('message', name, async (call) => {
+    const { reply, compensate } = options
+    const reversal = compensate && { ...compensate, topic: compensate.topic ?? topic }
+    checkArguments(
+      `message "${name}"`,
+      [topic, reversal?.topic ?? topic].every((one) => one?.[INTERNALS]?.toMessage) ||
+        'the topic must be a result of hf.topic',
+      reply === undefined ||
+        reply?.on?.[INTERNALS]?.replyTopic !== undefined ||
+        'reply.on must be a result of defineSagaReplies',
+    )
+    return publishAndWait(branch, call, name, { command: { topic, type, data }, reversal, reply })
+  })
+}
+
+interface Command {
+  readonly topic: CommandTopic<Schemas>
+  readonly type: string
+  readonly data: unknown
+}
+
+interface MessageCall {
+  readonly command: Command
+  readonly reversal: Command | undefined
+  readonly reply: MessageOptions<unknown, Schemas>['reply']
 }
 
 async function publishAndWait(
   branch: BranchPosition,
   call: PositionedCall,
   name: string,
-  message: MessageCall<unknown>,
+  message: MessageCall,
 ): Promise<unknown> {
   const { run } = branch
-  const { outbox, compensate, reply } = message
-  const inputHash = hashValue(encodeSagaValue(`payload of step "${name}"`, message.payload))
+  const { command, reversal, reply } = message
+  const inputHash = hashValue(encodeSagaResult(`data of step "${name}"`, command.data))
   if (!branch.isSameInput(call, inputHash)) return never()
-  const request = stepMessage(run, call, 'do', message)
-  const compensationRequest =
-    compensate && stepMessage(run, call, 'compensate', { ...message, ...compensate })
-  registerCompensation(branch, call.position, message, compensationRequest)
+  registerCompensation(branch, call, reversal)
   let { row } = call
   if (row === undefined) {
-    const rejected = await rejectionOf(branch, message, request, compensationRequest)
+    const checked = await checkBoth(run, call, message)
     await mayBegin(branch)
     const created = branch.newRow(call, { inputHash })
-    if (rejected !== undefined) {
-      if (branch.forward) return stuck(branch, rejected.error)
-      row = run.put(settledAs(branch, created, 'refused', rejected.error))
+    if ('error' in checked) {
+      if (branch.forward) return stuck(branch, checked.error)
+      row = run.put(settledAs(branch, created, 'refused', checked.error))
     } else {
-      row = run.put(reply === undefined ? settledAs(branch, created, 'done') : created)
-      run.addStatement((tx) => outbox.publish(tx, request))
+      row = run.put(
+        reply === undefined
+          ? settledAs(branch, created, 'done')
+          : { ...created, result: JSON.stringify(checked.key) },
+      )
+      run.addStatement(checked.publish)
     }
   }
   if (row.stage === STAGE.begun) {
+    row = { ...row, result: null }
     const { timeoutMs } = reply ?? {}
     const signalName = `reply:${call.step}`
     const untilMs = timeoutMs === undefined ? null : row.beganAtMs + timeoutMs
@@ -77,20 +109,20 @@ async function publishAndWait(
 
 function registerCompensation(
   { run }: BranchPosition,
-  position: CallRow['position'],
-  { outbox }: MessageCall<unknown>,
-  compensationRequest: OutboundMessage | undefined,
+  call: PositionedCall,
+  reversal: Command | undefined,
 ): void {
-  run.reversals.set(position, {
+  run.reversals.set(call.position, {
     policy: COMPENSATION_POLICY,
     timeoutMs: STEP_TIMEOUT_MS,
     compensateLater: false,
     lacksBarrier: false,
     phase: 'compensate',
     compensate:
-      compensationRequest &&
+      reversal &&
       (async () => {
-        run.addStatement((tx) => outbox.publish(tx, compensationRequest))
+        const { publish } = await prepare(run, call, 'compensate', reversal)
+        run.addStatement(publish)
         return undefined
       }),
   })
@@ -107,7 +139,7 @@ function settledByReply(
   return { ...settledAs(branch, row, 'done'), result: signal.payload }
 }
 
-function replyTimeoutError(step: string, { reply }: MessageCall<unknown>): HoldfastError {
+function replyTimeoutError(step: string, { reply }: MessageCall): HoldfastError {
   return new HoldfastError('WAIT_TIMEOUT', { subject: `"reply:${step}"`, timeoutMs: reply?.timeoutMs ?? 0 })
 }
 
@@ -116,17 +148,36 @@ async function stuck({ run }: BranchPosition, error: unknown): Promise<never> {
   return never()
 }
 
-async function rejectionOf(
-  { run }: BranchPosition,
-  { outbox }: MessageCall<unknown>,
-  request: OutboundMessage,
-  compensationRequest: OutboundMessage | undefined,
-): Promise<{ readonly error: unknown } | undefined> {
+interface Prepared {
+  readonly key: string | null
+  publish(this: void, tx: Transaction): Promise<unknown>
+}
+
+/** Also validates the compensation, so that a command is never sent if it cannot be reversed. */
+async function checkBoth(
+  run: SagaRun,
+  call: PositionedCall,
+  { command, reversal, reply }: MessageCall,
+): Promise<Prepared | { readonly error: unknown }> {
   try {
-    await outbox.check(run.env.store, request)
-    if (compensationRequest !== undefined) await outbox.check(run.env.store, compensationRequest)
-    return undefined
+    const prepared = await prepare(run, call, 'do', command, reply?.on[INTERNALS].replyTopic)
+    if (reversal !== undefined) await prepare(run, call, 'compensate', reversal)
+    return prepared
   } catch (error) {
     return { error }
   }
+}
+
+/** Validates a command, and returns the statement that publishes it. */
+async function prepare(
+  run: SagaRun,
+  call: PositionedCall,
+  phase: 'do' | 'compensate',
+  { topic, type, data }: Command,
+  replyTopic?: string,
+): Promise<Prepared> {
+  const { outbox, toMessage } = topic[INTERNALS]
+  const message = stepMessage(run, call, phase, await toMessage(type, data), replyTopic)
+  await outbox.check(run.env.store, message)
+  return { key: message.key ?? null, publish: (tx) => outbox.publish(tx, message) }
 }

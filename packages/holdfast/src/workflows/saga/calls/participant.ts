@@ -2,7 +2,7 @@ import { callStep, callThriftStep } from '../../participant/index.ts'
 import type { AttemptContext, AttemptPhase } from '../attempts/single-attempt.ts'
 import type { HttpCall, ThriftCall } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
-import { encodeSagaValue } from '../journal/value.ts'
+import { encodeSagaResult } from '../journal/value.ts'
 import { commonSpec, perform } from './perform.ts'
 
 export function callHttp(branch: BranchPosition, name: string, http: HttpCall<unknown>): Promise<unknown> {
@@ -26,7 +26,7 @@ function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>
 ): Promise<unknown> {
   return branch.begin(kind, name, async (call) =>
     perform(branch, call, {
-      ...commonSpec(name, options, encodeSagaValue(`input of step "${name}"`, options.input)),
+      ...commonSpec(name, options, encodeSagaResult(`input of step "${name}"`, options.input)),
       attempt: (context) => send(options, 'do', context),
       compensate: options.compensate
         ? async (context) => {

@@ -9,8 +9,10 @@
  *
  * A transaction step on the journal's store skips point 2, because its row and its effect commit together.
  */
+
 import * as v from 'valibot'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import { decodeResult } from '../../../core/validation/codec.ts'
 import { durationMs, flag, resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { takeAttempt } from '../attempts/late-attempts.ts'
 import {
@@ -28,7 +30,7 @@ import { attemptWithRetries, type RetryLoopResult } from '../execution/retry-loo
 import type { Reversal } from '../execution/reversal.ts'
 import { describeThrown } from '../journal/describe-thrown.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
-import { decodeSagaValue, encodeSagaValue, hashValue } from '../journal/value.ts'
+import { encodeSagaResult, hashValue } from '../journal/value.ts'
 
 /** Describes how to run and compensate a step of any kind. */
 interface StepSpec extends Omit<Reversal, 'phase'> {
@@ -115,7 +117,7 @@ export async function perform(
   const { row = await recordBegin(branch, call, spec) } = call
   const settled = row.stage === STAGE.begun ? await attemptUntilSettled(branch, row, spec) : row
   branch.advanceTime(settled)
-  if (settled.outcome === 'done') return decodeSagaValue(settled.result)
+  if (settled.outcome === 'done') return decodeResult(settled.result)
   // Compensate before throwing, because the saga's code might catch the error and use the same resource
   // again. If the branch was aborted, all its calls are compensated together later.
   if (!branch.signal.aborted && !(await compensateCalls(run, [settled], { includeSucceeded: false })))
@@ -166,8 +168,12 @@ async function attemptUntilSettled(branch: BranchPosition, row: CallRow, spec: S
     const { value } = attempted
     if (value instanceof RecordedByAttempt) run.adopt(value.row)
     else run.put({ ...settledAs(branch, current, 'done'), result: value as string | null })
-  } else if (!branch.signal.aborted && (branch.forward || (isPivot && attempted.unknown))) {
-    // Leave the call unfinished, because an operator decides whether to retry it.
+  } else if (
+    !branch.signal.aborted &&
+    (branch.forward || (isPivot && attempted.unknown) || attempted.error instanceof UnstorableResult)
+  ) {
+    // Leave the call unfinished, because an operator decides whether to retry it. A step with an unstorable
+    // result has succeeded, and its compensation would not know what to reverse.
     const error = JSON.stringify(describeThrown(attempted.error))
     const outcome = attempted.unknown ? 'failed' : null
     run.put({ ...current, attempts: current.attempts + 1, outcome, error, dueAtMs: null })
@@ -214,15 +220,17 @@ async function attemptAndEncode(spec: StepSpec, context: AttemptContext, row: Ca
   return value instanceof RecordedByAttempt ? value : encodeStepResult(context.step, value)
 }
 
-/**
- * Encodes a step's result. An encoding error gets the outcome `unknown`, because the step has already run and
- * must be compensated.
- */
-export function encodeStepResult(step: string, value: unknown): string | null {
+/** The step has taken effect, but the journal cannot hold its result. */
+class UnstorableResult extends Error {
+  readonly final = true
+  readonly outcome = 'unknown'
+}
+
+function encodeStepResult(step: string, value: unknown): string | null {
   try {
-    return encodeSagaValue(`result of step "${step}"`, value)
+    return encodeSagaResult(`result of step "${step}"`, value)
   } catch (cause) {
-    throw Object.assign(new Error((cause as Error).message, { cause }), { final: true, outcome: 'unknown' })
+    throw new UnstorableResult((cause as Error).message, { cause })
   }
 }
 

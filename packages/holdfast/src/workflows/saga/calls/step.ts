@@ -2,7 +2,7 @@ import { HoldfastError } from '../../../core/errors/errors.ts'
 import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { StepOptions } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
-import { encodeSagaValue } from '../journal/value.ts'
+import { encodeSagaResult } from '../journal/value.ts'
 import { commonSpec, perform, wrapCompensation } from './perform.ts'
 
 type StepFunction = (context: AttemptContext & { input: unknown }) => unknown
@@ -26,7 +26,7 @@ export function callPlainStep(
         problems: ['the work must be a function'],
       })
     return perform(branch, call, {
-      ...commonSpec(name, options, declared ? encodeSagaValue(`input of step "${name}"`, input) : null),
+      ...commonSpec(name, options, declared ? encodeSagaResult(`input of step "${name}"`, input) : null),
       lacksBarrier: true,
       attempt: async (context) => work(declared ? { ...context, input } : (context as never)),
       compensate: wrapCompensation(options.compensate, input),

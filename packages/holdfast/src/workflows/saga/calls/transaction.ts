@@ -1,3 +1,6 @@
+import { checkArguments, isFunction } from '../../../core/validation/arguments.ts'
+import { INTERNALS } from '../../../core/validation/private-keys.ts'
+import { applicationTx } from '../../../store/orm/application-tx.ts'
 import type { OwnTransaction, Store } from '../../../store/store.ts'
 import type { Participant } from '../../participant/index.ts'
 import type { AttemptContext } from '../attempts/single-attempt.ts'
@@ -8,31 +11,38 @@ import type { SagaRun } from '../execution/saga-run.ts'
 import { staleEpochError } from '../journal/journal.ts'
 import { readCalls, writeCall } from '../journal/journal-statements.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
-import { commonSpec, encodeStepResult, perform, RecordedByAttempt, settledAs } from './perform.ts'
+import { encodeSagaResult } from '../journal/value.ts'
+import { commonSpec, perform, RecordedByAttempt, settledAs } from './perform.ts'
 
 type TransactionFunction = (tx: OwnTransaction, context: AttemptContext) => Promise<unknown>
 
 /**
- * Runs a transaction that takes effect exactly once. If `store` also holds the saga's journal, the
+ * Runs a transaction that takes effect exactly once. On the store of the saga's journal, the
  * transaction commits together with the call's row. On any other store, a participant barrier detects
  * duplicates.
  */
 export function callTransaction(
   branch: BranchPosition,
   name: string,
-  store: Store,
-  work: TransactionFunction,
-  options: TransactionStepOptions<unknown> = {},
+  given: (tx: unknown, context: AttemptContext) => unknown,
+  options: TransactionStepOptions<unknown, unknown> = {},
 ): Promise<unknown> {
   return branch.begin('transaction', name, async (call) => {
     const { run } = branch
+    const store = options.on === undefined ? run.env.store : (options.on?.[INTERNALS]?.store as Store)
+    checkArguments(
+      `transaction "${name}"`,
+      isFunction('the work', given),
+      store !== undefined || 'on must be a result of holdfast(db)',
+    )
+    const work: TransactionFunction = async (tx, context) => given(applicationTx(tx), context)
     const common = commonSpec(name, options, null)
     const compensate =
       options.compensate === undefined
         ? undefined
         : (result: unknown): TransactionFunction =>
-            (tx, context) =>
-              options.compensate?.(tx, { ...context, input: undefined, result }) ?? Promise.resolve()
+            async (tx, context) =>
+              options.compensate?.(applicationTx(tx), { ...context, input: undefined, result })
     if (store !== run.env.store) {
       const barrier = run.env.barriers.of(store)
       return perform(branch, call, {
@@ -51,7 +61,7 @@ export function callTransaction(
       attempt: (context, row) =>
         withRow(run, context, work, (value) => ({
           ...settledAs(branch, run.calls.get(row.position) ?? row, 'done'),
-          result: encodeStepResult(row.step, value),
+          result: encodeSagaResult(`result of step "${row.step}"`, value),
         })),
       close: (refused) => close(run, refused),
       compensate:

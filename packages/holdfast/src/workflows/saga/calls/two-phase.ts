@@ -1,8 +1,10 @@
+import { checkArguments, isFunction } from '../../../core/validation/arguments.ts'
+import { INTERNALS } from '../../../core/validation/private-keys.ts'
 import type { OwnTransaction, Store } from '../../../store/index.ts'
 import type { Participant } from '../../participant/index.ts'
 import type { TwoPhase } from '../../two-phase/index.ts'
 import type { AttemptContext, AttemptPhase } from '../attempts/single-attempt.ts'
-import type { TwoPhaseStepOptions } from '../definition.ts'
+import type { StepCoordinator, TwoPhaseStepOptions } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
 import { commonSpec, perform } from './perform.ts'
 
@@ -18,13 +20,19 @@ type TwoPhaseFunction = (txs: readonly OwnTransaction[], context: AttemptContext
 export function callTwoPhase(
   branch: BranchPosition,
   name: string,
-  twoPhase: TwoPhase,
-  stores: readonly Store[],
-  work: TwoPhaseFunction,
-  options: TwoPhaseStepOptions<readonly Store[], unknown> = {},
+  coordinator: StepCoordinator<unknown>,
+  work: (txs: unknown, context: AttemptContext) => unknown,
+  options: TwoPhaseStepOptions<unknown, unknown> = {},
 ): Promise<unknown> {
   return branch.begin('two-phase', name, async (call) => {
-    const { compensate, isolation } = options
+    const { compensate, isolation, only } = options
+    checkArguments(
+      `twoPhase "${name}"`,
+      coordinator?.[INTERNALS]?.engine !== undefined || 'expected a result of createTwoPhase',
+      isFunction('the work', work),
+    )
+    const { engine: twoPhase, select } = coordinator[INTERNALS]
+    const { stores, named } = select(only)
     const barrier = branch.run.env.barriers.of(twoPhase.decisionStore)
     const run = async (
       phase: AttemptPhase,
@@ -37,12 +45,12 @@ export function callTwoPhase(
     }
     return perform(branch, call, {
       ...commonSpec(name, options, null),
-      attempt: (context) => run('do', context, work),
+      attempt: (context) => run('do', context, async (txs) => work(named(txs), context)),
       compensate:
         compensate &&
         (async (context, result) => {
           await run('compensate', context, async (txs) => {
-            await compensate(txs, { ...context, input: undefined, result })
+            await compensate(named(txs), { ...context, input: undefined, result })
           })
           return undefined
         }),
@@ -88,7 +96,7 @@ async function decideOnce(
   }: {
     phase: AttemptPhase
     context: AttemptContext
-    isolation: TwoPhaseStepOptions<readonly Store[], unknown>['isolation']
+    isolation: TwoPhaseStepOptions<unknown, unknown>['isolation']
   },
   work: TwoPhaseFunction,
 ): Promise<unknown> {

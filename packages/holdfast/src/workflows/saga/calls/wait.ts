@@ -1,12 +1,13 @@
 import * as v from 'valibot'
 import { HoldfastError } from '../../../core/errors/errors.ts'
+import { decodeResult } from '../../../core/validation/codec.ts'
 import { durationMs, resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { checkSchema } from '../../../core/validation/standard-schema.ts'
 import type { ReceiveOptions } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
 import type { Signal } from '../journal/signals.ts'
-import { decodeSagaValue, standardSchema } from '../journal/value.ts'
+import { standardSchema } from '../journal/value.ts'
 import { mayBegin, settledAs } from './perform.ts'
 
 /** A wait can last up to 100 years. */
@@ -97,6 +98,6 @@ export function received(
 ): unknown {
   branch.advanceTime(row)
   if (row.outcome !== 'done') throw new HoldfastError('WAIT_TIMEOUT', { subject: what, timeoutMs })
-  const payload = decodeSagaValue(row.result)
+  const payload = decodeResult(row.result)
   return schema === undefined ? payload : checkSchema(what, schema, payload)
 }

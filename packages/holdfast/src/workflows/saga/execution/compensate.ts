@@ -27,10 +27,10 @@
 
 import { setMaxListeners } from 'node:events'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import { decodeResult } from '../../../core/validation/codec.ts'
 import { abandonedAttempts } from '../attempts/late-attempts.ts'
 import { attemptOnce, phaseKeyName } from '../attempts/single-attempt.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
-import { decodeSagaValue } from '../journal/value.ts'
 import { never } from './active-calls.ts'
 import type { CompensationCause } from './cancellation.ts'
 import { attemptWithRetries } from './retry-loop.ts'
@@ -138,7 +138,7 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
   let row = run.calls.get(position) as CallRow
   const abandoned = reversal.lacksBarrier ? abandonedAttempts(run.row.incarnation, position) : []
   const found = (await prepare?.(row)) ?? {
-    result: row.outcome === 'done' ? decodeSagaValue(row.result) : undefined,
+    result: row.outcome === 'done' ? decodeResult(row.result) : undefined,
   }
   if (found !== false) {
     const tried = await attemptWithRetries(
@@ -170,14 +170,15 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
  * have taken effect after the first compensation.
  */
 async function compensateAgain(
-  { env, id, identity, row: { name: sagaName } }: SagaRun,
+  run: SagaRun,
   row: CallRow,
   { phase, compensate, timeoutMs }: Reversal,
   running: Promise<unknown>,
 ): Promise<void> {
+  const { env, id, identity } = run
   // Compensate even if the attempt fails, because it may still have taken effect.
   const result = await running.then(
-    (text) => decodeSagaValue(text as string | null),
+    (text) => decodeResult(text as string | null),
     () => undefined,
   )
   const { step } = row
@@ -185,8 +186,8 @@ async function compensateAgain(
   const key = `${caller}/${phaseKeyName(step, phase)}`
   env.log.warn('a step ended after its compensation; compensating again', { saga: id, step })
   await attemptOnce(
-    { saga: id, sagaName, step, caller, phase, key, epoch: env.guard.epoch, attempt: 1 },
-    { timeoutMs, abandonTimeoutMs: env.abandonTimeoutMs, signal: NEVER_ABORTED },
+    { saga: id, sagaName: run.row.name, step, caller, phase, key, epoch: env.guard.epoch, attempt: 1 },
+    { timeoutMs, abandonTimeoutMs: env.abandonTimeoutMs, signal: NEVER_ABORTED, run },
     (context) => compensate?.(context, result, row),
   ).catch((error: unknown) =>
     env.log.error('the second compensation of a step failed; compensate it by hand', {
@@ -217,7 +218,7 @@ export async function confirmAll(run: SagaRun): Promise<boolean> {
       'confirm',
       { ...reversal, signal: NEVER_ABORTED },
       async (context) => {
-        await reversal.confirm?.(context, decodeSagaValue(row.result))
+        await reversal.confirm?.(context, decodeResult(row.result))
       },
     )
     if (confirmed.kind === 'failed') {

@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { describeThrown } from '../journal/describe-thrown.ts'
-import { encodeSagaValue } from '../journal/value.ts'
+import { encodeSagaResult } from '../journal/value.ts'
 import type { BranchPosition } from './branch-position.ts'
 import type { CompensationCause } from './cancellation.ts'
 import { compensateSaga, compensateUnknownCalls, confirmAll } from './compensate.ts'
@@ -112,7 +112,7 @@ function encodeOutput(
   output: unknown,
 ): { readonly text: string | null } | { readonly error: unknown } {
   try {
-    return { text: encodeSagaValue(`output of saga "${id}"`, output) }
+    return { text: encodeSagaResult(`output of saga "${id}"`, output) }
   } catch (error) {
     return { error }
   }

@@ -70,7 +70,7 @@ export async function attemptWithRetries<T>(
       const context = { ...about, epoch: env.guard.epoch, attempt: row.attempts + 1 }
       const value = await attemptOnce(
         context,
-        { timeoutMs, abandonTimeoutMs: env.abandonTimeoutMs, signal },
+        { timeoutMs, abandonTimeoutMs: env.abandonTimeoutMs, signal, run },
         (attempt) => {
           const running = (async () => work(attempt))()
           rules.track(running)

@@ -21,6 +21,8 @@
  * See also recorded-calls.ts (the rows), active-calls.ts (waits) and cancellation.ts (deadline and pivot).
  */
 
+import { restoreContext } from '../../../core/context/carrier.ts'
+import { asApplicationWork } from '../../../core/diagnostics/channels.ts'
 import type { Log } from '../../../core/diagnostics/log.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { backoffMs } from '../../../core/time/backoff.ts'
@@ -393,6 +395,11 @@ export class SagaRun {
   async end(ended: SagaEnd): Promise<void> {
     if (this.#over) return
     await this.#leaveWith({ ...ended, held: false, dueAtMs: null, endedAtMs: this.env.nowMs() }, ended)
+  }
+
+  /** Runs application code with the context that the saga was started in, and with no other context. */
+  inContext<T>(run: () => Promise<T>): Promise<T> {
+    return asApplicationWork(() => restoreContext(this.env.store.context, this.row.context, run))
   }
 
   /** Marks the saga as stuck until an operator acts. `at` identifies the failed call, if there is one. */

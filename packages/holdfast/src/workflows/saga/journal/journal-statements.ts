@@ -59,7 +59,7 @@ const columns = (names: string): readonly InsertColumn[] =>
 
 const GUARD = columns('guard guard_epoch')
 const START = columns(
-  'id incarnation name partition_name held_epoch priority started_at_ms after_ms timeout_ms parent_id parent_incarnation flow_key input_hash input continues',
+  'id incarnation name partition_name held_epoch priority started_at_ms after_ms timeout_ms parent_id parent_incarnation flow_key input_hash input continues context',
 )
 const CHANGE = columns(
   'id incarnation name partition_name state held_epoch due_at_ms ended_at_ms output reason started_at_ms',
@@ -88,6 +88,7 @@ function startValues(saga: NewSaga): SqlValue[] {
     saga.inputHash,
     saga.input,
     saga.continues,
+    saga.context,
   ]
 }
 
@@ -123,7 +124,7 @@ function callValues(incarnation: number, row: CallRow): SqlValue[] {
 // --- starts ------------------------------------------------------------------------------------------------
 
 const START_NAMES = sql.raw(
-  'id, incarnation, name, partition_name, state, held_epoch, begun, priority, started_at_ms, due_at_ms, deadline_at_ms, parent_id, parent_incarnation, flow_key, input_hash, input, continues',
+  'id, incarnation, name, partition_name, state, held_epoch, begun, priority, started_at_ms, due_at_ms, deadline_at_ms, parent_id, parent_incarnation, flow_key, input_hash, input, continues, context',
 )
 
 /** Selects the rows of new sagas. The start time defaults to the current time on the store's clock. */
@@ -131,7 +132,7 @@ function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
   const startedAtMs = sql`coalesce(g.started_at_ms, ${nowMs})`
   return sql`select g.id, g.incarnation, g.name, g.partition_name, 'running', g.held_epoch,
     case when g.held_epoch is null then 0 else 1 end, g.priority, ${startedAtMs}, ${startedAtMs} + g.after_ms,
-    ${startedAtMs} + g.after_ms + g.timeout_ms, g.parent_id, g.parent_incarnation, g.flow_key, g.input_hash, g.input, g.continues
+    ${startedAtMs} + g.after_ms + g.timeout_ms, g.parent_id, g.parent_incarnation, g.flow_key, g.input_hash, g.input, g.continues, g.context
     from ${from} where 1 = 1`
 }
 

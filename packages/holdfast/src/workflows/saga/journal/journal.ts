@@ -13,7 +13,7 @@
  * - If the database rejects a batch, each saga is retried alone, so that one saga cannot block the others.
  */
 
-import { asOwnWork } from '../../../core/diagnostics/channels.ts'
+import { asBackgroundWork } from '../../../core/diagnostics/channels.ts'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import type { Log } from '../../../core/diagnostics/log.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
@@ -204,7 +204,7 @@ export class Journal {
     this.#scheduled = true
     setImmediate(() => {
       this.#scheduled = false
-      asOwnWork(() => this.#flush())
+      asBackgroundWork(() => this.#flush())
     })
   }
 

@@ -83,7 +83,10 @@ export interface CallRow {
    * `begun`, `failed` refers to an earlier attempt, and the call can still succeed.
    */
   readonly outcome: 'done' | 'refused' | 'failed' | null
-  /** The result as JSON. `race` stores the winning branch, and `all` stores the branch that failed first. */
+  /**
+   * The result as JSON. `race` stores the winning branch, and `all` stores the branch that failed first. While
+   * a `message` waits for its reply, it stores the key of its command, so that the studio finds a dead letter.
+   */
   readonly result: string | null
   /** The error of the latest failed attempt. A failed call keeps its original error during compensation. */
   readonly error: string | null
@@ -120,6 +123,7 @@ export interface SagaRow {
   readonly input: string | null
   /** For a forked saga, identifies the original saga. Used as the seed of `s.id()` and `s.random()`. */
   readonly continues: string | null
+  readonly context: string | null
 }
 
 export interface SagaEnd {
@@ -146,6 +150,7 @@ export interface NewSaga {
   readonly inputHash: string | null
   readonly input: string | null
   readonly continues: string | null
+  readonly context: string | null
 }
 
 export interface SagaChange {

@@ -19,6 +19,7 @@ const PRIORITY_MS = '1000000000000'
  * - `events`: the number of unread events (signals, cancellations, ended children). Signals do not count
  *   until the saga has `begun`, because they must not start it early.
  * - `held_epoch`: the lease epoch of the runner that has the saga in memory, or null.
+ * - `context`: the value that the application's `context.capture` returned at the start, as JSON.
  * - `queued`: the saga is due but waits for a free slot under its concurrency limit.
  * - `poll_at_ms`: the time at which a runner must load the saga. Generated from the columns above.
  * - `status`: a summary for operators that combines the saga's state with the reason why it waits. For
@@ -62,6 +63,7 @@ export const sagaTables: TableSet = {
   input_hash text,
   input text,
   continues text,
+  context text,
   output text,
   reason text,
   poll_at_ms ${bigint} generated always as (case

@@ -162,10 +162,11 @@ export interface StoredSaga {
   readonly flow_key: string | null
   readonly input: string | null
   readonly continues: string | null
+  readonly context: string | null
 }
 
 export const SAGA_COLUMNS = sql.raw(
-  'id, incarnation, name, partition_name, state, cancel, crashes, priority, started_at_ms, deadline_at_ms, parent_id, flow_key, input, continues',
+  'id, incarnation, name, partition_name, state, cancel, crashes, priority, started_at_ms, deadline_at_ms, parent_id, flow_key, input, continues, context',
 )
 
 export function toSagaRow(row: StoredSaga): SagaRow {
@@ -184,6 +185,7 @@ export function toSagaRow(row: StoredSaga): SagaRow {
     flowKey: row.flow_key,
     input: row.input,
     continues: row.continues,
+    context: row.context,
   }
 }
 

@@ -2,6 +2,7 @@ import { asOwnWork } from '../../../core/diagnostics/channels.ts'
 import { isPermanent } from '../../../core/errors/errors.ts'
 import { Wakeup } from '../../../core/time/wakeup.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
+import { decodeResult } from '../../../core/validation/codec.ts'
 import { type HeldLease, leaseTables } from '../../../primitives/lease/index.ts'
 import { type Background, BackgroundPart, type Life } from '../../../primitives/worker/background.ts'
 import { runTogether } from '../../../primitives/worker/run-together.ts'
@@ -26,7 +27,6 @@ import type { Guard } from '../journal/journal-statements.ts'
 import { isReady, type NewSaga, type SagaEnd, type SagaRow, type SagaState } from '../journal/rows.ts'
 import { notifySaga } from '../journal/signals.ts'
 import { sagaTables } from '../journal/tables.ts'
-import { decodeSagaValue } from '../journal/value.ts'
 import { addRunner, type LocalRunner, runnersOf } from '../local-runners.ts'
 import type { ClaimedSaga } from './claim.ts'
 import { fillFreeSlots } from './limits.ts'
@@ -297,7 +297,10 @@ class StoreSagaRunner extends BackgroundPart implements SagaRunner, LocalRunner 
       lastMs: startedAtMs,
     })
     const { code } = this.#known.get(name) as AnySaga
-    void asOwnWork(() => executeSaga(run, root, async () => code(contextOf(root), decodeSagaValue(input))))
+    const execute = () =>
+      asOwnWork(() => executeSaga(run, root, async () => code(contextOf(root), decodeResult(input))))
+    // `executeSaga` never rejects, so an error means that the context could not be restored.
+    run.inContext(execute).catch((error: unknown) => run.stuck(error, undefined))
   }
 
   #environment(guard: Guard, definition: AnySaga): RunEnvironment {
@@ -360,6 +363,7 @@ function rowOf(saga: NewSaga): SagaRow {
     parentId,
     flowKey,
     input,
+    context: saga.context,
     startedAtMs,
     deadlineAtMs,
     ...fixed,

@@ -24,6 +24,7 @@ create table "holdfast_saga" (
   input_hash text,
   input text,
   continues text,
+  context text,
   output text,
   reason text,
   poll_at_ms bigint generated always as (case
@@ -107,6 +108,7 @@ create table "holdfast_saga" (
   input_hash text,
   input text,
   continues text,
+  context text,
   output text,
   reason text,
   poll_at_ms integer generated always as (case

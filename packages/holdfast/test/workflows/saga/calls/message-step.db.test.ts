@@ -1,4 +1,5 @@
 /** Tests `s.message` end to end through outbox, broker and inbox, with the embedded broker and with NATS. */
+
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
 import { describeWith, natsServer } from '../../../../../../test/support/servers.ts'
@@ -11,6 +12,7 @@ import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { deliverReply, MESSAGE_HEADERS, saga } from '../../../../src/workflows/saga/index.ts'
 import { openBroker } from '../../../messaging/broker/open-broker.ts'
+import { commands } from '../parts.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, type OpenedStore, startRunner } from '../stores.ts'
 import { kitchen, orderSaga, receiveReplies } from './message-world.ts'
@@ -132,7 +134,7 @@ const deliverLateReply = (store: Store, sagaId: string) =>
   store.transaction((tx) =>
     deliverReply(tx, {
       ...testMessage({ headers: { [MESSAGE_HEADERS.saga]: sagaId, [MESSAGE_HEADERS.step]: 'cook' } }),
-      payload: { number: 1 },
+      payload: { type: 'reply', data: { number: 1 } },
     }),
   )
 
@@ -156,7 +158,7 @@ describe.each(stores)('message validation on $name', ({ open }) => {
     const undone: string[] = []
     const ask = saga('ask', async (s, what: { topic: string; payload: unknown; key?: string }) => {
       await s.step('before', () => {}, { compensate: () => void undone.push(s.sagaId) })
-      await s.message('send', { outbox: outbox as never, ...what })
+      await s.message('send', commands(outbox, what.topic, what.key), 'sent', what.payload)
       return 'sent'
     })
     await using _runner = await startRunner(store, [ask])
@@ -181,7 +183,7 @@ describe.each(stores)('message validation on $name', ({ open }) => {
     const { store } = opened
     const outbox = createOutbox(store)
     const ask = saga('ask', async (s) => {
-      await s.message('send', { outbox, topic: 't', payload: 1 })
+      await s.message('send', commands(outbox, 't'), 'sent', 1)
     })
     await using _runner = await startRunner(store, [ask])
     // Truncation splits these ids in the middle of a surrogate pair.

@@ -1,6 +1,7 @@
 /**
  * An order service whose sagas send messages to a kitchen. Each service has a database, outbox and consumer.
  */
+
 import { isHoldfastError } from '../../../../src/core/errors/errors.ts'
 import type { Broker } from '../../../../src/messaging/broker/index.ts'
 import { createInbox } from '../../../../src/messaging/inbox/index.ts'
@@ -11,11 +12,13 @@ import { createParticipant, type StepPhase } from '../../../../src/workflows/par
 import {
   deliverReply,
   MESSAGE_HEADERS,
-  type MessageCall,
-  replyToSaga,
+  type MessageOptions,
+  replyAddressOf,
+  replyMessage,
   type Saga,
   saga,
 } from '../../../../src/workflows/saga/index.ts'
+import { commands, replies } from '../parts.ts'
 
 export interface Topics {
   readonly orders: string
@@ -33,17 +36,21 @@ export interface Order {
 /** Sends the order to the kitchen and returns the number in the kitchen's reply. */
 export function orderSaga(outbox: Outbox, topics: Topics): Saga<Order, number> {
   return saga('order', async (s, { dish, patienceMs, fails = false }) => {
-    const reply: MessageCall<{ number: number }>['reply'] = {
+    const reply: MessageOptions<{ number: number }, never>['reply'] & object = {
+      on: replies(topics.replies),
       schema: { '~standard': { version: 1, vendor: 'test', validate: hasNumber } },
       ...(patienceMs !== undefined && { timeoutMs: patienceMs }),
     }
-    const { number } = await s.message('cook', {
-      outbox,
-      topic: topics.orders,
-      payload: { dish },
-      reply,
-      compensate: { payload: { dish } },
-    })
+    const { number } = await s.message(
+      'cook',
+      commands(outbox, topics.orders, s.sagaId),
+      'cook',
+      { dish },
+      {
+        reply,
+        compensate: { type: 'stop', data: { dish } },
+      },
+    )
     if (fails) throw new Error('the guest has left')
     return number
   })
@@ -113,7 +120,7 @@ export function kitchen(
       }
       if (call.phase !== 'do') return
       for (let i = 0; i < replies; i++)
-        await replyToSaga(tx, outbox, message, { topic: topics.replies, payload: answer(dish) })
+        await outbox.publish(tx, replyMessage(replyAddressOf(headers) as string, answer(dish)))
     },
   })
   return {

@@ -1,10 +1,12 @@
 /** A saga with one transaction over two databases. Used by both the tests and their child process. */
+
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../../src/store/store.ts'
 import { type Saga, type SagaContext, saga } from '../../../../src/workflows/saga/index.ts'
 import type { TwoPhase } from '../../../../src/workflows/two-phase/index.ts'
 import { type Addresses, coordinatorOf, openStores, type Place, type Stores } from '../../two-phase/stores.ts'
+import { coordinator } from '../parts.ts'
 import { quick } from '../stores.ts'
 
 export interface TwoPhaseWorld extends Stores {
@@ -47,9 +49,8 @@ export function moveSaga({ orders, payments, twoPhase }: TwoPhaseWorld): Saga<{ 
     running.run(s.sagaId, async () => {
       const moved = await s.twoPhase(
         'move',
-        twoPhase,
-        [orders, payments],
-        async ([o, p], { saga: id }) => {
+        coordinator(twoPhase, orders, payments),
+        async ({ a: o, b: p }, { saga: id }) => {
           await note(o, id, 'do')
           await note(p, id, 'do')
           return { from: 'orders', to: 'payments' }
@@ -57,7 +58,7 @@ export function moveSaga({ orders, payments, twoPhase }: TwoPhaseWorld): Saga<{ 
         {
           retry: { ...quick, maxAttempts: 50 },
           compensateRetry: { ...quick, maxAttempts: 50 },
-          compensate: async ([o, p], { saga: id, result }) => {
+          compensate: async ({ a: o, b: p }, { saga: id, result }) => {
             await note(o, id, `compensate ${result?.to}`)
             await note(p, id, `compensate ${result?.to}`)
           },

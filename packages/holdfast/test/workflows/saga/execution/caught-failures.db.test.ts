@@ -1,4 +1,5 @@
 /** Tests failures that the code catches, the identity of sagas and calls, and waiting sagas. */
+
 import { createServer } from 'node:http'
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
@@ -7,6 +8,7 @@ import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { type SagaContext, saga, sagaOperations } from '../../../../src/workflows/saga/index.ts'
 import { listen } from '../../participant/listen.ts'
+import { database } from '../parts.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, journalOf, quick, startRunner } from '../stores.ts'
 
@@ -118,10 +120,14 @@ describe.each(stores)('caught failures on $name', ({ open }) => {
 
 describe.each(stores)('ids and names on $name', ({ open }) => {
   const charge = (other: Store) => (s: SagaContext, cents: number) =>
-    s.transaction('charge', other, async (tx, { saga: id }) => {
-      await tx.execute(sql`insert into effects (saga, what) values (${id}, ${`${cents}`})`)
-      return cents
-    })
+    s.transaction(
+      'charge',
+      async (tx, { saga: id }) => {
+        await tx.execute(sql`insert into effects (saga, what) values (${id}, ${`${cents}`})`)
+        return cents
+      },
+      { on: database(other) },
+    )
 
   it('a saga whose id is used again charges again', async () => {
     await using opened = await open()

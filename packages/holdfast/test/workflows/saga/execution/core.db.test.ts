@@ -3,6 +3,7 @@ import { until } from '../../../../../../test/support/wait.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { OwnTransaction } from '../../../../src/store/store.ts'
 import { saga } from '../../../../src/workflows/saga/index.ts'
+import { database } from '../parts.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, journalOf, quick, startRunner } from '../stores.ts'
 
@@ -38,7 +39,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
   it('exist only when the transaction that started them commits', async () => {
     await using opened = await open()
     const { store } = opened
-    const noop = saga('noop', async (s) => s.transaction('t', store, (tx) => note(tx, s.sagaId, 'did')))
+    const noop = saga('noop', async (s) => s.transaction('t', (tx) => note(tx, s.sagaId, 'did')))
     await using _runner = await startRunner(store, [noop])
     await expect(
       store.transaction(async (tx) => {
@@ -63,7 +64,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
       await s.step('flight', () => ({ seat: 7 }), {
         compensate: ({ result, key }) => void undone.push([key, result]),
       })
-      await s.transaction('hotel', store, (tx) => note(tx, s.sagaId, 'room'), {
+      await s.transaction('hotel', (tx) => note(tx, s.sagaId, 'room'), {
         compensate: (tx) => note(tx, s.sagaId, 'no room'),
       })
       await s.step(
@@ -142,12 +143,12 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     const cook = saga('cook', async (s) => {
       const dish = await s.transaction(
         'cook',
-        kitchen,
         async (tx) => {
           await note(tx, s.sagaId, 'cooked')
           return { dish: 'soup' }
         },
         {
+          on: database(kitchen),
           compensate: async (tx, { result }) =>
             void (await note(tx, s.sagaId, `thrown away ${result?.dish}`)),
         },

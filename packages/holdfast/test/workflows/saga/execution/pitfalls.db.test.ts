@@ -6,6 +6,7 @@ import { deferred } from '../../../../src/core/time/deferred.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import { createParticipant } from '../../../../src/workflows/participant/index.ts'
 import { saga } from '../../../../src/workflows/saga/index.ts'
+import { database } from '../parts.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, quick, startRunner } from '../stores.ts'
 
@@ -69,7 +70,7 @@ describe.each(stores)('pitfalls on $name', ({ open }) => {
   it('ids may contain Unicode, quotes and slashes, but not NUL', async () => {
     await using opened = await open()
     const { store } = opened
-    const echo = saga('echo', async (s) => s.transaction('t', store, async () => s.sagaId))
+    const echo = saga('echo', async (s) => s.transaction('t', async () => s.sagaId))
     await using _runner = await startRunner(store, [echo])
     for (const id of ["o'brien", 'a/b/c', '注文 #1\n"x"', '💶', '%_\\']) {
       expect(await echo.run(store, undefined, { id })).toBe(id)
@@ -107,9 +108,9 @@ describe.each(stores)('pitfalls on $name', ({ open }) => {
       await s.step('mark', () => {}, {})
       await s.transaction(
         'book',
-        other,
         async (tx) => tx.execute(sql`insert into effects (saga, what) values (${s.sagaId}, 'booked')`),
         {
+          on: database(other),
           compensate: (tx) =>
             tx.execute(sql`insert into effects (saga, what) values (${s.sagaId}, 'cancelled')`),
         },

@@ -8,6 +8,7 @@ import { postgres } from '../../../../src/store/postgres/index.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../../src/store/store.ts'
 import { saga, sagaOperations } from '../../../../src/workflows/saga/index.ts'
+import { commands } from '../parts.ts'
 import { effectsOf, quick, startRunner, stores } from '../stores.ts'
 
 const [, onPostgres] = stores as [unknown, (typeof stores)[number]]
@@ -75,16 +76,21 @@ it.each([
     const outbox = createOutbox(store)
     const order = saga('order', async (s) => {
       const id = s.sagaId
-      await s.transaction('reserve', store, (tx) => note(tx, id, 'reserved'), {
+      await s.transaction('reserve', (tx) => note(tx, id, 'reserved'), {
         retry: { maxAttempts: 20, ...quick },
         compensateRetry: { maxAttempts: 20, ...quick },
         compensate: (tx) => note(tx, id, 'released'),
       })
-      await s.message('tell', { outbox, topic: 'told', payload: {}, compensate: { payload: {} } })
+      await s.message(
+        'tell',
+        commands(outbox, 'told', s.sagaId),
+        'told',
+        {},
+        { compensate: { type: 'untold', data: {} } },
+      )
       const n = await s.step('local', () => 1)
       const m = await s.transaction(
         'pack',
-        store,
         async (tx) => {
           await note(tx, id, 'packed')
           return n + 1

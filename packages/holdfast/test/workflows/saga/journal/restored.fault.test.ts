@@ -4,14 +4,12 @@ import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
-import type { Store } from '../../../../src/store/store.ts'
 import { type SagaContext, saga, sagaOperations } from '../../../../src/workflows/saga/index.ts'
 import { note } from '../program.ts'
 import { effectsOf, gate, keepStateAt, startRunner, stores } from '../stores.ts'
 
 const LONG_LEASE = { ttlMs: 120_000 }
-const write = (s: SagaContext, store: Store, what: string) =>
-  s.transaction(what, store, (tx) => note(tx, s.sagaId, what))
+const write = (s: SagaContext, what: string) => s.transaction(what, (tx) => note(tx, s.sagaId, what))
 
 describe.each(stores)('a store that is restored from a backup, on $name', ({ open }) => {
   it.each(['in memory', 'parked'])('repeats lost transactions of a saga that was %s', async (where) => {
@@ -21,10 +19,10 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
     const [before, after] = [gate(), gate()]
     const order = saga('order', async (s) => {
       await (where === 'parked' ? s.receive('go') : s.step('before', before.pass))
-      await write(s, store, 'reserve')
-      await write(s, bank, 'charge')
+      await write(s, 'reserve')
+      await write(s, 'charge')
       await s.step('after', after.pass)
-      await write(s, store, 'ship')
+      await write(s, 'ship')
     })
     await using runner = await startRunner(store, [order], LONG_LEASE)
     const handle = await order.start(store, undefined, { id: 'a' })
@@ -48,7 +46,7 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
     const slow = gate()
     const order = saga('order', async (s, when: string) => {
       await s.step('slow', slow.pass)
-      await write(s, store, when)
+      await write(s, when)
     })
     await using runner = await startRunner(store, [order], LONG_LEASE)
     const goBack = await keepStateAt(at)
@@ -95,7 +93,7 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
     await using opened = await open()
     const { store, at } = opened
     const { store: bank } = await opened.second()
-    const order = saga('order', (s) => write(s, bank, 'charge'))
+    const order = saga('order', (s) => write(s, 'charge'))
     const handle = await order.start(store, undefined, { id: 'a' })
     const goBack = await keepStateAt(at)
     for (let i = 0; i < 3; i++)

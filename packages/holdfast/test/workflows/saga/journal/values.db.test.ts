@@ -3,6 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import { saga } from '../../../../src/workflows/saga/index.ts'
+import { database } from '../parts.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, startRunner } from '../stores.ts'
 
@@ -29,7 +30,6 @@ describe.each(stores)('values on $name', ({ open }) => {
     const job = saga('job', async (s, i: number) => {
       await s.transaction(
         'before',
-        store,
         (tx) => tx.execute(sql`insert into effects values (${s.sagaId}, 'done')`),
         {
           compensate: (tx) => tx.execute(sql`insert into effects values (${s.sagaId}, 'undone')`),
@@ -52,10 +52,14 @@ describe.each(stores)('values on $name', ({ open }) => {
     const { store } = opened
     const { store: other } = await opened.second()
     const job = saga('job', async (s, [i, where]: [number, 'own' | 'other']) => {
-      await s.transaction('bad', where === 'own' ? store : other, async (tx) => {
-        await tx.execute(sql`insert into effects values (${s.sagaId}, 'half')`)
-        return BAD[i]?.[1]
-      })
+      await s.transaction(
+        'bad',
+        async (tx) => {
+          await tx.execute(sql`insert into effects values (${s.sagaId}, 'half')`)
+          return BAD[i]?.[1]
+        },
+        { on: database(where === 'own' ? store : other) },
+      )
     })
     await using _runner = await startRunner(store, [job])
     for (const [i, [what, , pattern]] of BAD.entries()) {

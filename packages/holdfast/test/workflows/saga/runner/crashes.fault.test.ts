@@ -122,7 +122,7 @@ describe.each(stores)('a reply on $name', ({ open }) => {
       }
       const headers = { [MESSAGE_HEADERS.saga]: 'q', [MESSAGE_HEADERS.step]: 'ask' }
       const isDelivered = await own.transaction((tx) =>
-        deliverReply(tx, { ...testMessage({ headers }), payload: 42 }),
+        deliverReply(tx, { ...testMessage({ headers }), payload: { type: 'reply', data: 42 } }),
       )
       expect(isDelivered).toBe(true)
       expect(await killed.exited).toMatchObject({ signal: 'SIGKILL' })

@@ -32,7 +32,7 @@ describe.each(stores)('an epoch that is reused by another runner, on $name', ({ 
       saga('order', async (s) => {
         if (kind === 'step') return s.step('work', () => pass().then(() => who))
         await pass()
-        await s.transaction('work', store, (tx) => note(tx, s.sagaId, who))
+        await s.transaction('work', (tx) => note(tx, s.sagaId, who))
         return who
       })
     const order = orderOf('former', early.pass)

@@ -44,7 +44,7 @@ const onLost = (text: string, fields?: Readonly<Record<string, unknown>>): void 
     print({ lost: fields?.saga, code: (fields?.reason as { code?: string } | undefined)?.code })
 }
 armFailpointsFromEnv(failpoint)
-const tick = tickSaga(services)
+const tick = tickSaga()
 const runner = sagaRunner(services.own, {
   sagas: [tripSaga(services), tick, askSaga(services)],
   recurring: ticks

@@ -110,7 +110,7 @@ describe.each(stores)('stopping a saga on $name', ({ open }) => {
       await s.step('before', () => {}, { compensate: () => void log.push('compensate before') })
       const f = await s.pivot('point', () => {})
       const old = await s
-        .transaction('old', store, async () => void log.push('old handle'))
+        .transaction('old', async () => void log.push('old handle'))
         .catch((error: { code: string }) => error.code)
       // The types forbid this compensate, but plain JavaScript can pass it.
       await f.step('after', () => {}, { compensate: () => void log.push('compensate after') } as never)

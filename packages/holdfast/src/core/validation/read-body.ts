@@ -1,5 +1,8 @@
-/** Reads the body of a request. Stops and returns undefined if it exceeds `maxBytes`. */
-export async function readBody(request: Request, maxBytes: number): Promise<Uint8Array | undefined> {
+/** Reads the body of a request or a response. Stops and returns undefined if it exceeds `maxBytes`. */
+export async function readBody(
+  request: Pick<Request, 'body'>,
+  maxBytes: number,
+): Promise<Uint8Array | undefined> {
   const chunks: Uint8Array[] = []
   let sizeBytes = 0
   for await (const chunk of request.body ?? []) {

@@ -1,0 +1,123 @@
+/** The other side of `s.message`: the handler of a saga's command, its reply, and the delivery of replies. */
+
+import { isHoldfastError } from '../core/errors/errors.ts'
+import { checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
+import type { Broker } from '../messaging/broker/broker.ts'
+import { resolveConsumerOptions } from '../messaging/inbox/consumer-options.ts'
+import type { AnyTransaction } from '../store/store.ts'
+import type { StepCall } from '../workflows/participant/step.ts'
+import type { ReplyTopic } from '../workflows/saga/definition.ts'
+import { parseIdentity } from '../workflows/saga/journal/rows.ts'
+import {
+  deliverReply,
+  MESSAGE_HEADERS,
+  replyAddressOf,
+  replyMessage,
+} from '../workflows/saga/message-step.ts'
+import { barrierOf } from './barriers.ts'
+import type { Holdfast } from './holdfast.ts'
+import { inTransactionOf } from './in-transaction.ts'
+import type { DefinedConsumer } from './internals.ts'
+import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from './internals.ts'
+import type { EventContext } from './topic.ts'
+
+export interface SagaCommandContext extends EventContext {
+  readonly sagaId: string
+  readonly step: string
+  /** The address for `replyToSaga`. You can store it and reply later. Undefined if the saga does not wait. */
+  readonly replyTo: string | undefined
+}
+
+/**
+ * Returns an event handler for the commands of `s.message`. Wrap the handlers of the command and of its
+ * compensation. Each takes effect at most once. If the compensation arrives first, for example because the
+ * command is a dead letter, neither runs.
+ *
+ * An event that no saga sent fails with CONFIG_INVALID and becomes a dead letter.
+ *
+ * @see Garcia-Molina and Salem, "Sagas" (1987)
+ * @example
+ * ```ts
+ * tickets.consumer('kitchen', {
+ *   create: sagaHandler(hf, async (tx, order, { replyTo }) => replyToSaga(hf, tx, replyTo, await cook(tx, order))),
+ *   withdraw: sagaHandler(hf, (tx, order) => withdraw(tx, order)),
+ * })
+ * ```
+ */
+export function sagaHandler<Tx, Data>(
+  hf: Holdfast<Tx>,
+  handler: (tx: Tx, data: Data, context: SagaCommandContext) => unknown,
+): (tx: Tx, data: Data, context: EventContext) => Promise<void> {
+  const barrier = barrierOf(internalsOf('sagaHandler', hf), 'messages')
+  checkArguments('sagaHandler', isFunction('the handler', handler))
+  return async (tx, data, context) => {
+    const { headers } = context
+    const [saga, step, phase] = [
+      headers[MESSAGE_HEADERS.saga],
+      headers[MESSAGE_HEADERS.step],
+      headers[MESSAGE_HEADERS.phase],
+    ]
+    checkArguments(
+      'sagaHandler',
+      (saga ?? step ?? phase) !== undefined || 'the event was not sent by s.message',
+    )
+    // A command commits with the saga's journal, so it is valid even if the saga has since got a newer epoch.
+    const call = { saga, step, phase, epoch: 0n } as StepCall
+    let hasRun = false
+    try {
+      await barrier.run(tx as AnyTransaction, call, async () => {
+        hasRun = true
+        const sagaId = parseIdentity(call.saga)?.id ?? call.saga
+        await handler(tx, data, { ...context, sagaId, step: call.step, replyTo: replyAddressOf(headers) })
+      })
+    } catch (error) {
+      if (hasRun || !isHoldfastError(error, 'STEP_COMPENSATED')) throw error
+    }
+  }
+}
+
+/**
+ * Sends the reply to a saga's command if `tx` commits. The saga takes the first reply, and receives it like
+ * the result of a step. Does nothing if `replyTo` is undefined, because the saga then does not wait.
+ *
+ * @throws CONFIG_INVALID if `replyTo` does not come from `sagaHandler`; PAYLOAD_INVALID if the reply is too large
+ */
+export function replyToSaga<Tx>(
+  hf: Holdfast<Tx>,
+  tx: NoInfer<Tx>,
+  replyTo: string | undefined,
+  reply?: unknown,
+): Promise<void> {
+  return inTransactionOf('replyToSaga', hf, tx, async (open) => {
+    if (replyTo !== undefined) await hf[INTERNALS].outbox.publish(open, replyMessage(replyTo, reply))
+  })
+}
+
+/**
+ * Defines the topic on which the sagas of `hf` receive replies, and its consumer. Pass the result to
+ * `s.message` as `reply.on`, and add it to the list of a worker. Give each database its own topic.
+ *
+ * @example
+ * ```ts
+ * const replies = defineSagaReplies(hf, 'order-replies')
+ * await hf.worker([checkout, replies]).start()
+ * ```
+ */
+export function defineSagaReplies(hf: AnyHoldfast, topic: string): WorkDefinition & ReplyTopic {
+  const owner = internalsOf('defineSagaReplies', hf)
+  checkArguments('defineSagaReplies', isName('the topic', topic))
+  const group = 'sagas'
+  const options: DefinedConsumer['options'] = {
+    topic,
+    group,
+    handler: async (tx, message) => void (await deliverReply(tx, message)),
+  }
+  const { from } = resolveConsumerOptions({ ...options, broker: { subscribe() {} } as unknown as Broker })
+  return {
+    [WORK]: {
+      owner,
+      consumer: { topic, group, from, onFailure: 'skip', maxPayloadBytes: 1_048_576, options },
+    },
+    [INTERNALS]: { replyTopic: topic },
+  }
+}
