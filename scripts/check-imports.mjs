@@ -28,6 +28,7 @@ const ADAPTER =
 const LIBRARIES = [
   [/^(node:|valibot$)/, ''],
   [/^croner$/, 'workflows/saga/'],
+  [/^(pg|postgres|knex|typeorm)$/, 'integrations/libraries/'], // only types
   [/^@nestjs\//, 'integrations/nestjs/'],
   [/^@opentelemetry\/api$/, 'integrations/opentelemetry/'], // only types; check-packages.mjs verifies that
   [/^preact\b/, 'admin/studio/app/'], // bundled
@@ -83,6 +84,7 @@ function layerViolation({ path, specifier, target }) {
   if (
     adapter !== undefined &&
     !['cli', 'api', 'legacy.ts'].includes(from.folder) &&
+    !from.inner.startsWith('integrations/libraries/') &&
     !from.inner.startsWith(adapter)
   ) {
     return 'only cli may import an adapter'

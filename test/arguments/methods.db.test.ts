@@ -60,7 +60,7 @@ import {
   type Row,
   required,
 } from './rows.ts'
-import { broker, driver, syncTx, tx } from './stubs.ts'
+import { broker, driver, tx } from './stubs.ts'
 
 const opened = await freshStore('sqlite')
 const { store } = opened
@@ -68,7 +68,6 @@ afterAll(() => opened[Symbol.asyncDispose]())
 
 /** A stub transaction that belongs to the real store. */
 const OWN_TX = must({ ...tx, store })
-const OWN_SYNC_TX = must({ ...syncTx, store })
 const INSIDE = new Exempt('internal: the public type does not include this method')
 const ELEMENT = must('e', 'a number', 'a text', 'null', 'an empty object', 'a bare object', 'an array')
 
@@ -116,13 +115,11 @@ const SUBJECTS: readonly Subject[] = [
       tableName: new Exempt('same reason as table'),
       transaction: [FN, options()],
       read: [TEXT, may([], 'an array')],
-      autocommitExecute: [must(syncTx.store.table('t')), options()],
-      autocommit: [must(syncTx.store.table('t')), options()],
+      autocommitExecute: [must(tx.store.table('t')), options()],
+      autocommit: [must(tx.store.table('t')), options()],
       query: [TEXT, may([], 'an array')],
       execute: [TEXT, may([], 'an array')],
       lockRows: new Exempt('always throws outside a transaction'),
-      join: [must({}), FN],
-      joinSync: [must({}), FN],
       resolve: [
         must(
           Object.assign(new Error('c'), {
@@ -207,7 +204,6 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       publish: [OWN_TX, must({ topic: 't', payload: 1 })],
       check: [must(store), must({ topic: 't', payload: 1 })],
-      publishSync: [OWN_SYNC_TX, must({ topic: 't', payload: 1 }, 'an array')],
       committed: NOTHING,
       relay: [required({ broker, manual: true })],
       figures: NOTHING,
@@ -394,7 +390,6 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       code: new Exempt('the runner calls it'),
       start: [must(tx), anything(undefined), options()],
-      startSync: [must(syncTx), anything(undefined), options()],
       run: [must(tx.store), anything(undefined), options()],
       get: [must(tx.store), must('i')],
     },

@@ -33,8 +33,6 @@ export const tx = {
   transaction: rejects,
 } as unknown as Transaction
 
-export const syncTx = { store, joined: 'sync', querySync: reached, executeSync: reached }
-
 /** Replaces any database or broker client. Every method exists and throws. */
 export const driver: Record<string, unknown> = new Proxy(
   {},

@@ -45,9 +45,6 @@ export function withAutocommit(tx: OwnTransaction, maybeDisconnect: () => void):
     store: tx.store,
     signal: tx.signal,
     attempt: tx.attempt,
-    get client() {
-      return tx.client
-    },
     query: autocommit(tx.query.bind(tx)) as OwnTransaction['query'],
     execute: autocommit(tx.execute.bind(tx)) as OwnTransaction['execute'],
     lockRows: autocommit(tx.lockRows.bind(tx)) as OwnTransaction['lockRows'],

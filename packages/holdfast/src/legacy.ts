@@ -47,11 +47,9 @@ export * from './store/sqlite/index.ts'
 export type {
   AnyTransaction,
   JoinedTransaction,
-  LibraryTransaction,
   LockRowsOptions,
   OwnTransaction,
   Store,
-  SyncTransaction,
   Transaction,
   TransactionOptions,
 } from './store/store.ts'

@@ -6,11 +6,13 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { type Alteration, AlteredPool } from '../../../../test/support/altered-pool.ts'
 import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
+import { internalsOf } from '../../../holdfast/src/api/internals.ts'
 import { testMessage } from '../../../holdfast/src/api/testing/index.ts'
 import { createLocks, lockTables, storeLocks } from '../../../holdfast/src/concurrency/lock/index.ts'
 import { readVersioned, updateVersioned } from '../../../holdfast/src/concurrency/optimistic/index.ts'
+import { holdfast as onPg } from '../../../holdfast/src/integrations/libraries/pg.ts'
 import { createInbox } from '../../../holdfast/src/messaging/inbox/index.ts'
-import { createOutbox, outboxTables } from '../../../holdfast/src/messaging/outbox/index.ts'
+import { outboxTables } from '../../../holdfast/src/messaging/outbox/index.ts'
 import { moveDue } from '../../../holdfast/src/messaging/outbox/relay/due-work.ts'
 import { park, storeRetry } from '../../../holdfast/src/messaging/outbox/relay/parking.ts'
 import type { ReadyRow } from '../../../holdfast/src/messaging/outbox/relay/relay-statements.ts'
@@ -288,7 +290,7 @@ it('treats a failed statement with a pipelined BEGIN as refused, not as blocked'
 })
 
 it('does not time out a COMMIT that waits for an unawaited publish', async () => {
-  const outbox = createOutbox(postgres(db.pool))
+  const { outbox } = internalsOf('test', onPg(db.pool, { schema: 'public' }))
   async function publish(): Promise<void> {
     const client = await db.pool.connect()
     await client.query('begin')

@@ -3,7 +3,7 @@
 import { allTables } from '../admin/tables/index.ts'
 import type { ContextCarrier } from '../core/context/carrier.ts'
 import { type Logger, toLog } from '../core/diagnostics/log.ts'
-import { checkArguments, isName, isObject } from '../core/validation/arguments.ts'
+import { checkArguments, isFunction, isName, isObject } from '../core/validation/arguments.ts'
 import type { Stored } from '../core/validation/codec.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
@@ -12,7 +12,7 @@ import { createStore } from '../store/create-store.ts'
 import type { Engine } from '../store/engine/engine.ts'
 import { migrate } from '../store/migrations/migration-runner.ts'
 import { DEFAULT_SCHEMA } from '../store/migrations/private-schema.ts'
-import { applicationTx } from '../store/orm/application-tx.ts'
+import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
 import type { TransactionOptions } from '../store/store.ts'
 import type { SagaContext } from '../workflows/saga/definition.ts'
 import type { SagaOptions } from '../workflows/saga/saga.ts'
@@ -37,6 +37,11 @@ export interface HoldfastOptions {
    * option `relay.listen`. Default false: workers in other processes poll.
    */
   readonly notify?: boolean | undefined
+  /**
+   * PostgreSQL only. Set it to false behind a transaction-pooling proxy that does not keep prepared
+   * statements. Default true.
+   */
+  readonly prepare?: boolean | undefined
   readonly log?: Logger | undefined
   /**
    * Stores a value, such as a tenant, with each message and saga, and restores it around their callbacks.
@@ -97,6 +102,20 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * ```
    */
   cron(name: string, schedule: string, work: CronWork<Tx>, options?: CronOptions): WorkDefinition
+  /**
+   * Runs `work` in a transaction of your library. Commits if `work` resolves, and rolls back if it rejects.
+   *
+   * After a serialization failure or a deadlock, `work` runs again, so it must have no other side effects.
+   * All attempts together have `timeoutMs` (default 30,000). After that, statements on `tx` fail.
+   *
+   * @throws TRANSACTION_ABORTED if `work` has caught an SQL error, so that PostgreSQL cannot commit
+   * @throws COMMIT_UNKNOWN if the reply to COMMIT was lost
+   * @throws CONFIG_INVALID if it is called inside the callback of another transaction
+   * @example
+   * ```ts
+   * await hf.transaction((tx) => orders.publish(tx, 'paid', order), { isolation: 'serializable' })
+   * ```
+   */
   transaction<T>(work: (tx: Tx) => T | PromiseLike<T>, options?: HoldfastTransactionOptions): Promise<T>
   /**
    * Runs `work` in a transaction, once per `scope` and `key`. A repeated call returns the stored result
@@ -177,8 +196,11 @@ export function assembleHoldfast<Tx>(
     topic: (name, definition) => defineTopic(internals, name, definition),
     saga: (name, code, given) => defineSaga(internals, name, code, given),
     cron: (name, schedule, work, given) => defineCron(internals, name, schedule, work, given),
-    transaction: (work, given) =>
-      store.transaction(async (open) => work(applicationTx<Tx>(open)), { ...given, application: true }),
+    async transaction(work, given = {}) {
+      checkArguments('transaction', isFunction('the work', work), isObject('options', given))
+      refuseNesting('transaction', store)
+      return store.transaction(async (open) => work(applicationTx<Tx>(open)), { ...given, application: true })
+    },
     async once(request, work, given = {}) {
       checkArguments('once', isObject('options', given))
       return (await runOnce(internals, request, work, { ...given, ifRunning: 'wait' })).result as never

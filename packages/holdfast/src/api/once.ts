@@ -10,7 +10,7 @@ import { pruneEffects } from '../primitives/idempotency/prune.ts'
 import { recordEffect } from '../primitives/idempotency/record.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX, recordKeyEntries } from '../primitives/idempotency/record-key.ts'
 import { storeEffectResult } from '../primitives/idempotency/result.ts'
-import { applicationTx } from '../store/orm/application-tx.ts'
+import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
 import { sql } from '../store/sql/sql.ts'
 import type { OwnTransaction, TransactionOptions } from '../store/store.ts'
 import type { Internals } from './internals.ts'
@@ -62,6 +62,7 @@ export async function runOnce<Tx, T>(
 ): Promise<{ readonly result: T; readonly isReplay: boolean }> {
   const { key, scope = '', input } = resolveOptions('once', RequestSchema, request)
   checkArguments('once', isFunction('the work', work))
+  refuseNesting('once', store)
   const hash = hashOf(input)
   const record = { scope: RECORD_SCOPE, id: key, phase: scope }
   const { stored, isReplay } = await store.transaction(

@@ -2,13 +2,12 @@ import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isObject } from '../core/validation/arguments.ts'
-import type { Engine } from '../store/engine/engine.ts'
-import { ENGINE } from '../store/orm/call-in.ts'
+import { engineOf } from '../store/orm/engine-of.ts'
 import type { PgPoolLike } from '../store/postgres/postgres-client.ts'
 import { postgres } from '../store/postgres/postgres-store.ts'
 import type { SqliteDatabaseLike } from '../store/sqlite/sqlite-client.ts'
 import { sqlite } from '../store/sqlite/sqlite-store.ts'
-import type { OwnTransaction, Store } from '../store/store.ts'
+import type { OwnTransaction } from '../store/store.ts'
 import { assembleHoldfast, type Holdfast, type HoldfastOptions } from './holdfast.ts'
 
 /**
@@ -43,7 +42,7 @@ export function holdfast(
   const { Pool } = load<{ Pool: new (options: object) => OwnPool }>('pg', 'PostgreSQL needs the package pg')
   const pool = new Pool({ connectionString: url, allowExitOnIdle: true })
   pool.on?.('error', () => {}) // the pool discards an idle connection that breaks
-  return assembleHoldfast(engineOf(postgres(pool)), options, async () =>
+  return assembleHoldfast(engineOf(postgres(pool, { prepare: options.prepare })), options, async () =>
     pool.ending ? undefined : pool.end(),
   )
 }
@@ -59,10 +58,6 @@ function isAddress(url: unknown): true | string {
   if (typeof url !== 'string')
     return 'for a database library, import holdfast from its entry point, such as holdfast/drizzle'
   return /^(postgres(ql)?:\/\/|sqlite:.)/.test(url) || 'the address must be postgres://… or sqlite:FILE'
-}
-
-function engineOf(store: Store): Engine {
-  return (store as Store & { [ENGINE]: Engine })[ENGINE]
 }
 
 type SqliteDriver = new (path: string) => SqliteDatabaseLike

@@ -1,9 +1,8 @@
 import * as v from 'valibot'
 import type { ContextCarrier } from '../core/context/carrier.ts'
 import { type Logger, toLog } from '../core/diagnostics/log.ts'
-import { HoldfastError } from '../core/errors/errors.ts'
 import { type Clock, systemClock } from '../core/time/clock.ts'
-import { checkArguments, hasMethods, isFunction, isObject } from '../core/validation/arguments.ts'
+import { checkArguments, hasMethods, isObject } from '../core/validation/arguments.ts'
 import {
   clock,
   type EntriesOf,
@@ -13,9 +12,7 @@ import {
   valueThat,
 } from '../core/validation/option-schemas.ts'
 import type { Engine } from './engine/engine.ts'
-import { ENGINE, joinIn, requireTransaction } from './orm/call-in.ts'
-import { findTransaction } from './orm/find.ts'
-import { addOpenStore } from './orm/open-stores.ts'
+import { ENGINE } from './orm/engine-of.ts'
 import { noTransactionToLockIn, refuseLockOnlyStatement } from './sql/lock-clause.ts'
 import { compileSql, Sql, sql } from './sql/sql.ts'
 import type { Store } from './store.ts'
@@ -25,7 +22,6 @@ import { commitMarkerPruner } from './transaction/commit-marker-pruner.ts'
 import { preparedTransactions } from './transaction/prepared-transactions.ts'
 import type { StoreContext } from './transaction/run-callback.ts'
 import { runTransaction } from './transaction/run-transaction.ts'
-import { SyncScope } from './transaction/sync-scope.ts'
 import { DEFAULTS, READ_ONLY } from './transaction/transaction-options.ts'
 
 /** Options that every adapter accepts. */
@@ -131,50 +127,15 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
     },
     lockRows: () => Promise.reject(noTransactionToLockIn()),
 
-    join(handle, work) {
-      let isSync = false
-      try {
-        checkArguments('join', isFunction('the callback', work))
-        const options = { subject: 'join', store, hasCallback: true }
-        return joinIn(handle as object, requireTransaction('join', handle), options, (tx) => {
-          isSync = tx.isSync
-          return isSync ? work(tx) : (async () => work(tx))()
-        })
-      } catch (error) {
-        if (isSync) throw error
-        return Promise.reject(error)
-      }
-    },
-
-    joinSync(handle, work) {
-      checkArguments('joinSync', isFunction('the callback', work))
-      const scope = new SyncScope(store, engine.adoptSync(findTransaction(handle)?.client))
-      try {
-        const result = work(scope)
-        if (result instanceof Promise) {
-          result.catch(() => {})
-          throw new HoldfastError('CONFIG_INVALID', {
-            subject: 'joinSync',
-            problems: ['the callback must be synchronous; use join for an asynchronous one'],
-          })
-        }
-        return result
-      } finally {
-        scope.end()
-      }
-    },
-
     resolve: (error) => resolveCommitMarker(store, error, commitMarkerRetentionMs),
     prepared: engine.prepared && preparedTransactions(context, engine.prepared),
     close,
     [Symbol.asyncDispose]: close,
   }
   const pruneOldCommitMarkers = commitMarkerPruner(store, commitMarkerRetentionMs, toLog(options.log))
-  const removeStore = addOpenStore(store)
   return store
 
   function close(): Promise<void> {
-    removeStore()
     return engine.close()
   }
 

@@ -106,17 +106,6 @@ export interface Store extends AsyncDisposable {
   lockRows(...lock: Parameters<TransactionBase['lockRows']>): Promise<never>
 
   /**
-   * Runs `work` in a transaction that your database library has opened and will commit. Most Holdfast
-   * functions accept that transaction directly. You need `join` only to use `tx.query` and `tx.lockRows`, or
-   * to choose the store if the process has several stores.
-   * @throws CONFIG_INVALID if the handle belongs to an unknown library or has no open transaction
-   */
-  join<T>(handle: unknown, work: (tx: JoinedTransaction) => Promise<T>): Promise<T>
-
-  /** Like `join`, but for synchronous SQLite transactions. */
-  joinSync<T>(handle: unknown, work: (tx: SyncTransaction) => T): T
-
-  /**
    * Returns the outcome of a transaction that threw COMMIT_UNKNOWN. The result is final: if it is
    * `not-applied`, the transaction cannot commit later.
    * @throws CONFIG_INVALID if the transaction did not use `commitMarker: true`
@@ -174,9 +163,8 @@ export interface TransactionBase {
   lockRows<R extends object = Row>(table: string, where: Where, options?: LockRowsOptions): Promise<R[]>
 
   /**
-   * Batches writes: just before COMMIT, `flush` is called once with all items that were queued for it. In
-   * `store.join`, this happens at the end of the callback. If a nested transaction rolls back, its items
-   * are discarded.
+   * Batches writes: just before COMMIT, `flush` is called once with all items that were queued for it.
+   * If a nested transaction rolls back, its items are discarded.
    */
   beforeCommit<Item>(flush: Flush<Item>, item: Item): void
 }
@@ -193,14 +181,6 @@ export interface OwnTransaction extends TransactionBase {
   readonly joined: false
   /** The number of the current attempt, starting at 1. */
   readonly attempt: number
-
-  /**
-   * A driver connection that lets your database library write in this transaction
-   * (docs/how-to/your-library.md). A transaction on this client becomes a savepoint. Releasing or closing the
-   * client does nothing. It rejects statements after this transaction has ended.
-   */
-  // biome-ignore lint/suspicious/noExplicitAny: the type depends on the driver, and each library declares its own
-  readonly client: any
 
   /**
    * Runs `work` in a savepoint. If `work` throws, its writes are undone and this transaction stays usable.
@@ -221,31 +201,8 @@ export interface JoinedTransaction extends TransactionBase {
 
 export type Transaction = OwnTransaction | JoinedTransaction
 
-/** The transaction object of a database library. Holdfast checks at run time that the transaction is open. */
-export type LibraryTransaction =
-  | { readonly escapeIdentifier: unknown } // pg
-  | { readonly isTransaction: unknown } // Kysely
-  | { readonly rollback: unknown } // Drizzle, Knex, Sequelize
-  | { readonly $with: unknown } // Drizzle on tx.client
-  | { readonly withRepository: unknown } // TypeORM's EntityManager
-  | { readonly startTransaction: unknown } // TypeORM's QueryRunner
-  | { readonly getTransactionContext: unknown } // MikroORM
-  | { readonly $queryRawUnsafe: unknown } // Prisma
-  | { readonly prepare: unknown; readonly exec: unknown } // SQLite drivers
-
-/** An open transaction of Holdfast or of your own library. */
-export type AnyTransaction = Transaction | LibraryTransaction
-
-/**
- * A transaction that the application opened with a synchronous driver (node:sqlite or better-sqlite3), either
- * directly or through Drizzle.
- */
-export interface SyncTransaction {
-  readonly joined: 'sync'
-  readonly store: Store
-  querySync<R extends object = Row>(statement: Sql | string, values?: readonly SqlValue[]): R[]
-  executeSync(statement: Sql | string, values?: readonly SqlValue[]): number
-}
+/** An open transaction of Holdfast or of the application's library. `callIn` checks it at run time. */
+export type AnyTransaction = Transaction | object
 
 export interface PrepareOptions extends Pick<TransactionOptions, 'application'> {
   readonly isolation?: Isolation

@@ -112,10 +112,8 @@ export function mergeVersioned<R extends object = Row>(
   options: MergeOptions = {},
 ): Promise<Versioned<R>> {
   if (isStore(on) === true) return mergeIn(on as Store, table, key, merge, options)
-  return callIn(
-    on as AnyTransaction,
-    { subject: 'mergeVersioned', store: 'dialect', hasCallback: true },
-    (open) => mergeIn<R>(open, table, key, merge, options),
+  return callIn(on as AnyTransaction, { subject: 'mergeVersioned', hasCallback: true }, (open) =>
+    mergeIn<R>(open, table, key, merge, options),
   )
 }
 

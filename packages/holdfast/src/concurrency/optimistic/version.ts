@@ -65,9 +65,7 @@ export function readVersioned<R extends object = Row>(
   key: Key,
   options: VersionOptions = {},
 ): Promise<Versioned<R> | undefined> {
-  return stepsIn(tx, { subject: 'readVersioned', store: 'dialect' }, (open) =>
-    read<R>(open, table, key, options),
-  )
+  return stepsIn(tx, { subject: 'readVersioned' }, (open) => read<R>(open, table, key, options))
 }
 
 function* read<R extends object = Row>(
@@ -109,7 +107,7 @@ export function updateVersioned(
   changes: Changes,
   options: VersionOptions = {},
 ): Promise<Version> {
-  return stepsIn(tx, { subject: 'updateVersioned', store: 'dialect' }, (open) =>
+  return stepsIn(tx, { subject: 'updateVersioned' }, (open) =>
     update(open, table, key, expected, changes, options),
   )
 }

@@ -5,7 +5,7 @@ import { checkArguments, isObject } from '../../core/validation/arguments.ts'
 import { isStore } from '../../store/arguments.ts'
 import { stepsIn, wakeAfter } from '../../store/orm/call-in.ts'
 import type { Sql } from '../../store/sql/sql.ts'
-import type { AnyTransaction, Flush, Store, SyncTransaction, Transaction } from '../../store/store.ts'
+import type { AnyTransaction, Flush, Store, Transaction } from '../../store/store.ts'
 import { JoinedScope } from '../../store/transaction/joined-scope.ts'
 import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 import { outboxSource } from '../dead-letters/source.ts'
@@ -89,21 +89,6 @@ export interface Outbox<T extends Topics = any> {
   ): Promise<void>
 
   /**
-   * Publishes in a synchronous SQLite transaction. Inserts immediately.
-   * @throws PAYLOAD_INVALID or CONFIG_INVALID if the message is invalid
-   * @throws CONFIG_INVALID if the topic's schema is asynchronous
-   * @throws UNSUPPORTED if called inside `store.transaction`
-   */
-  publishSync<Name extends TopicName<T>>(
-    tx: SyncTransaction,
-    message: OutboundMessage<Name, PayloadOf<T, Name>>,
-  ): Published
-  publishSync<Name extends TopicName<T>>(
-    tx: SyncTransaction,
-    messages: readonly OutboundMessage<Name, PayloadOf<T, Name>>[],
-  ): Published[]
-
-  /**
    * Wakes the relays of this process. With `notify`, also wakes the relays of other processes. This normally
    * happens automatically. Call this method only if the transaction was committed on another connection, for
    * example with COMMIT PREPARED.
@@ -169,7 +154,7 @@ class StoreOutbox implements Outbox {
   *#publish(tx: Transaction, message: OutboundMessage): Steps<Published> {
     this.#assertOwn(tx)
     const row = yield* wait(createRow(this.#options, withContext(this.#store, message)))
-    if (!(tx instanceof JoinedScope) || tx.batches) tx.beforeCommit(this.#flush, row)
+    if (!(tx instanceof JoinedScope)) tx.beforeCommit(this.#flush, row)
     else if (tx.store.dialect.name === 'postgres' && row.delayMs === 0 && row.lockId === undefined) {
       yield tx.runLast(insertOne(tx.store, this.name, row))
       this.#wakeAfter(tx, [row])
@@ -181,39 +166,6 @@ class StoreOutbox implements Outbox {
   async check(store: Store, message: OutboundMessage): Promise<void> {
     this.#assertOwn({ store })
     await prepareMessage(this.#options, message)
-  }
-
-  publishSync(tx: SyncTransaction, message: OutboundMessage): Published
-  publishSync(tx: SyncTransaction, messages: readonly OutboundMessage[]): Published[]
-  publishSync(
-    tx: SyncTransaction,
-    given: OutboundMessage | readonly OutboundMessage[],
-  ): Published | Published[] {
-    this.#assertOwn(tx)
-    if (tx.executeSync === undefined) {
-      throw new HoldfastError('UNSUPPORTED', {
-        reason:
-          'outbox.publishSync needs a synchronous transaction from joinSync; use "await outbox.publish" instead',
-      })
-    }
-    const messages = Array.isArray(given) ? (given as readonly OutboundMessage[]) : [given as OutboundMessage]
-    const rows = messages.map((message) => {
-      const row = createRow(this.#options, message)
-      if (row instanceof Promise) {
-        row.catch(() => {})
-        throw new HoldfastError('CONFIG_INVALID', {
-          subject: 'outbox.publishSync',
-          problems: [`the schema of "${message.topic}" is asynchronous; use publish`],
-        })
-      }
-      return row
-    })
-    const { ready, later } = splitByDelay(rows)
-    if (ready.length > 0) tx.executeSync(insertMessages(this.#store, this.name, ready))
-    if (later.length > 0) tx.executeSync(insertLater(this.#store, this.name, later))
-    this.#wakeAfter(tx, rows)
-    const published = rows.map(({ id }) => ({ id }))
-    return Array.isArray(given) ? published : (published[0] as Published)
   }
 
   committed(): void {
@@ -278,7 +230,7 @@ class StoreOutbox implements Outbox {
     return tx.joined ? undefined : last
   }
 
-  #wakeAfter(tx: Transaction | SyncTransaction, rows: readonly OutboxRow[]): void {
+  #wakeAfter(tx: Transaction, rows: readonly OutboxRow[]): void {
     const count = rows.length
     const partitions = rows.some((row) => row.delayMs > 0) ? undefined : rows.map((row) => row.partition)
     wakeAfter(tx, () => {

@@ -56,7 +56,7 @@ export function fence(
   tx: AnyTransaction,
   given: FenceOptions | FencedLock | readonly FencedLock[],
 ): Promise<void> {
-  return stepsIn(tx, { subject: 'fence', store: 'tables' }, (open) => presentAll(open, given))
+  return stepsIn(tx, { subject: 'fence' }, (open) => presentAll(open, given))
 }
 
 function* presentAll(tx: Transaction, given: FenceOptions | FencedLock | readonly FencedLock[]): Steps<void> {

@@ -79,7 +79,7 @@ export type Recorded = { readonly kind: 'first' } | ({ readonly kind: 'repeated'
  * @throws STALE_EPOCH with outcome `not-applied`. Do not catch it inside the transaction.
  */
 export function recordEffect(tx: AnyTransaction, options: EffectOptions): Promise<Recorded> {
-  return stepsIn(tx, { subject: 'recordEffect', store: 'tables' }, (open) => recordOne(open, options))
+  return stepsIn(tx, { subject: 'recordEffect' }, (open) => recordOne(open, options))
 }
 
 export function* recordOne(tx: Transaction, options: EffectOptions): Steps<Recorded> {
@@ -114,7 +114,7 @@ export interface RecordedEffects {
  * @throws STALE_EPOCH if the lease or one of the idempotency records has a newer epoch
  */
 export function recordEffects(tx: AnyTransaction, options: EffectsOptions): Promise<RecordedEffects> {
-  return stepsIn(tx, { subject: 'recordEffects', store: 'tables' }, (open) => recordMany(open, options))
+  return stepsIn(tx, { subject: 'recordEffects' }, (open) => recordMany(open, options))
 }
 
 function* recordMany(tx: Transaction, options: EffectsOptions): Steps<RecordedEffects> {

@@ -24,9 +24,7 @@ export function storeEffectResult(
   record: EffectKey,
   result: string | null,
 ): Promise<void> {
-  return callIn(tx, { subject: 'storeEffectResult', store: 'tables' }, (open) =>
-    storeResult(open, record, result),
-  )
+  return callIn(tx, { subject: 'storeEffectResult' }, (open) => storeResult(open, record, result))
 }
 
 async function storeResult(tx: Transaction, record: EffectKey, result: string | null): Promise<void> {
@@ -57,9 +55,7 @@ export function once<T>(
   record: EffectOptions,
   work: () => Promise<T>,
 ): Promise<{ kind: 'first' | 'repeated'; result: T }> {
-  return callIn(tx, { subject: 'once', store: 'tables', hasCallback: true }, (open) =>
-    runOnce<T>(open, record, work),
-  )
+  return callIn(tx, { subject: 'once', hasCallback: true }, (open) => runOnce<T>(open, record, work))
 }
 
 async function runOnce<T>(

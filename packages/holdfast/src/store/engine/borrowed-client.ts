@@ -3,15 +3,8 @@ import { type Control, controlOf } from '../sql/control.ts'
 import { refuseTransactionControl } from '../sql/forbidden-statements.ts'
 import type { OwnTransaction } from '../store.ts'
 
-/** Maps each `tx.client` to the `BorrowedClient` that connects it to its Holdfast transaction. */
+/** Maps each lent connection to the `BorrowedClient` that connects it to its Holdfast transaction. */
 export const borrowedClients = new WeakMap<object, BorrowedClient>()
-
-/**
- * The error text if `tx.client` is used before SQLite's write lock is acquired. After this error,
- * `store.transaction` acquires the lock and runs the callback again.
- */
-export const NOT_BEGUN =
-  'tx.client needs the write lock of SQLite; await a statement first, such as tx.query("select 1")'
 
 const PLAIN =
   /^\s*(?:begin|start|commit|end|rollback|abort)(?:\s+(?:deferred|immediate|exclusive))?(?:\s+(?:work|transaction))?[\s;]*$/i
@@ -24,11 +17,11 @@ interface Savepoint {
   readonly discard: () => void
 }
 
-/** The transaction that a `tx.client` belongs to. */
+/** The transaction that a lent connection belongs to. */
 export interface ClientOwner extends OwnTransaction {
   /** Throws if the transaction cannot run a statement now. */
   assertOpen(): void
-  /** Runs a statement of `tx.client`. */
+  /** Runs a statement of the lent connection. */
   statement<T>(send: () => Promise<T>): Promise<T>
   /** Runs a public function. The transaction waits for it, and fails if its error is not handled. */
   track<T>(call: () => T | Promise<T>, throwsSynchronously: boolean): Promise<T>
@@ -39,7 +32,7 @@ export interface ClientOwner extends OwnTransaction {
 }
 
 /**
- * Lets a database library run statements in a Holdfast transaction through `tx.client`. If the library begins
+ * Lets a database library run statements in a Holdfast transaction through a lent connection. If the library begins
  * its own transaction, that transaction becomes a savepoint.
  */
 export class BorrowedClient {
@@ -78,7 +71,7 @@ export class BorrowedClient {
     if (!PLAIN.test(text) || this.hasBegun === (kind === 'begin')) {
       const error = new HoldfastError('UNSUPPORTED', {
         reason:
-          'a transaction on tx.client is a savepoint, so it must start with BEGIN, cannot have options, and cannot overlap with another transaction on that client',
+          'a transaction on tx is a savepoint, so it must start with BEGIN, cannot have options, and cannot overlap with another transaction on that tx',
       })
       this.owner.doom(error)
       throw error

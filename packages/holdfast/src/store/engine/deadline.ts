@@ -36,7 +36,7 @@ export class Deadline implements Expiry {
   /** Rejects the promise that `this.race()` returned most recently. */
   #stop: ((reason: unknown) => void) | undefined
   #listeners: Set<() => void> | undefined
-  readonly #ms: number
+  readonly ms: number
   readonly #makeReason: () => unknown
   #timer: NodeJS.Timeout | undefined
   #cleared = false
@@ -44,7 +44,7 @@ export class Deadline implements Expiry {
   #onCaller: (() => void) | undefined
 
   constructor(ms: number, makeReason: () => unknown, caller: AbortSignal | undefined) {
-    this.#ms = ms
+    this.ms = ms
     this.#makeReason = makeReason
     this.#caller = caller
     if (caller?.aborted) {
@@ -100,7 +100,7 @@ export class Deadline implements Expiry {
 
   arm(): void {
     if (this.#cleared || this.#fired || this.#timer !== undefined) return
-    this.#timer = setTimeout(() => this.#fire(this.#makeReason()), this.#ms)
+    this.#timer = setTimeout(() => this.#fire(this.#makeReason()), this.ms)
   }
 
   clear(): void {

@@ -1,7 +1,8 @@
+import type { Log } from '../../core/diagnostics/log.ts'
 import type { Dialect, Isolation, LockStrength, LockWait } from '../sql/dialect.ts'
 import type { Sql, SqlValue } from '../sql/sql.ts'
 import type { PreparedEnd, PreparedTransaction, Row } from '../store.ts'
-import type { BorrowedClient } from './borrowed-client.ts'
+import type { BorrowedClient, ClientOwner } from './borrowed-client.ts'
 import type { Deadline } from './deadline.ts'
 import type { StatementPromise } from './statement-promise.ts'
 
@@ -24,8 +25,27 @@ export interface Engine {
   /** Joins the open transaction of a synchronous connection. */
   adoptSync(connection: unknown): SyncMembership
   /** Undefined if the database does not support prepared transactions. */
-  readonly prepared?: PreparedEngine
+  readonly prepared?: PreparedEngine | undefined
+  /** Undefined if the application has no database library. */
+  readonly library?: Library
   close(): Promise<void>
+}
+
+/** An open transaction of a library. `orm/link.ts` has the full type. */
+interface FoundTransaction {
+  readonly client?: unknown
+}
+
+/** The application's database library. `api/adapter/` implements this interface. */
+export interface Library {
+  readonly name: string
+  /** The object that the application has passed to `holdfast`. */
+  readonly root: object
+  readonly log: Log
+  /** Returns undefined if `tx` is not a transaction of this database. */
+  find(tx: object): FoundTransaction | undefined
+  /** Sets `scope.handle`, and runs the callback of a transaction with the option `application`. */
+  enter<T>(scope: ClientOwner, session: Session, work: () => Promise<T>): Promise<T>
 }
 
 export interface BeginOptions {
@@ -35,6 +55,10 @@ export interface BeginOptions {
   readonly alone: boolean
   /** If true, the transaction takes priority over waiting transactions that are not urgent. */
   readonly urgent: boolean
+  /** True if the transaction runs a callback of the application. */
+  readonly application: boolean
+  /** The time limit that `deadline` enforces. */
+  readonly timeoutMs: number
   /** The transaction's deadline. It also ends the wait for a connection or for the write lock. */
   readonly deadline: Deadline
 }
@@ -104,9 +128,9 @@ export interface Session extends Statements {
    */
   commitWith?(last: Statement): Promise<StatementResult>
   rollback(): Promise<void>
-  /** Returns the object for `tx.client`. */
+  /** Returns a guarded view of the connection, for a database library. */
   lend?(borrowed: BorrowedClient): object
-  /** If the last statement sent through `tx.client` failed, this is its error as a HoldfastError. */
+  /** If the last statement of a database library failed, this is its error as a HoldfastError. */
   readonly lentFailure?: unknown
   /**
    * Prepares the transaction for two-phase commit. Returns false if the transaction is empty. The name `gid`

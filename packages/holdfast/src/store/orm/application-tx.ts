@@ -1,6 +1,30 @@
-import type { OwnTransaction } from '../store.ts'
+/** Connects the store's transactions to the objects that the application's callbacks receive. */
 
-/** Returns the object that application code receives for a transaction that Holdfast began. */
-export function applicationTx<Tx>(tx: OwnTransaction): Tx {
-  return tx as Tx
+import { checkArguments } from '../../core/validation/arguments.ts'
+import type { Store, Transaction } from '../store.ts'
+import { enclosingScope } from '../transaction/enclosing-scope.ts'
+import type { Scope } from '../transaction/scope.ts'
+import { engineOf } from './engine-of.ts'
+
+/** Returns the object that application code receives: the library's transaction, or else `tx` itself. */
+export function applicationTx<Tx>(tx: Transaction): Tx {
+  const { handle } = tx as Transaction & Pick<Scope, 'handle'>
+  if (handle === undefined && engineOf(tx.store)?.library !== undefined)
+    throw new TypeError('a transaction that runs an application callback needs the option application')
+  return (handle ?? tx) as Tx
+}
+
+/**
+ * A second transaction inside a callback would commit even if the callback's transaction rolls back.
+ * @throws CONFIG_INVALID inside a callback on the same database
+ */
+export function refuseNesting(subject: string, store: Store): void {
+  const outer = enclosingScope()?.store
+  const databaseOf = (one: Store) => engineOf(one)?.library?.root ?? one
+  checkArguments(
+    subject,
+    outer === undefined ||
+      databaseOf(outer) !== databaseOf(store) ||
+      'a transaction is already open here; use the tx of the enclosing callback',
+  )
 }

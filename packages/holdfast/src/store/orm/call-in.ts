@@ -1,26 +1,26 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { show } from '../../core/validation/arguments.ts'
 import { isTransaction } from '../arguments.ts'
-import { borrowedClients } from '../engine/borrowed-client.ts'
-import type { Engine } from '../engine/engine.ts'
+import { borrowedClients, type ClientOwner } from '../engine/borrowed-client.ts'
+import type { Membership } from '../engine/engine.ts'
 import { finished, StatementPromise, unwrap } from '../engine/statement-promise.ts'
-import type { AnyTransaction, Store, SyncTransaction, Transaction } from '../store.ts'
+import type { AnyTransaction, Store, Transaction } from '../store.ts'
 import { JoinedScope } from '../transaction/joined-scope.ts'
+import type { OwnScope } from '../transaction/own-scope.ts'
 import { Scope } from '../transaction/scope.ts'
 import { runSteps, type Steps } from '../transaction/steps.ts'
-import { SyncScope } from '../transaction/sync-scope.ts'
-import { findTransaction } from './find.ts'
+import { engineOf } from './engine-of.ts'
 import type { DetectedTransaction } from './link.ts'
 import { enterGate } from './membership.ts'
-import { onlyStore, type StoreNeed } from './open-stores.ts'
 
-/** `store[ENGINE]` is the store's database adapter. */
-export const ENGINE = Symbol('engine')
+/** Maps each transaction that a library has opened for Holdfast to the store's transaction. */
+export const owners = new WeakMap<object, OwnScope>()
 
 interface CallOptions {
   /** The name of the public function, as shown in error messages. */
   readonly subject: string
-  readonly store: Store | StoreNeed
+  /** Without a store, only a transaction of a store is accepted. */
+  readonly store?: Store
   /** True if the function runs a callback of the application, which may use the same transaction. */
   readonly hasCallback?: boolean
   /** True if the function delays its write until COMMIT, as `publish` does in Holdfast's transactions. */
@@ -41,20 +41,34 @@ export function callIn<T>(
   options: CallOptions,
   body: Body<Transaction, T>,
 ): Promise<T> {
+  const { subject, store, hasCallback = false } = options
   if (given instanceof Scope) {
-    const run = () => body(given as Transaction)
+    if (store !== undefined && engineOf(given.store) !== engineOf(store))
+      return Promise.reject(foreignTransaction(subject))
+    const run = () => body(given as unknown as Transaction)
     return given.track(run, given instanceof JoinedScope && given.isSync)
   }
   if (isTransaction(given) === true) return (async () => body(given as Transaction))()
-  const found = findTransaction(given)
-  if (found === undefined) return Promise.reject(unknownTransaction(options.subject, given))
+  const library = store && engineOf(store).library
+  if (store === undefined || library === undefined || Object(given) !== given)
+    return Promise.reject(unknownTransaction(subject, store, given))
+
+  const opener = owners.get(given)
+  if (opener !== undefined) {
+    assertUsable(subject, store, opener)
+    // The library's savepoints are not visible here, so a write must not wait for COMMIT.
+    return opener.track(() => joinIn(given, store, opener.membership(), body), true)
+  }
+  const found: DetectedTransaction | undefined = library.find(given)
+  if (found === undefined) throw unknownTransaction(subject, store, given)
+  const join = () => joinFound(given, store, found, hasCallback, body)
   const borrowed = borrowedClients.get(found.client)
-  if (borrowed === undefined) return joinIn(given, found, options, body)
+  if (borrowed === undefined) return join()
   const { owner } = borrowed
+  assertUsable(subject, store, owner)
   // If the library has a savepoint open, run the call inside that savepoint. Delayed writes are an exception:
   // they stay in the outer transaction's queue to preserve their order.
-  const joined = () => joinIn(given, found, { ...options, store: owner.store }, body)
-  return owner.track(borrowed.hasSavepoint && !options.queues ? joined : () => body(owner), true)
+  return owner.track(borrowed.hasSavepoint && !options.queues ? join : () => body(owner), true)
 }
 
 /** Like `callIn`, but `steps` is a generator, so it can also run in a synchronous SQLite transaction. */
@@ -70,60 +84,60 @@ export function stepsIn<T>(
  * Calls `wake` after the transaction commits. If a database library began the transaction, `wake` might also
  * be called after a rollback.
  */
-export function wakeAfter(tx: Transaction | SyncTransaction, wake: () => void): void {
-  if (tx instanceof JoinedScope || tx instanceof SyncScope) {
+export function wakeAfter(tx: Transaction, wake: () => void): void {
+  if (tx instanceof JoinedScope) {
     // On SQLite, wake the worker in a later turn of the event loop. If the worker took the write lock now,
     // the application's next synchronous transaction would block the whole process.
     tx.membership.afterCommit(tx.store.dialect.singleWriter ? () => void setImmediate(wake) : wake)
   } else if (!tx.joined) tx.afterCommit(wake)
 }
 
-/**
- * Returns the database library's transaction that `given` represents.
- * @throws CONFIG_INVALID if `given` is not an open transaction; UNSUPPORTED if its driver is unknown
- */
-export function requireTransaction(subject: string, given: unknown): DetectedTransaction {
-  const found = findTransaction(given)
-  if (found !== undefined) return found
-  throw unknownTransaction(subject, given)
+/** Runs a call in a transaction that the application has opened. */
+export function joinFound<T>(
+  handle: object,
+  store: Store,
+  found: DetectedTransaction,
+  hasCallback: boolean,
+  body: Body<JoinedScope, T>,
+): Promise<T> {
+  const engine = engineOf(store)
+  const membership =
+    found.link === undefined ? engine.adoptSync(found.client) : enterGate(engine, found.link(), hasCallback)
+  return joinIn(handle, store, membership, body)
 }
 
-function unknownTransaction(subject: string, given: unknown): HoldfastError<'CONFIG_INVALID'> {
+function assertUsable(subject: string, store: Store, owner: ClientOwner): void {
+  if (owner.store !== store) throw foreignTransaction(subject)
+  owner.assertOpen()
+}
+
+function foreignTransaction(subject: string): HoldfastError<'CONFIG_INVALID'> {
+  return new HoldfastError('CONFIG_INVALID', { subject, problems: ['tx belongs to another holdfast()'] })
+}
+
+function unknownTransaction(
+  subject: string,
+  store: Store | undefined,
+  given: unknown,
+): HoldfastError<'CONFIG_INVALID'> {
+  const library = store && engineOf(store).library
+  const expected = library
+    ? `an open ${library.name} transaction of the database that you passed to holdfast()`
+    : 'a transaction from hf.transaction or another callback of Holdfast'
   return new HoldfastError('CONFIG_INVALID', {
     subject,
-    problems: [
-      `the first argument must be an open transaction of Holdfast, pg, Kysely, Drizzle, TypeORM, Knex, MikroORM, Sequelize, Prisma or an SQLite driver, got ${show(given)}`,
-    ],
+    problems: [`tx must be ${expected}, got ${show(given)}`],
   })
 }
 
-/** Remembers the store of each running callback, so that nested Holdfast calls use the same store. */
-const enclosing = new WeakMap<object, Store>()
-
-export function joinIn<T>(
+function joinIn<T>(
   handle: object,
-  found: DetectedTransaction,
-  options: CallOptions,
+  store: Store,
+  membership: Membership,
   body: Body<JoinedScope, T>,
 ): Promise<T> {
-  const { subject, store: wanted, hasCallback = false } = options
-  const store =
-    typeof wanted === 'object' ? wanted : (enclosing.get(handle) ?? onlyStore(subject, found.dialect, wanted))
-  if (store.dialect.name !== found.dialect) {
-    const problems = [`the transaction is on ${found.dialect}, but the store is on ${store.dialect.name}`]
-    throw new HoldfastError('CONFIG_INVALID', { subject, problems })
-  }
-  const engine = (store as Store & { [ENGINE]: Engine })[ENGINE]
-  const membership =
-    found.link === undefined ? engine.adoptSync(found.client) : enterGate(engine, found.link(), hasCallback)
-  const scope = new JoinedScope(store, membership, hasCallback)
-  const encloses = hasCallback && typeof wanted === 'object' && !enclosing.has(handle)
-  if (encloses) enclosing.set(handle, store)
-
-  function end(): void {
-    scope.end()
-    if (encloses) enclosing.delete(handle)
-  }
+  const scope = new JoinedScope(store, membership)
+  scope.handle = handle
 
   async function finish(running: T | Promise<T>): Promise<T> {
     try {
@@ -133,7 +147,7 @@ export function joinIn<T>(
       membership.leave()
       return result
     } finally {
-      end()
+      scope.end()
       if (scope.busy) await scope.waitForStatements()
     }
   }
@@ -141,7 +155,7 @@ export function joinIn<T>(
   try {
     const running = unwrap(body(scope))
     if (typeof (running as Promise<T> | undefined)?.then !== 'function' && scope.isFinished) {
-      end()
+      scope.end()
       membership.leave()
       return finished(running as T)
     }
@@ -149,7 +163,7 @@ export function joinIn<T>(
     membership.hold(promise)
     return promise
   } catch (error) {
-    end()
+    scope.end()
     membership.leave()
     throw error
   }

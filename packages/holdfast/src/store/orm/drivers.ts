@@ -9,16 +9,15 @@ export function isSyncSqlite(client: Foreign): boolean {
   )
 }
 
-export function isPg(client: Foreign): boolean {
+function isPg(client: Foreign): boolean {
   return typeof client?.query === 'function' && typeof client.escapeIdentifier === 'function'
 }
 
 /** Returns the open transaction of a driver's connection. */
 export function ofDriver(library: string, client: Foreign): DetectedTransaction {
-  if (isSyncSqlite(client)) return { dialect: 'sqlite', client }
+  if (isSyncSqlite(client)) return { client }
   if (!isPg(client)) throw unsupportedDriver(library)
   return {
-    dialect: 'postgres',
     client,
     link() {
       const { gate, direct } = watch(client, 'query', 'postgres')
@@ -28,12 +27,15 @@ export function ofDriver(library: string, client: Foreign): DetectedTransaction 
       if (status) gate.state = status === 'I' ? 'idle' : 'open'
       return { library, gate, client, isUncertain: gate.state === 'unknown', send: direct }
     },
-    revoke() {
-      // Closing the connection makes the server roll back. Close only pooled connections, because the pool
-      // replaces them.
-      if (typeof client.release === 'function') client.end(() => {})
-    },
   }
+}
+
+/**
+ * Closing the connection makes the server roll back. Closes only pooled connections, because the pool
+ * replaces them.
+ */
+export function revokePg(client: Foreign): void {
+  if (typeof client.release === 'function') client.end(() => {})
 }
 
 /** Runs a statement on a connection of `better-sqlite3`. */

@@ -23,7 +23,7 @@ import type { Control } from '../sql/control.ts'
 
 /**
  * Limits how long COMMIT waits for unfinished Holdfast calls. This prevents a deadlock if the application
- * sends COMMIT from inside such a call, for example in the callback of `store.join`.
+ * sends COMMIT from inside such a call, for example in the callback of `mergeVersioned`.
  */
 const WAIT_MAX_MS = 30_000
 

@@ -1,6 +1,5 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { SendToDriver } from '../engine/engine.ts'
-import type { DialectName } from '../sql/dialect.ts'
 import type { CommitGate } from './gate.ts'
 import type { Foreign } from './watch.ts'
 
@@ -15,6 +14,8 @@ export interface LibraryLink {
    */
   readonly isUncertain?: boolean
   readonly send: SendToDriver
+  /** Replaces `gate.afterCommit` if the gate does not see the reply to COMMIT. */
+  readonly afterCommit?: (hook: () => void) => void
 }
 
 /**
@@ -22,11 +23,8 @@ export interface LibraryLink {
  * cannot delay a synchronous COMMIT.
  */
 export interface DetectedTransaction {
-  readonly dialect: DialectName
   readonly client?: Foreign
   readonly link?: () => LibraryLink | Promise<LibraryLink>
-  /** Blocks further statements in this transaction. Some libraries would send them even after ROLLBACK. */
-  readonly revoke?: () => void
 }
 
 export function noTransaction(library: string): HoldfastError<'CONFIG_INVALID'> {

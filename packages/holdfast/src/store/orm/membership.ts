@@ -64,7 +64,8 @@ export function enterGate(
       borrowedClients.get(link?.client)?.owner.doom(cause)
     },
     afterCommit(hook) {
-      ;(borrowedClients.get(link?.client)?.owner ?? link?.gate)?.afterCommit(hook)
+      if (link?.afterCommit !== undefined) link.afterCommit(hook)
+      else (borrowedClients.get(link?.client)?.owner ?? link?.gate)?.afterCommit(hook)
     },
   }
 }

@@ -40,7 +40,7 @@ export class DelayedBegin {
     return together ?? this.#client.query(statement)
   }
 
-  /** Sends only BEGIN. This is needed if the application sends the first statement through `tx.client`. */
+  /** Sends only BEGIN. This is needed if the application sends the first statement through its library. */
   async sendAlone(): Promise<void> {
     if (!this.#isSent) await this.#client.query(this.#text)
     this.#isSent = true

@@ -6,7 +6,7 @@ import type { Foreign } from '../orm/watch.ts'
 type SendQuery = (config: unknown, values?: unknown) => Promise<unknown>
 
 /**
- * `tx.client` on PostgreSQL. It acts both as a `pg` client and as a pool that contains only this client. The
+ * A connection that is lent to pg or Drizzle. It acts both as a `pg` client and as a pool that contains only this client. The
  * driver's results and errors are passed on unchanged. Statements go through the transaction's queue, so they
  * run after BEGIN and never after the transaction has ended.
  */
@@ -26,7 +26,7 @@ export class PostgresBorrowedClient extends EventEmitter {
   query(config: Foreign, ...rest: Foreign[]): Promise<unknown> | undefined {
     if (typeof config?.submit === 'function')
       throw new HoldfastError('UNSUPPORTED', {
-        reason: 'tx.client cannot run streams; use DECLARE and FETCH',
+        reason: 'tx cannot run streams; use DECLARE and FETCH',
       })
     const callback = typeof rest.at(-1) === 'function' ? rest.pop() : config?.callback
     const sent = this.#borrowed.owner.statement(() => {

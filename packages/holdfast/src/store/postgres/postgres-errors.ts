@@ -31,7 +31,7 @@ const unprepared: ErrorFactory = (cause) =>
     'STATEMENT_FAILED',
     {
       sqlState: cause.code,
-      hint: 'the connection proxy does not keep prepared statements; use postgres(pool, { prepare: false })',
+      hint: 'the connection proxy does not keep prepared statements; use holdfast(db, { prepare: false })',
     },
     { cause },
   )

@@ -114,7 +114,7 @@ class PostgresEngine implements Engine {
   }
 
   adoptSync(): never {
-    throw new HoldfastError('UNSUPPORTED', { reason: 'pg has no synchronous transactions; use join' })
+    throw new HoldfastError('UNSUPPORTED', { reason: 'pg has no synchronous transactions' })
   }
 
   /** Leaves the pool open, because the application owns it. Running transactions continue. */

@@ -1,5 +1,4 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { checkArguments } from '../../core/validation/arguments.ts'
 import type {
   BeginOptions,
   Engine,
@@ -8,7 +7,6 @@ import type {
   Statements,
   SyncMembership,
 } from '../engine/engine.ts'
-import { isSyncSqlite } from '../orm/drivers.ts'
 import type { SqliteDatabaseLike } from './sqlite-client.ts'
 import { sqliteDialect } from './sqlite-dialect.ts'
 import { adoptSqlite, adoptSqliteSync } from './sqlite-join.ts'
@@ -38,11 +36,6 @@ export class SqliteEngine implements Engine {
   }
 
   adoptSync(handle: unknown): SyncMembership {
-    checkArguments(
-      'joinSync',
-      isSyncSqlite(handle) ||
-        'the handle must be a synchronous SQLite connection, or a transaction of Drizzle on such a connection',
-    )
     return adoptSqliteSync(handle as SqliteDatabaseLike, this.#pool.options.prefix)
   }
 

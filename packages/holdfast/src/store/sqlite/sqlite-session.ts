@@ -1,5 +1,5 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { type BorrowedClient, NOT_BEGUN } from '../engine/borrowed-client.ts'
+import type { BorrowedClient } from '../engine/borrowed-client.ts'
 import { expiryOf } from '../engine/deadline.ts'
 import type { BeginOptions, RowLockRequest, Session, Statement, StatementResult } from '../engine/engine.ts'
 import type { Row } from '../store.ts'
@@ -71,8 +71,7 @@ export class SqliteSession implements Session {
   }
 
   lend(borrowed: BorrowedClient): object {
-    this.#tryBeginSync()
-    if (this.#open === undefined) throw new HoldfastError('TRANSACTION_STATE', { reason: NOT_BEGUN })
+    if (this.#open === undefined) throw endedError()
     return borrowSqliteClient(this.#open.connection.db, borrowed)
   }
 

@@ -2,7 +2,7 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import type { ClientOwner } from '../engine/borrowed-client.ts'
 import { BorrowedClient, borrowedClients } from '../engine/borrowed-client.ts'
 import type { Deadline } from '../engine/deadline.ts'
-import type { Session } from '../engine/engine.ts'
+import type { Membership, Session } from '../engine/engine.ts'
 import type { OwnTransaction, Store } from '../store.ts'
 import { Scope } from './scope.ts'
 
@@ -29,15 +29,27 @@ export class OwnScope extends Scope implements ClientOwner {
     return this.#deadline.signal
   }
 
-  get client(): object {
-    if (this.#client !== undefined) return this.#client
-    this.assertOpen()
+  /** Returns a guarded view of the connection, on which a database library runs its statements. */
+  lend(): object {
     const borrowed = new BorrowedClient(this)
-    this.#client = this.#session.lend?.(borrowed)
-    if (this.#client === undefined)
-      throw new HoldfastError('UNSUPPORTED', { reason: 'this store has no tx.client' })
+    this.#client = this.#session.lend?.(borrowed) as object
     borrowedClients.set(this.#client, borrowed)
     return this.#client
+  }
+
+  /** Lets a call write immediately. Use `track`, so that COMMIT waits for the call. */
+  membership(): Membership {
+    const session = this.#session
+    return {
+      statements: {
+        run: (statement) => this.statement(() => session.run(statement)),
+        lockRows: (request) => this.statement(() => session.lockRows(request)),
+      },
+      hold() {},
+      leave() {},
+      doom: (cause) => this.doom(cause),
+      afterCommit: (hook) => this.afterCommit(hook),
+    }
   }
 
   override mark(): () => void {
@@ -53,7 +65,7 @@ export class OwnScope extends Scope implements ClientOwner {
     super.assertComplete()
     if (this.#client === undefined || !borrowedClients.get(this.#client)?.hasBegun) return
     throw new HoldfastError('TRANSACTION_STATE', {
-      reason: 'a transaction on tx.client is still open; await it',
+      reason: 'a nested transaction is still open; await it',
     })
   }
 

@@ -5,11 +5,13 @@
  * - PostgreSQL: `postgres/postgres-begin.ts`, in the same round trip as that statement.
  * - SQLite: `#tryBeginSync`, `#beginWrite` or `#beginRead` in `sqlite/sqlite-session.ts`.
  */
+
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { Engine, Session } from '../engine/engine.ts'
 import type { Store, TransactionOptions } from '../store.ts'
 import { awaitReply, isLateReply } from './await-reply.ts'
+import { runAsCallbackOf } from './enclosing-scope.ts'
 import { isRetriable } from './is-retriable.ts'
 import { OwnScope } from './own-scope.ts'
 
@@ -31,7 +33,7 @@ interface UncommittedTransaction<T> {
 }
 
 interface CallbackOptions {
-  readonly mode: Pick<TransactionOptions, 'isolation' | 'readOnly' | 'urgent'>
+  readonly mode: Pick<TransactionOptions, 'isolation' | 'readOnly' | 'urgent' | 'application'>
   readonly attempt: number
   /** True if the transaction consists of one statement. */
   readonly alone?: boolean
@@ -44,12 +46,22 @@ export async function runCallback<T>(
   { mode, attempt, alone = false, deadline }: CallbackOptions,
   work: (tx: OwnScope, session: Session) => Promise<T>,
 ): Promise<UncommittedTransaction<T>> {
-  const { isolation, readOnly = false, urgent = false } = mode
-  const beginning = engine.begin({ isolation, readOnly, alone, urgent, deadline })
+  const { isolation, readOnly = false, urgent = false, application = false } = mode
+  const beginning = engine.begin({
+    isolation,
+    readOnly,
+    alone,
+    urgent,
+    application,
+    timeoutMs: deadline.ms,
+    deadline,
+  })
   const session = beginning instanceof Promise ? await awaitSession(beginning, deadline) : beginning
   const scope = new OwnScope(store, session, attempt, deadline)
   try {
-    const result = await deadline.race(work(scope, session))
+    const run = () => runAsCallbackOf(scope, () => work(scope, session))
+    const running = application ? (engine.library?.enter(scope, session, run) ?? run()) : work(scope, session)
+    const result = await deadline.race(running)
     deadline.throwIfFired()
     scope.end()
     return { session, scope, result }

@@ -14,10 +14,9 @@
 import { randomUUID } from 'node:crypto'
 import { channels } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
-import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
-import { NOT_BEGUN } from '../engine/borrowed-client.ts'
 import { Deadline } from '../engine/deadline.ts'
 import type { Session, Statement } from '../engine/engine.ts'
 import type { TransactionOptions } from '../store.ts'
@@ -67,21 +66,12 @@ async function runAttempts<T>(
   const timedOut = () =>
     new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs, waiting: context.engine.waiting })
   const deadline = new Deadline(timeoutMs, timedOut, signal)
-  let run = work
   try {
     for (let attempt = 1; ; attempt++) {
       if (call !== undefined) call.attempts = attempt
       try {
-        return await runOnce(context, run, { mode: given, attempt, alone, deadline })
+        return await runOnce(context, work, { mode: given, attempt, alone, deadline })
       } catch (error) {
-        if (
-          attempt < retry.maxAttempts &&
-          isHoldfastError(error, 'TRANSACTION_STATE') &&
-          error.details.reason === NOT_BEGUN
-        ) {
-          run = (tx, number) => tx.query('select 1').then(() => work(tx, number))
-          continue
-        }
         if (attempt >= retry.maxAttempts || !mayRetry(error) || deadline.fired) throw error
         const { clock } = context.store
         await clock.sleep(backoffMs(attempt, retry, clock), deadline.signal)

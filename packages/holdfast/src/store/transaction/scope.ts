@@ -24,6 +24,8 @@ type State = 'open' | 'nested' | 'doomed' | 'ended'
  */
 export abstract class Scope implements TransactionBase {
   readonly store: Store
+  /** The library's object for this transaction, if the application has a database library. */
+  handle: unknown
   readonly #statements: Statements
   #state: State = 'open'
   readonly #inFlight = new Set<StatementPromise<unknown>>()
@@ -62,7 +64,7 @@ export abstract class Scope implements TransactionBase {
     )
   }
 
-  /** Runs a statement of `tx.client`. */
+  /** Runs a statement of a lent connection. */
   statement<T>(send: () => Promise<T>): Promise<T> {
     return this.#start(send, (result) => result)
   }
@@ -137,6 +139,10 @@ export abstract class Scope implements TransactionBase {
     return this.#inFlight.size > 0
   }
 
+  get hasEnded(): boolean {
+    return this.#state === 'ended'
+  }
+
   end(): void {
     this.#state = 'ended'
   }
@@ -173,7 +179,7 @@ export abstract class Scope implements TransactionBase {
       }
       if (calls.length === (this.#calls?.size ?? 0) && calls.every((call) => this.#calls?.has(call))) return
       const reason =
-        'a Holdfast call ran partly inside a transaction on tx.client, and that transaction rolled back; await the call'
+        'a Holdfast call ran partly inside a nested transaction, and that transaction rolled back; await the call'
       this.doom(new HoldfastError('TRANSACTION_STATE', { reason }))
     }
   }

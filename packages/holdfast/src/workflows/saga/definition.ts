@@ -8,7 +8,7 @@ import type { INTERNALS, WORK } from '../../core/validation/private-keys.ts'
 import type { SchemaInput, StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import type { Outbox } from '../../messaging/outbox/index.ts'
 import type { OutboundMessage } from '../../messaging/outbox/message.ts'
-import type { AnyTransaction, OwnTransaction, Store, SyncTransaction } from '../../store/store.ts'
+import type { AnyTransaction, OwnTransaction, Store } from '../../store/store.ts'
 import type { ThriftClientTls } from '../participant/index.ts'
 import type { RunOptions, TwoPhase } from '../two-phase/index.ts'
 import type { RetryPolicy } from './attempts/retry-policy.ts'
@@ -33,11 +33,6 @@ export interface Saga<Input, Output> {
    * @throws PAYLOAD_INVALID, CONFIG_INVALID before anything was written; SAGA_ID_TAKEN
    */
   start(target: AnyTransaction | Store, input: Input, options?: StartOptions): Promise<SagaHandle<Output>>
-  /**
-   * The synchronous form of `start`, for SQLite transactions. The saga exists once the transaction commits.
-   * @throws CONFIG_INVALID if the input schema validates asynchronously
-   */
-  startSync(tx: SyncTransaction, input: Input, options?: StartOptions): SagaHandle<Output>
   /** Starts the saga and waits for its result. */
   run(store: Store, input: Input, options?: StartOptions): Promise<Output>
   /** Returns a handle for an existing saga, which any process may have started. */

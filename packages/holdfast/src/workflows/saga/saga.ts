@@ -1,7 +1,6 @@
 import * as v from 'valibot'
 import { captureContext } from '../../core/context/carrier.ts'
-import { HoldfastError } from '../../core/errors/errors.ts'
-import { checkArguments, hasMethods, isFunction, isName, isObject } from '../../core/validation/arguments.ts'
+import { checkArguments, isFunction, isName, isObject } from '../../core/validation/arguments.ts'
 import {
   ageMs,
   count,
@@ -18,7 +17,7 @@ import { wait } from '../../store/transaction/steps.ts'
 import type { ResolvedSagaOptions, Saga, SagaContext, StartOptions } from './definition.ts'
 import { type SagaHandle, sagaHandle } from './handle.ts'
 import { standardSchema } from './journal/value.ts'
-import { prepareStart, startOnStore, startSteps, startSync } from './start.ts'
+import { prepareStart, startOnStore, startSteps } from './start.ts'
 
 export interface SagaOptions<Input> {
   /** Cancels a saga that has neither ended nor reached its pivot within this time. Default: no limit. */
@@ -70,28 +69,11 @@ export function saga<Input = undefined, Output = void>(
     code,
     start(target, input, startOptions = {}) {
       if (isStore(target) === true) return startOn(target as Store, input, startOptions)
-      return stepsIn(target as AnyTransaction, { subject, store: 'database' }, function* (tx) {
+      return stepsIn(target as AnyTransaction, { subject }, function* (tx) {
         const row = yield* wait(prepare(tx.store, input, startOptions))
         yield* startSteps(tx, row)
         return sagaHandle<Output>(tx.store, row.id)
       })
-    },
-    startSync(tx, input, startOptions = {}) {
-      checkArguments(
-        `startSync of saga "${name}"`,
-        hasMethods('tx', tx, 'a transaction from store.joinSync()', 'querySync'),
-        isObject('options', startOptions),
-      )
-      const row = prepare(tx.store, input, startOptions)
-      if (row instanceof Promise) {
-        row.catch(() => {})
-        throw new HoldfastError('CONFIG_INVALID', {
-          subject: `startSync of saga "${name}"`,
-          problems: ['the input schema validates asynchronously; use start() instead'],
-        })
-      }
-      startSync(tx, row)
-      return sagaHandle<Output>(tx.store, row.id)
     },
     async run(store, input, startOptions) {
       checkArguments(`run of saga "${name}"`, isStore(store))

@@ -14,10 +14,10 @@ import { checkSchema } from '../../core/validation/standard-schema.ts'
 import { partitionOf } from '../../messaging/broker/partition.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { Store, SyncTransaction, Transaction } from '../../store/store.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 import { query, runSteps, type Steps } from '../../store/transaction/steps.ts'
 import type { Saga, StartOptions } from './definition.ts'
-import { type Guard, insertSaga, insertSagaSync } from './journal/journal-statements.ts'
+import { type Guard, insertSaga } from './journal/journal-statements.ts'
 import { ownedLeases } from './journal/owned-leases.ts'
 import {
   incarnationOfChild,
@@ -125,17 +125,10 @@ export function* startSteps(tx: Transaction, row: NewSaga): Steps<void> {
     })
 }
 
-function wakeRunnersAfter(tx: Transaction | SyncTransaction, id: string): void {
+function wakeRunnersAfter(tx: Transaction, id: string): void {
   wakeAfter(tx, () => {
     for (const runner of runnersOf(tx.store)) runner.wake(id)
   })
-}
-
-export function startSync(tx: SyncTransaction, row: NewSaga): void {
-  wakeRunnersAfter(tx, row.id)
-  if (insertSagaSync(tx, row)) return
-  const [found] = tx.querySync<Existing>(existing(tx.store, row.id))
-  assertSameSaga(row, found)
 }
 
 /**

@@ -16,6 +16,7 @@ import { readReady } from '../../../src/messaging/outbox/relay/relay-statements.
 import { createOutboxTotals } from '../../../src/messaging/outbox/relay/stats.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
+import { join } from '../../store/orm/join.ts'
 import { neighbor, openStore } from './stores.ts'
 
 let opened: StoreAt
@@ -53,7 +54,7 @@ async function publishSlowly(key: string, payload: string): Promise<() => Promis
   const client = new pg.Client({ connectionString: opened.at })
   await client.connect()
   await client.query('begin')
-  await store.join(client, (tx) => outbox().publish(tx, { topic: 't', key: neighbor(key), payload }))
+  await join(store, client, (tx) => outbox().publish(tx, { topic: 't', key: neighbor(key), payload }))
   return async () => {
     await client.query('commit')
     await client.end()

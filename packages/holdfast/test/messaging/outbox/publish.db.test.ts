@@ -2,13 +2,14 @@ import { randomUUID } from 'node:crypto'
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { directBroker } from '../../../src/messaging/broker/index.ts'
 import { createOutbox } from '../../../src/messaging/outbox/index.ts'
+import { postgres } from '../../../src/store/postgres/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
+import { join } from '../../store/orm/join.ts'
 import { countRows, openStore, useStore } from './stores.ts'
 
 describe.each(storeKinds)('publish on %s', (kind) => {
@@ -175,7 +176,7 @@ describe.each(storeKinds)('publish on %s', (kind) => {
     const publishing = store.transaction((tx) => outbox.publish(tx, { topic: 'a', payload: 1 }))
     await expect(publishing).rejects.toMatchObject({
       code: 'CONFIG_INVALID',
-      message: expect.stringContaining('belong to different stores'),
+      message: expect.stringContaining('belongs to another holdfast()'),
     })
   })
 
@@ -221,23 +222,24 @@ describe.each(storeKinds)('publish on %s', (kind) => {
 
 it('inserts all messages of a transaction with one statement before COMMIT', async () => {
   await using opened = await openStore('postgres')
-  const outbox = createOutbox(opened.store)
   const texts: string[] = []
-  const client = new pg.Client({ connectionString: opened.at })
-  await client.connect()
-  const query = client.query.bind(client) as (...args: unknown[]) => Promise<unknown>
-  client.query = ((...args: unknown[]) => {
-    texts.push(typeof args[0] === 'string' ? args[0] : (args[0] as { text: string }).text)
-    return query(...args)
-  }) as never
-  await client.query('begin')
-  await opened.store.join(client, async (tx) => {
+  const pool = new pg.Pool({ connectionString: opened.at })
+  pool.on('connect', (client) => {
+    const query = client.query.bind(client) as (...args: unknown[]) => Promise<unknown>
+    client.query = ((...args: unknown[]) => {
+      texts.push(typeof args[0] === 'string' ? args[0] : (args[0] as { text: string }).text)
+      return query(...args)
+    }) as never
+  })
+  const store = postgres(pool)
+  const outbox = createOutbox(store)
+  await store.transaction(async (tx) => {
     for (let n = 0; n < 100; n++) await outbox.publish(tx, { topic: 'a', payload: n })
     await tx.query('select 1')
   })
-  await client.query('commit')
-  await client.end()
-  expect(texts.map((text) => text.split(' ')[0])).toEqual(['begin', 'select', 'insert', 'commit'])
+  await pool.end()
+  // BEGIN and COMMIT travel with these two statements.
+  expect(texts.map((text) => text.split(' ')[0])).toEqual(['select', 'insert'])
   expect(await countRows(opened.store, 'outbox')).toBe(100)
 })
 
@@ -248,7 +250,7 @@ it('order "commit" serializes the writers of one key, but not of different keys'
   const first = new pg.Client({ connectionString: opened.at })
   await first.connect()
   await first.query('begin')
-  await store.join(first, (tx) => outbox.publish(tx, { topic: 'a', key: 'k', payload: 'first' }))
+  await join(store, first, (tx) => outbox.publish(tx, { topic: 'a', key: 'k', payload: 'first' }))
   const second = store.transaction((tx) => outbox.publish(tx, { topic: 'a', key: 'k', payload: 'second' }))
   await store.transaction((tx) => outbox.publish(tx, { topic: 'a', key: 'other', payload: 'other' }))
   await until(
@@ -267,41 +269,4 @@ it('order "commit" serializes the writers of one key, but not of different keys'
     sql`select payload from ${store.table('outbox')} where message_key = 'k' order by sequence`,
   )
   expect(rows.map((row) => row.payload)).toEqual(['"first"', '"second"'])
-})
-
-it('publishSync inserts in the user’s own synchronous transaction, and committed() wakes the relay', async () => {
-  await using opened = await openStore('sqlite')
-  const { store } = opened
-  const outbox = createOutbox(store, {
-    topics: { a: {}, slow: { schema: z.string().refine(async () => true) } },
-  })
-  const seen: string[] = []
-  await using relay = outbox.relay({
-    minPollIntervalMs: 60_000,
-    maxPollIntervalMs: 60_000,
-    broker: directBroker({ handle: (message) => seen.push(message.payload) }),
-  })
-  await relay.drainOnce()
-  const db = openSqlite(opened.at)
-  db.exec('begin immediate')
-  store.joinSync(db, (tx) => {
-    expect(outbox.publishSync(tx, { topic: 'a', payload: 1, id: 'one' })).toEqual({ id: 'one' })
-    const many = [2, 3].map((payload) => ({ topic: 'a' as const, payload }))
-    expect(outbox.publishSync(tx, many)).toHaveLength(2)
-    expect(() => outbox.publishSync(tx, { topic: 'slow', payload: 'x' })).toThrow(/asynchronous/)
-  })
-  db.exec('rollback')
-  expect(await countRows(store, 'outbox')).toBe(0)
-  db.exec('begin immediate')
-  store.joinSync(db, (tx) => outbox.publishSync(tx, { topic: 'a', key: 'k', payload: 4 }))
-  const asynchronous = store.transaction(async (tx) =>
-    outbox.publishSync(tx as never, { topic: 'a', payload: 5 }),
-  )
-  await expect(asynchronous).rejects.toMatchObject({ code: 'UNSUPPORTED' })
-  const without = (tx?: never) => outbox.publish(tx as never, { topic: 'a', payload: 6 })
-  await expect(without()).rejects.toThrow('the first argument must be an open transaction')
-  db.exec('commit')
-  db.close()
-  outbox.committed()
-  await expect.poll(() => seen).toEqual(['4'])
 })

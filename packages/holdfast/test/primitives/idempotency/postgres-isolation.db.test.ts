@@ -5,6 +5,7 @@ import { effectTables, recordEffect } from '../../../src/primitives/idempotency/
 import { acquireLease, leaseTables, releaseLease, renewLeases } from '../../../src/primitives/lease/index.ts'
 import { type Isolation, migrate, type Store } from '../../../src/store/index.ts'
 import { postgres } from '../../../src/store/postgres/index.ts'
+import { join } from '../../store/orm/join.ts'
 
 /** The KEY SHARE lock on a lease must allow renewals but block takeovers, at every isolation level. */
 describe('idempotency records under a lease on PostgreSQL', () => {
@@ -112,7 +113,7 @@ describe('idempotency records under a lease on PostgreSQL', () => {
     }) as any
     await client.query('begin')
     texts.length = 0
-    await store.join(client, (tx) => recordEffect(tx, { scope: 'e', id: '1', lease }))
+    await join(store, client, (tx) => recordEffect(tx, { scope: 'e', id: '1', lease }))
     await query('commit')
     client.release()
     expect(texts).toHaveLength(1)

@@ -456,6 +456,8 @@ describe('BEGIN with the first statement', () => {
         readOnly: false,
         alone: false,
         urgent: false,
+        application: false,
+        timeoutMs: 30_000,
         deadline,
       },
       () => {},

@@ -15,6 +15,7 @@ import {
 } from '../../../src/store/index.ts'
 import { sqlite } from '../../../src/store/sqlite/index.ts'
 import type { SqliteDatabaseLike } from '../../../src/store/sqlite/sqlite-client.ts'
+import { join } from '../orm/join.ts'
 
 type Options = Partial<Parameters<typeof sqlite>[0]>
 const worker = new URL('../fixtures/sqlite-worker.ts', import.meta.url)
@@ -85,7 +86,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     await put(store, 'a')
     const mine = openSqlite(path(), driver)
     mine.exec('begin') // a deferred transaction takes its snapshot at the first read
-    const joined = (work: (tx: JoinedTransaction) => Promise<unknown>) => store.join(mine, work)
+    const joined = (work: (tx: JoinedTransaction) => Promise<unknown>) => join(store, mine, work)
     expect(await joined((tx) => ids(tx))).toBe('a')
     await put(store, 'b')
     await expect(joined((tx) => put(tx, 'c'))).rejects.toMatchObject({
@@ -116,7 +117,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     expect(await old.execute(`insert into item values ('returning', 1)`)).toBe(1)
     expect(await old.query(`${from}select id from t`)).toEqual([{ id: 'b' }])
     expect(await old.query(`insert into item values ('c', 1) returning id`)).toEqual([{ id: 'c' }])
-    await expect(old.join(openSqlite(path(), driver), async () => {})).rejects.toThrow(/no transaction/)
+    await expect(join(old, openSqlite(path(), driver), async () => {})).rejects.toThrow(/no transaction/)
     await old.close()
   })
 

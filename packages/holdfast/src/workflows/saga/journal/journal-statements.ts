@@ -1,7 +1,7 @@
 /** The journal's SQL statements. A runner's writes take effect only while it holds the partition's lease. */
 import type { Dialect, InsertColumn } from '../../../store/sql/dialect.ts'
 import { Sql, type SqlPart, type SqlValue, sql } from '../../../store/sql/sql.ts'
-import type { Store, SyncTransaction, Transaction, TransactionBase } from '../../../store/store.ts'
+import type { Store, Transaction, TransactionBase } from '../../../store/store.ts'
 import { query, type Steps } from '../../../store/transaction/steps.ts'
 import { ownedLeases } from './owned-leases.ts'
 import { type CallRow, type NewSaga, type SagaChange, STAGE } from './rows.ts'
@@ -161,10 +161,6 @@ export async function insertSagas(
 export function* insertSaga(tx: Transaction, saga: NewSaga): Steps<number | undefined> {
   const [row] = yield* query<{ started_at_ms: unknown }>(tx, startStatement(tx.store, [saga]))
   return row && Number(row.started_at_ms)
-}
-
-export function insertSagaSync(tx: SyncTransaction, saga: NewSaga): boolean {
-  return tx.querySync(startStatement(tx.store, [saga])).length > 0
 }
 
 // --- the batch ---------------------------------------------------------------------------------------------

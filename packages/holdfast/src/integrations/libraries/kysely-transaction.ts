@@ -1,8 +1,14 @@
+import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
 import { deferred } from '../../core/time/deferred.ts'
-import type { DialectName } from '../sql/dialect.ts'
-import { transactionEndedError } from './gate.ts'
-import { type DetectedTransaction, type LibraryLink, noTransaction, unsupportedDriver } from './link.ts'
-import { type Foreign, watch } from './watch.ts'
+import { transactionEndedError } from '../../store/orm/gate.ts'
+import {
+  type DetectedTransaction,
+  type LibraryLink,
+  noTransaction,
+  unsupportedDriver,
+} from '../../store/orm/link.ts'
+import { type Foreign, watch } from '../../store/orm/watch.ts'
+import type { DialectName } from '../../store/sql/dialect.ts'
 
 const library = 'Kysely'
 
@@ -15,25 +21,42 @@ const links = new WeakMap<object, KyselyLink | Promise<KyselyLink>>()
 const ended = new WeakSet<object>()
 const classes = new WeakSet<object>()
 
+export function databaseOfKysely(db: Foreign): 'postgres' | 'sqlite' {
+  const { adapter } = db.getExecutor()
+  if (!adapter.supportsReturning) throw unsupportedDriver(library)
+  return adapter.supportsTransactionalDdl && !/sqlite/i.test(adapter.constructor.name) ? 'postgres' : 'sqlite'
+}
+
+/** Bypasses Kysely's plugins, because they may rename the columns that Holdfast reads. */
+export async function queryKysely(trx: Foreign, { text, values }: AdapterStatement): Promise<AdapterResult> {
+  return resultOf(await trx.withoutPlugins().executeQuery(compiled(text, values)))
+}
+
+function compiled(sql: string, parameters: readonly unknown[]): object {
+  const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] }
+  return { sql, parameters, query, queryId: { queryId: 'holdfast' } }
+}
+
+function resultOf({ rows = [], numAffectedRows }: Foreign): AdapterResult {
+  return { rows, rowCount: Number(numAffectedRows ?? rows.length) }
+}
+
+export function revokeKysely(trx: Foreign): void {
+  const executor = trx.getExecutor()
+  // In newer Kysely versions, the executor itself rejects statements after the transaction has ended.
+  if (executor.constructor.name === 'DefaultQueryExecutor')
+    executor.provideConnection = () => Promise.reject(transactionEndedError())
+}
+
 export function ofKysely(trx: Foreign): DetectedTransaction {
   if (!trx.isTransaction || ended.has(trx)) throw noTransaction(library)
-  const executor = trx.getExecutor()
-  const { adapter } = executor
-  if (!adapter.supportsReturning) throw unsupportedDriver(library)
-  const dialect =
-    adapter.supportsTransactionalDdl && !/sqlite/i.test(adapter.constructor.name) ? 'postgres' : 'sqlite'
-  // In newer Kysely versions, the executor itself rejects statements after the transaction has ended.
-  const isUnguarded = executor.constructor.name === 'DefaultQueryExecutor'
+  const dialect = databaseOfKysely(trx)
   trackTransactionEnds(trx)
   return {
-    dialect,
     link() {
       const link = links.get(trx) ?? requestLink(trx, dialect)
       if (link instanceof Promise || link.ends === link.gate.ends) return link
       throw noTransaction(library)
-    },
-    revoke() {
-      if (isUnguarded) executor.provideConnection = () => Promise.reject(transactionEndedError())
     },
   }
 }
@@ -67,17 +90,7 @@ function linkTo(connection: Foreign, dialect: DialectName): KyselyLink {
     gate,
     ends: gate.ends,
     isUncertain: dialect === 'postgres',
-    // Bypass Kysely's plugins, because they may rename the columns that Holdfast reads.
-    async send({ text, values }) {
-      const query = { kind: 'RawNode', sqlFragments: [text], parameters: [] }
-      const { rows = [], numAffectedRows } = await direct({
-        sql: text,
-        parameters: values,
-        query,
-        queryId: { queryId: 'holdfast' },
-      })
-      return { rows, rowCount: Number(numAffectedRows ?? rows.length) }
-    },
+    send: async ({ text, values }) => resultOf(await direct(compiled(text, values))),
   }
 }
 
@@ -85,9 +98,10 @@ function linkTo(connection: Foreign, dialect: DialectName): KyselyLink {
  * Patches Kysely to record when a transaction ends, and to delay COMMIT until `requestLink` has its
  * connection. Older versions do not do this themselves.
  */
-function trackTransactionEnds(example: Foreign): void {
-  const kysely = Object.getPrototypeOf(Object.getPrototypeOf(example))
-  if (classes.has(kysely) || !Object.hasOwn(kysely, 'getExecutor')) return
+export function trackTransactionEnds(example: Foreign): void {
+  let kysely = Object.getPrototypeOf(example)
+  while (Object.getPrototypeOf(kysely).getExecutor !== undefined) kysely = Object.getPrototypeOf(kysely)
+  if (classes.has(kysely)) return
   classes.add(kysely)
   const builder = Object.getPrototypeOf(kysely.transaction.call(example))
   const { execute } = builder

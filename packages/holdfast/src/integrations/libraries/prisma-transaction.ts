@@ -1,8 +1,10 @@
-import type { SendToDriver } from '../engine/engine.ts'
-import { type Control, returnsRows } from '../sql/control.ts'
-import { CommitGate } from './gate.ts'
-import { type DetectedTransaction, noTransaction, unsupportedDriver } from './link.ts'
-import type { Foreign } from './watch.ts'
+import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
+import type { SendToDriver } from '../../store/engine/engine.ts'
+import { driverErrorOf } from '../../store/orm/driver-error.ts'
+import { CommitGate } from '../../store/orm/gate.ts'
+import { type DetectedTransaction, noTransaction } from '../../store/orm/link.ts'
+import type { Foreign } from '../../store/orm/watch.ts'
+import { type Control, returnsRows } from '../../store/sql/control.ts'
 
 const library = 'Prisma'
 const SCOPE = Symbol.for('prisma.client.transaction.scope_context')
@@ -13,12 +15,20 @@ interface Open {
   depth: number
 }
 
+export async function queryPrisma(
+  tx: Foreign,
+  { text, values, returnsRows }: AdapterStatement,
+): Promise<AdapterResult> {
+  // Prisma cannot read the type `void`, which these functions return.
+  if (!returnsRows || /^select pg_(?:advisory_xact_lock|notify)\(/.test(text))
+    return { rows: [], rowCount: await tx.$executeRawUnsafe(text, ...values) }
+  const rows = await tx.$queryRawUnsafe(text, ...values)
+  return { rows, rowCount: rows.length }
+}
+
 /** Prisma hides its connection, so Holdfast sends raw queries and intercepts COMMIT in Prisma's engine. */
-export function ofPrisma(tx: Foreign): DetectedTransaction {
-  const dialect = tx._activeProvider === 'postgresql' ? 'postgres' : tx._activeProvider
+export function ofPrisma(tx: Foreign, dialect: 'postgres' | 'sqlite'): DetectedTransaction {
   const engine = tx._engine
-  if ((dialect !== 'postgres' && dialect !== 'sqlite') || typeof engine?.transaction !== 'function')
-    throw unsupportedDriver(library)
   const scope = tx[SCOPE]
   const id = scope?.txId ?? tx[Symbol.for('prisma.client.transaction.id')]
   const stack: unknown[] | undefined = scope?.scopeState?.stack
@@ -29,18 +39,14 @@ export function ofPrisma(tx: Foreign): DetectedTransaction {
 
   const send: SendToDriver = async ({ text, values }) => {
     try {
-      // Prisma cannot read the type `void`, which an advisory lock returns.
-      if (!returnsRows(text, dialect) || text.startsWith('select pg_advisory_xact_lock('))
-        return { rows: [], rowCount: await tx.$executeRawUnsafe(text, ...values) }
-      const rows = await tx.$queryRawUnsafe(text, ...values)
-      return { rows, rowCount: rows.length }
+      return await queryPrisma(tx, { text, values: [...values], returnsRows: returnsRows(text, dialect) })
     } catch (error) {
-      if ((error as Foreign).code !== 'P2028') throw toDriverError(error)
+      if ((error as Foreign).code !== 'P2028') throw driverErrorOf(error)
       transactions.delete(id)
       throw Object.assign(noTransaction(library), { cause: error })
     }
   }
-  return { dialect, link: () => ({ library, gate: open.gate, send }) }
+  return { link: () => ({ library, gate: open.gate, send }) }
 }
 
 const engines = new WeakMap<object, Map<string, Open>>()
@@ -68,13 +74,4 @@ function nextControl(open: Open, action: 'start' | 'commit' | 'rollback'): Contr
   if (action === 'start') return { kind: 'savepoint', name: String(++open.depth) }
   if (open.depth === 0) return { kind: action }
   return { kind: action === 'commit' ? 'release' : 'rollback-to', name: String(open.depth--) }
-}
-
-/** Converts a Prisma error to the shape of a driver's error, so that the adapter can translate it. */
-function toDriverError(error: Foreign): unknown {
-  const original = error.meta?.driverAdapterError?.cause
-  const code = original?.originalCode ?? error.meta?.code
-  if (code === undefined) return error
-  const message = original?.originalMessage ?? error.meta.message
-  return Object.assign(new Error(message, { cause: error }), { code, severity: 'ERROR' })
 }

@@ -1,0 +1,169 @@
+/**
+ * Turns a database library into an engine of the store. A transaction runs in one of three ways:
+ *
+ * - Direct: Holdfast's own work uses the usual engine, if there is a `pg.Pool` or an SQLite file to open.
+ * - Lent: for a callback, pg, Drizzle on pg and synchronous SQLite build their transaction object on a guarded
+ *   connection of that engine. Holdfast sends BEGIN and COMMIT, so this costs no extra round trip.
+ * - By the library: in all other cases the library opens the transaction (library-session.ts).
+ */
+
+import type { Log } from '../../core/diagnostics/log.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import type {
+  BeginOptions,
+  Engine,
+  Library,
+  PreparedEngine,
+  SendToDriver,
+  Session,
+  Statements,
+  SyncMembership,
+} from '../../store/engine/engine.ts'
+import { engineOf } from '../../store/orm/engine-of.ts'
+import { poolOfStore } from '../../store/pool-of.ts'
+import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
+import { postgres } from '../../store/postgres/postgres-store.ts'
+import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
+import { sqlite } from '../../store/sqlite/sqlite-store.ts'
+import type { Store } from '../../store/store.ts'
+import type { OwnScope } from '../../store/transaction/own-scope.ts'
+import type { AdapterOptions, BuiltInAdapter } from './adapter.ts'
+import { LibrarySession } from './library-session.ts'
+import { ServerLink } from './server-link.ts'
+
+const POOL_EXAMPLE = `const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL })
+const hf = holdfast(db, { pool })`
+
+interface Direct {
+  readonly engine: Engine
+  readonly pool?: PgPoolLike
+  readonly server?: ServerLink
+  /** Limits the library's transactions, so that lease renewals do not wait behind a hundred sagas. */
+  readonly permits?: PrioritySemaphore
+}
+
+export class AdapterEngine<Tx> implements Engine {
+  readonly dialect: Engine['dialect']
+  readonly prepared: PreparedEngine | undefined
+  readonly library: Library
+  store: Store | undefined
+  readonly #adapter: BuiltInAdapter<Tx>
+  readonly #options: AdapterOptions<Tx>
+  readonly #poolOf: (() => PgPoolLike | undefined) | undefined
+  /** Translates statements and errors. It has connections only if the adapter has `open`. */
+  readonly #base: Engine
+  readonly #onlyConnection: PrioritySemaphore | undefined
+  readonly #lend: BuiltInAdapter<Tx>['lend']
+  #direct: Direct | undefined
+  #isClosed = false
+
+  constructor(adapter: BuiltInAdapter<Tx>, options: AdapterOptions<Tx>, log: Log) {
+    const { name, root, database, open } = adapter
+    const { pool, transaction } = options
+    this.#adapter = adapter
+    this.#options = options
+    this.#lend = transaction === undefined ? adapter.lend : undefined
+    // A callback on a lent connection must use the library's pool, which may set a role or parse types.
+    this.#poolOf = pool === undefined || (adapter.pool && this.#lend) ? adapter.pool : () => pool
+    const never = (): never => {
+      throw new TypeError('this engine has no connections')
+    }
+    this.#base = engineOf(
+      database === 'sqlite' ? sqlite({ open: open ?? never }) : postgres({ connect: never }),
+    )
+    this.#direct = open && { engine: this.#base }
+    this.#onlyConnection = database === 'postgres' ? undefined : new PrioritySemaphore(1)
+    this.dialect = this.#base.dialect
+    const prepared = () => this.#requireDirect().engine.prepared as PreparedEngine
+    this.prepared = this.#poolOf && {
+      end: async (...given) => prepared().end(...given),
+      list: async (...given) => prepared().list(...given),
+      obstacles: async (...given) => prepared().obstacles(...given),
+    }
+    this.library = {
+      name,
+      root,
+      log,
+      find: (tx) => adapter.find(tx),
+      enter: (scope, session, work) =>
+        session instanceof LibrarySession
+          ? session.enter(scope as OwnScope, work)
+          : this.#enterLent(scope as OwnScope, work),
+    }
+  }
+
+  begin(options: BeginOptions): Session | Promise<Session> {
+    if (this.#isClosed) throw new HoldfastError('STORE_CLOSED', undefined)
+    const direct = (this.#poolOf ?? this.#adapter.open) && this.#requireDirect()
+    if (direct !== undefined && (!options.application || this.#lend)) return direct.engine.begin(options)
+    return this.#beginInLibrary(options, direct)
+  }
+
+  /** @throws CONFIG_INVALID if background work would run on the connections of a library */
+  requireBackground(subject: string): void {
+    const { name, database, poolExample = POOL_EXAMPLE } = this.#adapter
+    checkArguments(
+      subject,
+      database !== 'postgres' ||
+        this.#poolOf !== undefined ||
+        `with ${name}, workers and locks need the option pool, because they must renew their leases even if all connections are busy:\n${poolExample}`,
+    )
+    this.#findDirect()
+  }
+
+  get waiting(): number {
+    const permits = this.#onlyConnection ?? this.#direct?.permits
+    return (permits?.waiting ?? 0) + (this.#direct?.engine.waiting ?? 0)
+  }
+
+  adopt(send: SendToDriver): Statements {
+    return (this.#findDirect()?.engine ?? this.#base).adopt(send)
+  }
+
+  adoptSync(connection: unknown): SyncMembership {
+    return this.#base.adoptSync(connection)
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await this.#direct?.engine.close()
+  }
+
+  async #beginInLibrary(options: BeginOptions, direct: Direct | undefined): Promise<Session> {
+    const permits = this.#onlyConnection ?? direct?.permits
+    const leave = await permits?.enter(options.deadline, { urgent: options.urgent })
+    const open = (options.application && this.#options.transaction) || this.#adapter.transaction
+    return LibrarySession.begin(
+      { adapter: this.#adapter, engine: this, server: direct?.server, open, leave },
+      options,
+    )
+  }
+
+  async #enterLent<T>(scope: OwnScope, work: () => Promise<T>): Promise<T> {
+    // A synchronous driver cannot wait for the write lock, so acquire it first.
+    if (this.dialect.singleWriter) await scope.query('select 1')
+    scope.handle = await this.#lend?.(scope.lend())
+    scope.assertOpen()
+    return work()
+  }
+
+  #requireDirect(): Direct {
+    const direct = this.#findDirect()
+    if (direct !== undefined) return direct
+    throw new HoldfastError('STORE_UNAVAILABLE', {
+      reason: `${this.#adapter.name} is not connected; initialize it first`,
+    })
+  }
+
+  /** TypeORM creates its pool in `initialize`, and a new one after each `destroy`. */
+  #findDirect(): Direct | undefined {
+    const pool = this.#poolOf?.()
+    if (pool === undefined || pool === this.#direct?.pool) return this.#direct
+    const store = postgres(pool, { prepare: this.#options.prepare })
+    const permits = new PrioritySemaphore(Math.max(1, (pool.options?.max ?? 10) - 1))
+    if (this.store !== undefined) poolOfStore.set(this.store, pool)
+    this.#direct = { engine: engineOf(store), pool, server: new ServerLink(store), permits }
+    return this.#direct
+  }
+}

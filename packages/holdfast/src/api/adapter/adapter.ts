@@ -1,0 +1,89 @@
+import type { DetectedTransaction } from '../../store/orm/link.ts'
+import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
+import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
+import type { HoldfastOptions } from '../holdfast.ts'
+
+/** One of Holdfast's statements. The placeholders are `$1`, `$2`, … on PostgreSQL, and `?` on SQLite. */
+export interface AdapterStatement {
+  readonly text: string
+  readonly values: unknown[]
+  /** False if only the number of changed rows matters. */
+  readonly returnsRows: boolean
+}
+
+export interface AdapterResult {
+  /** One object per row, with the column names that the database has sent. */
+  readonly rows: unknown[]
+  /** The number of rows that the statement has changed or returned. */
+  readonly rowCount: number | null
+}
+
+/**
+ * Calls `work` in a new transaction. Commits if `work` resolves, rolls back if it rejects, and settles
+ * afterwards. If the library has a time limit of its own, set it above `timeoutMs`.
+ */
+export type OpenTransaction<Tx> = (
+  work: (tx: Tx) => Promise<void>,
+  limits: { readonly timeoutMs: number },
+) => PromiseLike<unknown>
+
+/** Everything that Holdfast needs from a database library. See docs/how-to/write-an-adapter.md. */
+export interface Adapter<Tx> {
+  /** The library's name in error messages. */
+  readonly name: string
+  /** On `pglite` and `sqlite`, Holdfast runs one transaction at a time. */
+  readonly database: 'postgres' | 'pglite' | 'sqlite'
+  readonly transaction: OpenTransaction<Tx>
+  /** Runs one statement in `tx`. An error must be the driver's error, or have it as its `cause`. */
+  query(tx: Tx, statement: AdapterStatement): PromiseLike<AdapterResult>
+  /** Returns true only for an open transaction of this database, and never for the library's root object. */
+  isTransaction(tx: object): boolean
+  /** Sends the writes that the library has kept in memory. Holdfast calls this after each callback. */
+  flush?(tx: Tx): PromiseLike<unknown>
+  /**
+   * Makes later statements on `tx` fail. Holdfast calls this before it rolls back under a callback that is
+   * still running. Omit it only if the library itself refuses statements after the end of a transaction.
+   */
+  revoke?(tx: Tx): void
+}
+
+export interface AdapterOptions<Tx> extends HoldfastOptions {
+  /**
+   * A `pg.Pool` on the same database, for Holdfast's background work. Workers and locks need it, except with
+   * pg, Drizzle on pg, TypeORM, PGlite and SQLite. If your library accepts a pool, give it the same one.
+   * `close` does not end the pool.
+   */
+  readonly pool?: PgPoolLike | undefined
+  /**
+   * Opens the transactions of callbacks, instead of the library's usual call. Use it if your services find
+   * their transaction in the asynchronous context.
+   *
+   * @example
+   * ```ts
+   * holdfast(prisma, { pool, transaction: (work) => host.withTransaction(() => work(host.tx)) })
+   * ```
+   */
+  readonly transaction?: OpenTransaction<Tx> | undefined
+}
+
+/** An adapter of this package. Unlike a public one, it can delay the COMMIT of the application (gate.ts). */
+export interface BuiltInAdapter<Tx> extends Omit<Adapter<Tx>, 'isTransaction' | 'transaction' | 'query'> {
+  /** The library's root object. */
+  readonly root: object
+  /** Both are missing if the library's transactions cannot run Holdfast's callbacks. `lend` is then needed. */
+  readonly transaction?: OpenTransaction<Tx>
+  query?: Adapter<Tx>['query']
+  /**
+   * Returns undefined if `tx` is not a transaction of this database.
+   * @throws CONFIG_INVALID if the transaction has ended
+   */
+  find(tx: object): DetectedTransaction | undefined
+  /** Returns the library's own pool, or undefined until the library has created it. */
+  readonly pool?: (() => PgPoolLike | undefined) | undefined
+  /** Opens another connection to the library's SQLite file. */
+  readonly open?: (() => SqliteDatabaseLike) | undefined
+  /** Builds the library's transaction on a guarded connection of the store (borrowed-client.ts). */
+  readonly lend?: ((client: object) => Tx | Promise<Tx>) | undefined
+  /** The code that adds the option `pool`, for the error message. */
+  readonly poolExample?: string
+}

@@ -1,0 +1,85 @@
+import { toLog } from '../../core/diagnostics/log.ts'
+import { checkArguments, hasMethods, isFunction, isObject } from '../../core/validation/arguments.ts'
+import { INTERNALS } from '../../core/validation/private-keys.ts'
+import { CommitGate } from '../../store/orm/gate.ts'
+import type { DetectedTransaction } from '../../store/orm/link.ts'
+import { assembleHoldfast, type Holdfast } from '../holdfast.ts'
+import type { Adapter, AdapterOptions, BuiltInAdapter } from './adapter.ts'
+import { AdapterEngine } from './adapter-engine.ts'
+import { sendThrough } from './library-session.ts'
+
+/** Holdfast cannot see the COMMIT of an unknown library, so it wakes its workers after this delay. */
+const WAKE_DELAY_MS = 20
+
+/**
+ * Connects Holdfast to a database library that has no entry point of its own. Does no I/O.
+ *
+ * In a transaction that the application opens itself, every Holdfast call must be awaited: Holdfast cannot
+ * delay that COMMIT. In `hf.transaction` and all other callbacks, it waits for calls that were not awaited.
+ *
+ * @throws CONFIG_INVALID
+ * @example
+ * ```ts
+ * export const holdfast = (db: Db, options?: AdapterOptions<Tx>) => fromAdapter(adapterOf(db), options)
+ * ```
+ */
+export function fromAdapter<Tx>(adapter: Adapter<Tx>, options?: AdapterOptions<NoInfer<Tx>>): Holdfast<Tx> {
+  checkArguments(
+    'fromAdapter',
+    hasMethods('adapter', adapter, 'an adapter', 'transaction', 'query', 'isTransaction'),
+    ['postgres', 'pglite', 'sqlite'].includes(adapter?.database) ||
+      'adapter.database must be "postgres", "pglite" or "sqlite"',
+  )
+  const { name, database } = adapter
+  const find = (tx: object): DetectedTransaction | undefined =>
+    adapter.isTransaction(tx)
+      ? {
+          link: () => ({
+            library: name,
+            gate: new CommitGate(),
+            send: sendThrough(adapter, tx as Tx),
+            afterCommit: (hook) => void setTimeout(hook, WAKE_DELAY_MS).unref(),
+          }),
+        }
+      : undefined
+  return connect<Tx>(
+    {
+      name,
+      database,
+      root: adapter,
+      find,
+      transaction: (work, limits) => adapter.transaction(work, limits),
+      query: (tx, statement) => adapter.query(tx, statement),
+      flush: async (tx) => adapter.flush?.(tx),
+      revoke: (tx) => adapter.revoke?.(tx),
+    },
+    options,
+  )
+}
+
+/** Implements `holdfast(db, options)` for every library. */
+export function connect<Tx>(adapter: BuiltInAdapter<Tx>, given: AdapterOptions<Tx> = {}): Holdfast<Tx> {
+  checkArguments('holdfast', isObject('options', given))
+  const { pool, transaction, ...options } = given
+  checkArguments(
+    'holdfast',
+    pool === undefined || adapter.database === 'postgres' || 'the option pool needs a PostgreSQL server',
+    pool === undefined || isPool(pool) || 'the option pool must be a pg.Pool',
+    transaction === undefined || isFunction('the option transaction', transaction),
+    transaction === undefined ||
+      adapter.query !== undefined ||
+      `${adapter.name} on SQLite does not support the option transaction`,
+  )
+  const engine = new AdapterEngine(adapter, given, toLog(options.log))
+  const hf = assembleHoldfast<Tx>(engine, options)
+  const internals = hf[INTERNALS]
+  engine.store = internals.store
+  internals.requireBackground = (subject) => engine.requireBackground(subject)
+  return hf
+}
+
+export function isPool(pool: unknown): boolean {
+  return (
+    typeof (pool as { connect?: unknown } | null)?.connect === 'function' && !('processID' in Object(pool))
+  )
+}

@@ -1,0 +1,240 @@
+/**
+ * A transaction that the application's library opens, as a session of the store. Retries, time limits, the
+ * saga journal and the inbox therefore work on it unchanged.
+ *
+ * Libraries take a callback, but a session has `commit` and `rollback`. So the library's callback stays open
+ * until the store has decided: it resolves for COMMIT, and rejects for ROLLBACK.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { deferred } from '../../core/time/deferred.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import type {
+  BeginOptions,
+  Engine,
+  RowLockRequest,
+  SendToDriver,
+  Session,
+  Statement,
+  StatementResult,
+  Statements,
+} from '../../store/engine/engine.ts'
+import { owners } from '../../store/orm/call-in.ts'
+import { driverErrorOf } from '../../store/orm/driver-error.ts'
+import type { PgClientLike } from '../../store/postgres/postgres-client.ts'
+import { translatePostgresError } from '../../store/postgres/postgres-errors.ts'
+import { endPrepared } from '../../store/postgres/postgres-prepared.ts'
+import { returnsRows } from '../../store/sql/control.ts'
+import { translateSqliteError } from '../../store/sqlite/sqlite-errors.ts'
+import type { PreparedEnd, Row } from '../../store/store.ts'
+import { runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
+import { isRetriable } from '../../store/transaction/is-retriable.ts'
+import type { OwnScope } from '../../store/transaction/own-scope.ts'
+import type { Adapter, BuiltInAdapter, OpenTransaction } from './adapter.ts'
+import type { ServerLink } from './server-link.ts'
+
+interface Opener<Tx> {
+  readonly adapter: BuiltInAdapter<Tx>
+  readonly engine: Engine
+  readonly server: ServerLink | undefined
+  readonly open: OpenTransaction<Tx> | undefined
+  /** Releases the permit of this transaction. */
+  readonly leave: (() => void) | undefined
+}
+
+interface Opened<Tx> {
+  readonly tx: Tx
+  /** Runs a function in the asynchronous context of the library's callback. */
+  readonly inContext: <T>(run: () => T) => T
+  /** Ends the library's callback. */
+  readonly decision: { resolve(): void; reject(reason: unknown): void }
+  /** Settles after the library's COMMIT or ROLLBACK. */
+  readonly ended: Promise<unknown>
+}
+
+const ROLLED_BACK = 'Holdfast has rolled the transaction back'
+
+export class LibrarySession<Tx> implements Session {
+  lentFailure: unknown
+  readonly #adapter: BuiltInAdapter<Tx>
+  readonly #opened: Opened<Tx>
+  readonly #send: SendToDriver
+  readonly #statements: Statements
+  #cancel: (() => Promise<unknown>) | undefined
+  #isQueryOnly = false
+  #isCallbackRunning = false
+  #isDecided = false
+
+  static async begin<Tx>(opener: Opener<Tx>, options: BeginOptions): Promise<Session> {
+    const session = new LibrarySession(opener, await openTransaction(opener, options))
+    try {
+      await session.#setUp(opener, options)
+      return session
+    } catch (error) {
+      session.release()
+      throw error
+    }
+  }
+
+  private constructor({ adapter, engine }: Opener<Tx>, opened: Opened<Tx>) {
+    this.#adapter = adapter
+    this.#opened = opened
+    this.#send = sendThrough(adapter as Required<BuiltInAdapter<Tx>>, opened.tx)
+    this.#statements = engine.adopt((statement) =>
+      this.#isDecided
+        ? Promise.reject(new HoldfastError('TRANSACTION_STATE', { reason: 'the transaction has ended' }))
+        : this.#send(statement),
+    )
+  }
+
+  async #setUp({ adapter, server, open }: Opener<Tx>, { isolation, readOnly, application }: BeginOptions) {
+    const { tx, inContext } = this.#opened
+    if (open !== adapter.transaction) {
+      checkArguments(
+        'the option transaction',
+        (Object(tx) === tx && inContext(() => adapter.find(tx as object)) !== undefined) ||
+          `pass an open ${adapter.name} transaction of this database to work`,
+      )
+    }
+    if (adapter.database === 'sqlite') {
+      this.#isQueryOnly = readOnly && application
+      if (this.#isQueryOnly) await this.#run('pragma query_only = on')
+      return
+    }
+    const level = isolation === undefined ? '' : ` isolation level ${isolation.replace('-', ' ')}`
+    if (level || readOnly) await this.#run(`set transaction${level}${readOnly ? ' read only' : ''}`)
+    this.#cancel = await server?.identify(this)
+  }
+
+  run(statement: Statement): Promise<StatementResult> {
+    return this.#statements.run(statement)
+  }
+
+  lockRows(request: RowLockRequest): Promise<Row[]> {
+    return this.#statements.lockRows(request)
+  }
+
+  /** Runs a transaction's callback, and checks that the transaction can still commit. */
+  async enter<T>(scope: OwnScope, work: () => Promise<T>): Promise<T> {
+    const { tx, inContext } = this.#opened
+    const isPostgres = this.#adapter.database !== 'sqlite'
+    scope.handle = tx
+    owners.set(tx as object, scope)
+    this.#isCallbackRunning = true
+    try {
+      const result = await inContext(work)
+      scope.assertOpen()
+      await inContext(() => this.#adapter.flush?.(tx))
+      // If the callback has caught an SQL error, PostgreSQL would silently turn COMMIT into ROLLBACK.
+      if (isPostgres) await this.#run('select 1')
+      return result
+    } catch (error) {
+      this.lentFailure = this.#translate(error, 'statement')
+      if (isRetriable(this.lentFailure)) throw error
+      // The error may come from another connection, so ask this one whether it is lost.
+      this.lentFailure = isPostgres ? await this.#run('select 1').catch((lost: unknown) => lost) : undefined
+      throw error
+    } finally {
+      this.#isCallbackRunning = false
+    }
+  }
+
+  async commit(): Promise<void> {
+    if (this.#isQueryOnly) await this.#run('pragma query_only = off')
+    this.#isDecided = true
+    this.#opened.decision.resolve()
+    await this.#opened.ended.catch((error: unknown) => Promise.reject(this.#translate(error, 'commit')))
+  }
+
+  async rollback(): Promise<void> {
+    if (this.#isQueryOnly) await this.#run('pragma query_only = off')
+    if (this.#isCallbackRunning) await this.cancel()
+    this.release()
+    await this.#opened.ended.catch(() => {}) // rejects with the reason that `release` has passed
+  }
+
+  /** After PREPARE the connection has no transaction, so the library's ROLLBACK in `release` does nothing. */
+  async prepare(gid: string): Promise<boolean> {
+    await this.#send({ text: `prepare transaction '${gid}'`, values: [] }).catch((error: unknown) =>
+      Promise.reject(this.#translate(error, 'commit')),
+    )
+    return true
+  }
+
+  endPrepared(gid: string, how: 'commit' | 'rollback'): Promise<PreparedEnd> {
+    const client = { query: (text: string) => this.#send({ text, values: [] }) } as PgClientLike
+    return endPrepared(client, gid, how).catch((error: unknown) =>
+      Promise.reject(this.#translate(error, 'commit')),
+    )
+  }
+
+  async cancel(): Promise<void> {
+    await this.#cancel?.()
+  }
+
+  release(): void {
+    if (this.#isDecided) return
+    this.#isDecided = true
+    // Later writes of the callback would be autocommitted, or enter the connection's next transaction.
+    if (this.#isCallbackRunning) this.#adapter.revoke?.(this.#opened.tx)
+    this.#opened.decision.reject(new Error(ROLLED_BACK))
+  }
+
+  #run(text: string): Promise<unknown> {
+    return this.run({ text, values: [], prepare: false })
+  }
+
+  #translate(error: unknown, phase: 'statement' | 'commit'): unknown {
+    if (isHoldfastError(error)) return error
+    const original = driverErrorOf(error)
+    return this.#adapter.database === 'sqlite'
+      ? translateSqliteError(original, 'holdfast_')
+      : translatePostgresError(original, phase, 'holdfast_')
+  }
+}
+
+function openTransaction<Tx>(
+  { adapter, open, leave }: Opener<Tx>,
+  { timeoutMs }: BeginOptions,
+): Promise<Opened<Tx>> {
+  const decided = deferred<void>()
+  const opened = deferred<Opened<Tx>>()
+  let isDecided = false
+  const settled = () => {
+    isDecided = true
+  }
+  decided.promise.then(settled, settled)
+  const work = async (tx: Tx): Promise<void> => {
+    const inContext = AsyncLocalStorage.snapshot()
+    await undefined // `ended` is not assigned yet if the library calls back synchronously
+    opened.resolve({ tx, inContext, decision: decided, ended })
+    return decided.promise
+  }
+  const ended: Promise<unknown> = runAsCallbackOf(undefined, async () => {
+    await open?.(work, { timeoutMs })
+    checkArguments(
+      `the function that opens ${adapter.name} transactions`,
+      isDecided || 'call work in a new transaction, await it, and return the promise of that transaction',
+    )
+  })
+  ended.then(leave, (cause: unknown) => {
+    leave?.()
+    const reason = `${adapter.name} could not begin a transaction`
+    opened.reject(
+      isHoldfastError(cause) ? cause : new HoldfastError('STORE_UNAVAILABLE', { reason }, { cause }),
+    )
+  })
+  return opened.promise
+}
+
+/** Returns a function that runs statements in `tx` and rejects with the driver's errors. */
+export function sendThrough<Tx>(adapter: Pick<Adapter<Tx>, 'query' | 'database'>, tx: Tx): SendToDriver {
+  const dialect = adapter.database === 'sqlite' ? 'sqlite' : 'postgres'
+  return async ({ text, values }) => {
+    try {
+      return await adapter.query(tx, { text, values: [...values], returnsRows: returnsRows(text, dialect) })
+    } catch (error) {
+      throw driverErrorOf(error)
+    }
+  }
+}

@@ -1,0 +1,45 @@
+import { checkArguments } from '../../core/validation/arguments.ts'
+import type { Statements } from '../../store/engine/engine.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+
+/** Differs between two databases, also if they have the same name on two servers. */
+const DATABASE = "current_database()::text || ' ' || extract(epoch from pg_postmaster_start_time())::text"
+const URGENT = { urgent: true, timeoutMs: 10_000 }
+
+/** Reaches the transactions of a library from outside, through the pool. */
+export class ServerLink {
+  readonly #store: Store
+  #database: unknown
+
+  constructor(store: Store) {
+    this.#store = store
+  }
+
+  /**
+   * Returns a function that cancels the running statement of this transaction, and never of a later one.
+   * @throws CONFIG_INVALID if the pool is connected to another database than the transaction
+   */
+  async identify(transaction: Statements): Promise<() => Promise<unknown>> {
+    const { rows } = await transaction.run({
+      text: `select pg_backend_pid()::text as pid, extract(epoch from now())::text as began, ${DATABASE} as place`,
+      values: [],
+      prepare: true,
+    })
+    const { pid, began, place } = rows[0] as { pid: string; began: string; place: string }
+    if (place !== this.#database) {
+      const [own] = await this.#store.autocommit(sql`select ${sql.raw(DATABASE)} as place`, URGENT)
+      this.#database = own?.place
+      checkArguments(
+        'holdfast',
+        place === own?.place || 'the option pool is connected to another database than your library',
+      )
+    }
+    return () =>
+      this.#store.autocommit(
+        sql`select pg_cancel_backend(pid) from pg_stat_activity
+          where pid = ${pid} and extract(epoch from xact_start)::text = ${began}`,
+        URGENT,
+      )
+  }
+}

@@ -1,0 +1,68 @@
+/** Runs Holdfast's statements on the drivers that Drizzle shares with their own entry points. */
+import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { transactionEndedError } from '../../store/orm/gate.ts'
+import type { Foreign } from '../../store/orm/watch.ts'
+import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
+
+/** @throws UNSUPPORTED for postgres.js 3, which sends the statements of a transaction even after its end */
+export function requirePostgresJs4(sql: Foreign): void {
+  if (typeof sql.batch === 'function') return
+  throw new HoldfastError('UNSUPPORTED', {
+    reason:
+      'postgres.js 3 sends statements even after their transaction has ended; run "npm install postgres@4", or use pg',
+  })
+}
+
+export async function queryPostgresJs(
+  root: Foreign,
+  tx: Foreign,
+  { text, values }: AdapterStatement,
+): Promise<AdapterResult> {
+  const result = await tx.unsafe(text, values)
+  if (!root.options.transform.column.from) return { rows: [...result], rowCount: result.count }
+  // Undo `transform: postgres.camel` and its siblings.
+  const toSnake = (name: string) =>
+    name
+      .replace(/(?<!^)[A-Z]/g, '_$&')
+      .replaceAll('-', '_')
+      .toLowerCase()
+  const rename = (row: object) =>
+    Object.fromEntries(Object.entries(row).map(([name, value]) => [toSnake(name), value]))
+  return { rows: [...result].map(rename), rowCount: result.count }
+}
+
+export async function queryPglite(
+  tx: Foreign,
+  { text, values, returnsRows }: AdapterStatement,
+): Promise<AdapterResult> {
+  // Only `exec` accepts several statements.
+  const { rows, affectedRows = 0 } =
+    values.length === 0 ? (await tx.exec(text)).at(-1) : await tx.query(text, values)
+  return { rows, rowCount: returnsRows ? rows.length : affectedRows }
+}
+
+/** Older versions of PGlite do not close a transaction that they roll back. */
+export function revokePglite(tx: Foreign): void {
+  for (const method of ['query', 'exec', 'sql']) tx[method] = () => Promise.reject(transactionEndedError())
+}
+
+/**
+ * Returns a function that opens another connection to the file of `db`, with the same driver. A callback can
+ * await, so on the application's connection its transaction would include the writes of other requests.
+ */
+export function reopen(db: Foreign): () => SqliteDatabaseLike {
+  return () => {
+    const [{ file }] = db.prepare('pragma database_list').all()
+    if (file) return new db.constructor(file)
+    // A database in memory has only this connection. The store must not close it.
+    return {
+      prepare: (text) => db.prepare(text),
+      exec: (text) => db.exec(text),
+      close() {},
+      get inTransaction() {
+        return db.inTransaction ?? db.isTransaction
+      },
+    }
+  }
+}

@@ -1,0 +1,48 @@
+import type { Knex } from 'knex'
+import type { AdapterOptions } from '../../api/adapter/adapter.ts'
+import { connect } from '../../api/adapter/from-adapter.ts'
+import type { Holdfast } from '../../api/holdfast.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import type { Foreign } from '../../store/orm/watch.ts'
+import { databaseOfKnex, ofKnex, queryKnex } from './knex-transaction.ts'
+import { isNew, isWrite, noteWrite } from './outside-writes.ts'
+
+/**
+ * Connects Holdfast to Knex 3, on pg or better-sqlite3. Does no I/O.
+ *
+ * `tx` is a `Knex.Transaction`. On PostgreSQL, workers and locks need the option `pool`.
+ *
+ * @throws UNSUPPORTED for another driver
+ * @example
+ * ```ts
+ * const hf = holdfast(knex, { pool: new pg.Pool({ connectionString: url }) })
+ * await hf.transaction((tx) => tx('orders').insert(order))
+ * ```
+ */
+export function holdfast(knex: Knex, options?: AdapterOptions<Knex.Transaction>): Holdfast<Knex.Transaction> {
+  checkArguments(
+    'holdfast',
+    (typeof knex?.client?.acquireConnection === 'function' && !knex.isTransaction) ||
+      'the first argument must be the result of knex()',
+  )
+  const database = databaseOfKnex(knex)
+  if (isNew(knex)) {
+    knex.on('query', ({ sql, __knexTxId }: Foreign) => {
+      if (__knexTxId === undefined && isWrite(sql)) noteWrite(knex)
+    })
+  }
+  // The clients of transactions and of `withUserParams` share this object with the root.
+  const { connection } = knex.client.config
+  return connect<Knex.Transaction>(
+    {
+      name: 'Knex',
+      database,
+      root: knex,
+      transaction: (work) => knex.transaction(work),
+      query: queryKnex,
+      find: (tx: Foreign) =>
+        tx.client?.config && tx.client.config.connection === connection ? ofKnex(tx) : undefined,
+    },
+    options,
+  )
+}

@@ -1,0 +1,58 @@
+import type { Pool, PoolClient } from 'pg'
+import type { AdapterOptions } from '../../api/adapter/adapter.ts'
+import { connect, isPool } from '../../api/adapter/from-adapter.ts'
+import type { Holdfast } from '../../api/holdfast.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { borrowedClients } from '../../store/engine/borrowed-client.ts'
+import { ofDriver, revokePg } from '../../store/orm/drivers.ts'
+import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
+import { isWrite, watchWrites } from './outside-writes.ts'
+
+const clientsOfPool = new WeakMap<object, WeakSet<object>>()
+
+/**
+ * Connects Holdfast to a `pg.Pool`. Does no I/O.
+ *
+ * In callbacks, `tx` is a client that refuses statements after its transaction. It cannot run streams, and
+ * releasing it does nothing. You can also pass a client of this pool on which you have sent BEGIN.
+ *
+ * @throws CONFIG_INVALID if `pool` is a single client
+ * @example
+ * ```ts
+ * const hf = holdfast(new pg.Pool({ connectionString: process.env.DATABASE_URL }))
+ * await hf.transaction((tx) => tx.query('insert into orders (id) values ($1)', [id]))
+ * ```
+ */
+export function holdfast(
+  pool: Pool,
+  options?: Omit<AdapterOptions<PoolClient>, 'pool'>,
+): Holdfast<PoolClient> {
+  checkArguments(
+    'holdfast',
+    isPool(pool) || 'the first argument must be a pg.Pool (a pg.Client is one connection)',
+  )
+  const clients = clientsOf(pool)
+  watchWrites(pool, pool, ['query'], isWrite)
+  return connect<PoolClient>(
+    {
+      name: 'pg',
+      database: 'postgres',
+      root: pool,
+      pool: () => pool as PgPoolLike,
+      lend: (client) => client as PoolClient,
+      query: (tx, { text, values }) => tx.query(text, values),
+      revoke: revokePg,
+      find: (tx) => (borrowedClients.has(tx) || clients.has(tx) ? ofDriver('pg', tx) : undefined),
+    },
+    options,
+  )
+}
+
+function clientsOf(pool: Pool): WeakSet<object> {
+  const known = clientsOfPool.get(pool)
+  if (known !== undefined) return known
+  const clients = new WeakSet<object>()
+  clientsOfPool.set(pool, clients)
+  pool.on('acquire', (client) => void clients.add(client))
+  return clients
+}

@@ -1,0 +1,41 @@
+import type { AdapterOptions } from '../../api/adapter/adapter.ts'
+import { connect } from '../../api/adapter/from-adapter.ts'
+import { sendThrough } from '../../api/adapter/library-session.ts'
+import type { Holdfast } from '../../api/holdfast.ts'
+import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
+import { findInCallbacks } from './callback-transactions.ts'
+import { queryPglite, revokePglite } from './drivers.ts'
+import { watchWrites } from './outside-writes.ts'
+
+interface Pglite<Tx> {
+  transaction(work: (tx: Tx) => Promise<void>): Promise<unknown>
+  exec(text: string): Promise<unknown>
+}
+
+/**
+ * Connects Holdfast to PGlite, which runs PostgreSQL inside the process. Does no I/O.
+ *
+ * PGlite has one session, so transactions run one at a time. Inside a callback, use only `tx`: a statement
+ * on `db` would wait for the callback until its time limit.
+ *
+ * @throws CONFIG_INVALID if `db` is not a PGlite
+ * @example
+ * ```ts
+ * const hf = holdfast(new PGlite())
+ * await hf.migrate()
+ * ```
+ */
+export function holdfast<Tx>(
+  db: Pglite<Tx>,
+  options?: Omit<AdapterOptions<NoInfer<Tx>>, 'pool'>,
+): Holdfast<Tx> {
+  checkArguments('holdfast', hasMethods('the first argument', db, 'a PGlite', 'transaction', 'exec', 'sql'))
+  const name = 'PGlite'
+  const driver = { database: 'pglite', query: queryPglite } as const
+  const find = findInCallbacks(name, [db, 'transaction'], (tx) => sendThrough(driver, tx))
+  watchWrites(db, db, ['query', 'exec', 'transaction'])
+  return connect<Tx>(
+    { ...driver, name, root: db, transaction: (work) => db.transaction(work), revoke: revokePglite, find },
+    options,
+  )
+}

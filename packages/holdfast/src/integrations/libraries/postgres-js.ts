@@ -1,0 +1,47 @@
+import type { Sql, TransactionSql } from 'postgres'
+import type { AdapterOptions, AdapterStatement } from '../../api/adapter/adapter.ts'
+import { connect } from '../../api/adapter/from-adapter.ts'
+import { sendThrough } from '../../api/adapter/library-session.ts'
+import type { Holdfast } from '../../api/holdfast.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { findInCallbacks } from './callback-transactions.ts'
+import { queryPostgresJs, requirePostgresJs4 } from './drivers.ts'
+
+/**
+ * Connects Holdfast to postgres.js 4. Does no I/O.
+ *
+ * `tx` is the `sql` of `sql.begin`. Workers and locks need the option `pool`.
+ *
+ * @throws UNSUPPORTED for postgres.js 3
+ * @example
+ * ```ts
+ * const hf = holdfast(sql, { pool: new pg.Pool({ connectionString: url }) })
+ * await hf.transaction((tx) => tx`insert into orders (id) values (${id})`)
+ * ```
+ */
+export function holdfast<Types extends Record<string, unknown>>(
+  sql: Sql<Types>,
+  options?: AdapterOptions<TransactionSql<NoInfer<Types>>>,
+): Holdfast<TransactionSql<Types>> {
+  checkArguments(
+    'holdfast',
+    (typeof sql?.begin === 'function' && typeof sql.end === 'function') ||
+      'the first argument must be the result of postgres()',
+  )
+  requirePostgresJs4(sql)
+  const name = 'postgres.js'
+  const driver = {
+    database: 'postgres',
+    query: (tx: unknown, statement: AdapterStatement) => queryPostgresJs(sql, tx, statement),
+  } as const
+  return connect<TransactionSql<Types>>(
+    {
+      ...driver,
+      name,
+      root: sql,
+      transaction: (work) => sql.begin(work),
+      find: findInCallbacks(name, [sql, 'begin', 'savepoint', 'begin'], (tx) => sendThrough(driver, tx)),
+    },
+    options,
+  )
+}

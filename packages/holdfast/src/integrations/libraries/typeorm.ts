@@ -1,0 +1,101 @@
+import type { DataSource, EntityManager } from 'typeorm'
+import type { AdapterOptions, BuiltInAdapter } from '../../api/adapter/adapter.ts'
+import { connect } from '../../api/adapter/from-adapter.ts'
+import type { Holdfast } from '../../api/holdfast.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { borrowedClients } from '../../store/engine/borrowed-client.ts'
+import type { SendToDriver } from '../../store/engine/engine.ts'
+import { ofDriver, sendToSqlite } from '../../store/orm/drivers.ts'
+import { type DetectedTransaction, noTransaction, unsupportedDriver } from '../../store/orm/link.ts'
+import { type Foreign, watch } from '../../store/orm/watch.ts'
+import { reopen } from './drivers.ts'
+import { watchWrites } from './outside-writes.ts'
+
+const name = 'TypeORM'
+/** Repositories write through these methods of the root's entity manager. */
+const WRITES = [
+  'save',
+  'insert',
+  'update',
+  'upsert',
+  'delete',
+  'remove',
+  'softDelete',
+  'softRemove',
+  'increment',
+  'decrement',
+]
+
+/**
+ * Connects Holdfast to TypeORM 0.3.22 to 1, on pg or better-sqlite3. Does no I/O.
+ *
+ * `tx` is the `EntityManager` of a transaction. You can call this before `dataSource.initialize()`.
+ *
+ * @throws UNSUPPORTED for another driver
+ * @example
+ * ```ts
+ * const hf = holdfast(dataSource)
+ * await hf.transaction((tx) => tx.save(Order, order))
+ * ```
+ */
+export function holdfast(
+  source: DataSource,
+  options?: AdapterOptions<EntityManager>,
+): Holdfast<EntityManager> {
+  checkArguments(
+    'holdfast',
+    typeof source?.createQueryRunner === 'function' || 'the first argument must be a DataSource',
+  )
+  const { type } = source.options
+  if (type !== 'postgres' && type !== 'better-sqlite3') throw unsupportedDriver(name)
+  const root: Foreign = source
+  watchWrites(root, source.manager, WRITES)
+  const onDriver: Partial<BuiltInAdapter<EntityManager>> =
+    type === 'postgres'
+      ? { pool: () => root.driver.master }
+      : { open: () => reopen(root.driver.databaseConnection)(), lend: (client) => lendSqlite(root, client) }
+  return connect<EntityManager>(
+    {
+      ...onDriver,
+      name,
+      database: type === 'postgres' ? type : 'sqlite',
+      root,
+      transaction: (work) => source.transaction(work),
+      async query(tx, { text, values }) {
+        const { records = [], affected } = await (tx as Foreign).queryRunner.query(text, values, true)
+        return { rows: records, rowCount: affected ?? records.length }
+      },
+      find(tx: Foreign) {
+        const runner = tx.queryRunner ?? tx
+        return (runner.dataSource ?? runner.connection) === source ? ofRunner(runner) : undefined
+      },
+    },
+    options,
+  )
+}
+
+function ofRunner(runner: Foreign): DetectedTransaction {
+  if (!runner.isTransactionActive || runner.isReleased) throw noTransaction(name)
+  if (runner.driver.options.type === 'postgres') return ofDriver(name, runner.databaseConnection)
+  const client = runner.driver.databaseConnection
+  if (borrowedClients.has(client)) return { client }
+  const { gate } = watch(runner, 'query', 'sqlite')
+  const send: SendToDriver = (statement) => sendToSqlite(client, statement)
+  return { link: () => ({ library: name, gate, send }) }
+}
+
+/**
+ * On SQLite, TypeORM has one query runner for the whole process. A callback gets its own, because other
+ * requests would otherwise write in the callback's transaction.
+ */
+function lendSqlite(source: Foreign, client: object): EntityManager {
+  const driver = Object.assign(Object.create(source.driver), {
+    databaseConnection: client,
+    queryRunner: undefined,
+  })
+  const runner = driver.createQueryRunner('master')
+  if (runner.driver !== driver) throw unsupportedDriver(name)
+  const manager = source.createEntityManager(runner)
+  Object.assign(runner, { manager, isTransactionActive: true, transactionDepth: 1 })
+  return manager
+}

@@ -1,0 +1,9 @@
+import type { Engine } from '../engine/engine.ts'
+import type { Store } from '../store.ts'
+
+/** `store[ENGINE]` is the store's database adapter. */
+export const ENGINE = Symbol('engine')
+
+export function engineOf(store: Store): Engine {
+  return (store as Store & { [ENGINE]: Engine })[ENGINE]
+}
