@@ -7,11 +7,13 @@ import { lockCommands } from './commands/locks.ts'
 import { migrateCommand } from './commands/migrate.ts'
 import { participantCheckCommand } from './commands/participant.ts'
 import { replicaCommands } from './commands/replicas.ts'
+import { routeCommand } from './commands/route.ts'
 import { sagaCommands } from './commands/sagas.ts'
 import { serveCommand } from './commands/serve.ts'
 import { statusCommand } from './commands/status.ts'
 import { studioCommand } from './commands/studio.ts'
 import { twoPhaseCommands } from './commands/two-phase.ts'
+import { workerCommand } from './commands/worker.ts'
 
 /**
  * The commands under their headings in `holdfast --help`. See `load-tools.ts` for `hunt`, `race` and `check`.
@@ -34,6 +36,7 @@ import { twoPhaseCommands } from './commands/two-phase.ts'
 export const commandSections: CommandSections = {
   'Set up:': [migrateCommand, doctorCommand, participantCheckCommand],
   'Operate:': [
+    workerCommand,
     statusCommand,
     studioCommand,
     ...deadLetterCommands,
@@ -42,6 +45,7 @@ export const commandSections: CommandSections = {
     ...lockCommands,
     ...fenceCommands,
     ...replicaCommands,
+    routeCommand,
   ],
   'Serve other programs:': [serveCommand, ...idCommands],
 }

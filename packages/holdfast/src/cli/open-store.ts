@@ -1,11 +1,15 @@
 import { existsSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { allTables } from '../admin/tables/index.ts'
+import { isHoldfastError } from '../core/errors/errors.ts'
+import { DEFAULT_SCHEMA } from '../store/migrations/private-schema.ts'
 import { type PgPoolLike, postgres } from '../store/postgres/index.ts'
+import { sql } from '../store/sql/sql.ts'
 import { sqlite } from '../store/sqlite/index.ts'
 import type { Store } from '../store/store.ts'
 import { CliError, usageError } from './cli-error.ts'
 import { EXIT, type Invocation, type OptionSpec, textValue } from './command.ts'
+import { CONFIG_OPTION, type Config, findConfig, withConfig } from './config.ts'
 import { loadDriver } from './load-driver.ts'
 import { checkInstalledRevisions } from './revisions.ts'
 import { loadSqlite } from './sqlite-driver.ts'
@@ -14,24 +18,26 @@ export const STORE_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   store: {
     type: 'string',
     value: 'URL',
-    summary: 'sqlite:PATH or postgres://…; default: the environment variable HOLDFAST_STORE',
+    summary: 'sqlite:PATH or postgres://…; default: HOLDFAST_STORE, else the database of holdfast.config.ts',
   },
-  prefix: {
+  schema: {
     type: 'string',
-    value: 'TEXT',
-    summary: 'the prefix of the table names; default holdfast_',
+    value: 'NAME',
+    summary: 'with --store, the PostgreSQL schema of the tables; default holdfast',
   },
-  schema: { type: 'string', value: 'NAME', summary: 'PostgreSQL schema that holds the tables' },
+  config: CONFIG_OPTION,
 }
 
 type StoreAddress =
   | { readonly kind: 'sqlite'; readonly path: string }
   | { readonly kind: 'postgres'; readonly url: string }
 
-/** A store with its file path or pool. `label` is the address to print, with the password removed. */
+/**
+ * A store with its file path or pool. The store of holdfast.config.ts has no pool. `label` is the address to print, with the password removed.
+ */
 export type OpenedStore = { readonly store: Store; readonly label: string } & (
   | { readonly kind: 'sqlite'; readonly path: string }
-  | { readonly kind: 'postgres'; readonly pool: PgPool }
+  | { readonly kind: 'postgres'; readonly pool?: PgPool }
 )
 
 /** Adds the `pg` method that only the command line needs. */
@@ -56,19 +62,55 @@ export async function withStore<T>(
     create = false,
     anyRevision = false,
     maxPool = POOL_MAX,
-  }: { create?: boolean; anyRevision?: boolean; maxPool?: number } = {},
+    mayBeDown = false,
+  }: { create?: boolean; anyRevision?: boolean; maxPool?: number; mayBeDown?: boolean } = {},
 ): Promise<T> {
+  const checked = async (opened: OpenedStore): Promise<T> => {
+    if (!anyRevision) await checkInstalledRevisions(opened.store, allTables)
+    return use(opened)
+  }
+  const file = configFile(invocation)
+  if (file !== undefined) return withConfig(file, async (config) => checked(await describeDatabase(config)))
   const address = storeAddress(invocation)
   const opened =
     address.kind === 'sqlite'
       ? await openSqlite(address, invocation, create)
-      : await openPostgres(address, invocation, maxPool)
+      : await openPostgres(address, invocation, maxPool, mayBeDown)
   try {
-    if (!anyRevision) await checkInstalledRevisions(opened.store, allTables)
-    return await use(opened)
+    return await checked(opened)
   } finally {
     await opened.store.close()
-    if (opened.kind === 'postgres') await opened.pool.end()
+    if (opened.kind === 'postgres') await opened.pool?.end()
+  }
+}
+
+/** Returns the config file that selects the store. --store and HOLDFAST_STORE win, and load no code. */
+function configFile(invocation: Invocation): string | undefined {
+  const [store, config] = [textValue(invocation, 'store'), textValue(invocation, 'config')]
+  if (store !== undefined && config !== undefined)
+    throw usageError('--store and --config cannot be used together')
+  if (config === undefined && (store !== undefined || invocation.io.env.HOLDFAST_STORE)) return undefined
+  const file = findConfig(invocation)
+  if (file !== undefined && textValue(invocation, 'schema') !== undefined)
+    throw usageError(`--schema needs --store, because ${file} has its own schema`)
+  return file
+}
+
+/** Asks the database for its name, so that the operator sees which database the environment has selected. */
+export async function describeDatabase({ file, internals: { store } }: Config): Promise<OpenedStore> {
+  if (store.dialect.name === 'sqlite') {
+    const [row] = await store.read<{ path: string }>(
+      "select file as path from pragma_database_list where name = 'main'",
+    )
+    return { kind: 'sqlite', store, path: row?.path ?? '', label: `sqlite:${row?.path} (${file})` }
+  }
+  const [row] = await store.read<{ name: string; host: string | null }>(
+    "select current_database()::text as name, host(inet_server_addr()) || ':' || inet_server_port() as host",
+  )
+  return {
+    kind: 'postgres',
+    store,
+    label: `database "${row?.name}" on ${row?.host ?? 'this machine'} (${file})`,
   }
 }
 
@@ -77,23 +119,26 @@ export async function openStoreAt(
   url: string,
   invocation: Invocation,
 ): Promise<{ store: Store; close(): Promise<void> }> {
-  const opened = await openPostgres({ url }, invocation)
+  const opened = await openPostgres({ url }, invocation, POOL_MAX, true)
   return {
     store: opened.store,
     close: async () => {
-      if (opened.kind === 'postgres') await opened.pool.end()
+      if (opened.kind === 'postgres') await opened.pool?.end()
     },
   }
 }
 
-/** Returns a store for generating SQL. It has the right dialect and table names, but cannot connect. */
-export function unconnectedStore(invocation: Invocation): Store {
+/** Calls `use` with a store that has the right dialect and table names, without connecting it. */
+export async function withUnconnectedStore<T>(invocation: Invocation, use: (store: Store) => T): Promise<T> {
+  const file = configFile(invocation)
+  if (file !== undefined) return withConfig(file, async ({ internals }) => use(internals.store))
   const never = (): never => {
     throw new Error('this store only generates SQL and cannot connect')
   }
-  return storeAddress(invocation).kind === 'sqlite'
-    ? sqlite({ open: never, ...sqliteNames(invocation) })
-    : postgres({ connect: never }, postgresNames(invocation))
+  if (storeAddress(invocation).kind === 'postgres')
+    return use(postgres({ connect: never }, { schema: textValue(invocation, 'schema') ?? DEFAULT_SCHEMA }))
+  refuseSchema(invocation)
+  return use(sqlite({ open: never }))
 }
 
 /** Parses --store or HOLDFAST_STORE. The errors for an invalid address never contain the password. */
@@ -102,7 +147,7 @@ export function storeAddress(invocation: Invocation): StoreAddress {
   const text = option ?? invocation.io.env.HOLDFAST_STORE
   if (text === undefined || text === '') {
     throw usageError(
-      'no store is specified: pass --store sqlite:PATH or --store postgres://…, or set HOLDFAST_STORE',
+      'no store is specified: pass --store sqlite:PATH or --store postgres://…, set HOLDFAST_STORE, or create holdfast.config.ts',
     )
   }
   if (/^postgres(ql)?:\/\//i.test(text)) return { kind: 'postgres', url: text }
@@ -126,6 +171,7 @@ async function openSqlite(
   invocation: Invocation,
   create: boolean,
 ): Promise<OpenedStore> {
+  refuseSchema(invocation)
   if (!create && !existsSync(path)) {
     throw new CliError(
       'STORE_UNAVAILABLE',
@@ -135,7 +181,7 @@ async function openSqlite(
   }
   if (existsSync(path) && !statSync(path).isFile()) throw usageError(`${path} is not a file`)
   const open = await loadSqlite()
-  const store = sqlite({ open: () => open(path), ...sqliteNames(invocation) })
+  const store = sqlite({ open: () => open(path) })
   return { kind: 'sqlite', store, path, label: `sqlite:${path}` }
 }
 
@@ -143,6 +189,7 @@ async function openPostgres(
   { url }: { url: string },
   invocation: Invocation,
   max = POOL_MAX,
+  mayBeDown = false,
 ): Promise<OpenedStore> {
   const { Pool } = await loadPg()
   const pool = new Pool({
@@ -152,8 +199,34 @@ async function openPostgres(
     application_name: 'holdfast-cli',
   })
   // Prepared statements can fail behind a pooling proxy, and gain little in a short command.
-  const store = postgres(pool, { prepare: false, ...postgresNames(invocation) })
-  return { kind: 'postgres', store, pool, label: withoutPassword(url) }
+  const storeIn = (schema: string): Store => postgres(pool, { prepare: false, schema })
+  const given = textValue(invocation, 'schema')
+  const schema =
+    given ??
+    (await findSchema(storeIn(DEFAULT_SCHEMA)).catch(async (error: unknown) => {
+      if (mayBeDown && isHoldfastError(error, 'STORE_UNAVAILABLE')) return DEFAULT_SCHEMA
+      await pool.end()
+      throw error
+    }))
+  const isObvious = given !== undefined || schema === DEFAULT_SCHEMA || schema === 'public'
+  const label = `${withoutPassword(url)}${isObvious ? '' : `, schema "${schema}"`}`
+  return { kind: 'postgres', store: storeIn(schema), pool, label }
+}
+
+/**
+ * Returns the default schema, unless Holdfast's tables exist only elsewhere. Otherwise a forgotten --schema
+ * would lead the operator to create a second, empty set of tables, on which every health check passes.
+ */
+async function findSchema(probe: Store): Promise<string> {
+  await using store = probe
+  const rows = await store.read<{ name: string }>(
+    sql`select nspname::text as name from pg_class c join pg_namespace n on n.oid = relnamespace
+      where relname = ${store.tableName('revision')} and relkind = 'r' order by 1`,
+  )
+  const names = rows.map(({ name }) => name)
+  if (names.length === 0 || names.includes(DEFAULT_SCHEMA)) return DEFAULT_SCHEMA
+  if (names.length === 1) return names[0] as string
+  throw usageError(`Holdfast's tables are in several schemas (${names.join(', ')}): choose one with --schema`)
 }
 
 interface PgDriver {
@@ -165,17 +238,8 @@ function loadPg(): Promise<PgDriver> {
   return loadDriver<PgDriver>('pg', 'PostgreSQL')
 }
 
-function sqliteNames(invocation: Invocation): { prefix?: string } {
-  if (textValue(invocation, 'schema') !== undefined)
-    throw usageError('--schema is for PostgreSQL; with SQLite, use --prefix instead')
-  const prefix = textValue(invocation, 'prefix')
-  return prefix === undefined ? {} : { prefix }
-}
-
-function postgresNames(invocation: Invocation): { prefix?: string; schema?: string } {
-  const prefix = textValue(invocation, 'prefix')
-  const schema = textValue(invocation, 'schema')
-  return { ...(prefix === undefined ? {} : { prefix }), ...(schema === undefined ? {} : { schema }) }
+function refuseSchema(invocation: Invocation): void {
+  if (textValue(invocation, 'schema') !== undefined) throw usageError('--schema is for PostgreSQL')
 }
 
 function withoutPassword(url: string): string {

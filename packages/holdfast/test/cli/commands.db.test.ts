@@ -1,7 +1,7 @@
 /** Runs the commands against SQLite and PostgreSQL. */
 import { writeFileSync } from 'node:fs'
 import pg from 'pg'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { tempFolder } from '../../../../test/support/files.ts'
 import { freshDatabase } from '../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../test/support/sqlite.ts'
@@ -81,19 +81,20 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
     })
   })
 
-  it('each prefix has separate tables', async () => {
-    const argv = ['--store', store, '--prefix', 'my "odd" ']
-    expect((await holdfast(['status', ...argv])).code).toBe(1)
-    expect((await holdfast(['migrate', ...argv])).code).toBe(0)
-    expect((await holdfast(['status', ...argv])).code).toBe(0)
-    expect((await holdfast(['doctor', ...argv])).code).toBe(0)
-  })
+  /** Returns the arguments that select a second, migrated database. */
+  async function migrated() {
+    const { url, drop } = await fresh()
+    onTestFinished(drop)
+    await holdfast(['migrate', '--store', url])
+    const run = (script: string) =>
+      runScript(url, `${kind === 'postgres' ? 'set search_path = holdfast;' : ''}${script}`)
+    return { argv: ['--store', url], run }
+  }
 
   it('rejects tables that only a newer version can use', async () => {
-    const argv = ['--store', store, '--prefix', 'newer_']
-    await holdfast(['migrate', ...argv])
-    const newer = `update newer_revision set revision = 99, readable_from = 99 where capability = 'saga'`
-    await runScript(store, newer)
+    const { argv, run } = await migrated()
+    const newer = `update holdfast_revision set revision = 99, readable_from = 99 where capability = 'saga'`
+    await run(newer)
     for (const command of [
       'status',
       'dead-letters purge --all',
@@ -117,41 +118,35 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
   })
 
   it('reports dropped tables instead of an empty backlog', async () => {
-    const argv = ['--store', store, '--prefix', 'lost "one_']
-    await holdfast(['migrate', ...argv])
-    await runScript(store, 'drop table "lost ""one_outbox"; drop table "lost ""one_saga_flow"')
+    const { argv, run } = await migrated()
+    await run('drop table holdfast_outbox; drop table holdfast_saga_flow')
     for (const command of ['status', 'migrate', 'migrate --dry-run']) {
       const { code, json } = await holdfast([...command.split(' '), ...argv, '--json'])
       expect([command, code, json().problems]).toEqual([
         command,
         1,
         [
-          expect.stringMatching(/^outbox: lost "one_outbox is missing/),
-          expect.stringMatching(/^saga: lost "one_saga_flow is missing/),
+          expect.stringMatching(/^outbox: holdfast_outbox is missing/),
+          expect.stringMatching(/^saga: holdfast_saga_flow is missing/),
         ],
       ])
     }
     const doctor = await holdfast(['doctor', ...argv])
     expect([doctor.code, doctor.out]).toEqual([
       1,
-      expect.stringMatching(/PROBLEM .*lost "one_outbox is missing/),
+      expect.stringMatching(/PROBLEM .*holdfast_outbox is missing/),
     ])
-    await runScript(store, `delete from "lost ""one_revision" where capability = 'outbox'`)
+    await run(`delete from holdfast_revision where capability = 'outbox'`)
     expect((await holdfast(['status', ...argv, '--json'])).json().problems).toHaveLength(1)
   })
 
-  it('migrate --parts creates only those tables, and --diff prints the rest', async () => {
-    const argv = ['migrate', '--store', store, '--prefix', 'some_', '--parts']
-    await runScript(store, (await holdfast([...argv, 'lease', '--diff'])).out)
-    const { steps } = (await holdfast([...argv, 'outbox', '--json'])).json()
-    expect(steps).toMatchObject([
-      { capability: 'outbox' },
-      { capability: 'dead-letter' },
-      { capability: 'audit' },
-    ])
-    await runScript(store, (await holdfast([...argv, 'outbox,inbox', '--diff'])).out)
-    expect((await holdfast([...argv, 'outbox,inbox', '--diff'])).out).toBe('-- nothing to migrate\n')
-    expect((await holdfast([...argv, 'outbx'])).code).toBe(64)
+  it('migrate --diff prints the missing tables', async () => {
+    const { argv, run } = await migrated()
+    await run(`drop table holdfast_fence; delete from holdfast_revision where capability = 'fence'`)
+    const { out } = await holdfast(['migrate', '--diff', ...argv])
+    expect(out.match(/create table/g)).toHaveLength(1)
+    await run(out)
+    expect((await holdfast(['migrate', '--diff', ...argv])).out).toBe('-- nothing to migrate\n')
   })
 
   it('migrate --print prints SQL that creates the same tables', async () => {
@@ -170,13 +165,17 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
 
 it('creates the tables in the PostgreSQL schema that --schema selects', async () => {
   await using database = await freshDatabase()
-  await runScript(database.url, 'create schema "Hold fast"')
   const argv = ['--store', database.url, '--schema', 'Hold fast']
   expect((await holdfast(['migrate', ...argv])).code).toBe(0)
   expect((await holdfast(['doctor', ...argv])).code).toBe(0)
-  expect((await holdfast(['status', '--store', database.url])).code).toBe(1)
-  const missing = await holdfast(['migrate', '--store', database.url, '--schema', 'nowhere'])
-  expect([missing.code, missing.err]).toEqual([1, expect.stringMatching(/^holdfast: .*"nowhere".*\n$/)])
+  // Without --schema, no command may use or create a second, empty set of tables.
+  for (const command of ['migrate', 'status']) {
+    const { code, out } = await holdfast([command, '--store', database.url])
+    expect([code, out]).toEqual([0, expect.stringContaining('schema "Hold fast"')])
+  }
+  await holdfast(['migrate', '--store', database.url, '--schema', 'other'])
+  const unclear = await holdfast(['status', '--store', database.url])
+  expect([unclear.code, unclear.err]).toEqual([64, expect.stringContaining('(Hold fast, other)')])
 })
 
 it('doctor reports missing privileges', async () => {
@@ -186,7 +185,8 @@ it('doctor reports missing privileges', async () => {
     database.url,
     `revoke create on schema public from public;
      drop role if exists holdfast_cli_reader; create role holdfast_cli_reader login;
-     grant select on all tables in schema public to holdfast_cli_reader`,
+     grant usage on schema holdfast to holdfast_cli_reader;
+     grant select on all tables in schema holdfast to holdfast_cli_reader`,
   )
   const url = new URL(database.url)
   url.username = 'holdfast_cli_reader'

@@ -35,7 +35,7 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
       const database = await freshDatabase()
       url = database.url
       const pool = new pg.Pool({ connectionString: url })
-      store = postgres(pool)
+      store = postgres(pool, { schema: 'holdfast' })
       close = async () => {
         await pool.end()
         await database.drop()

@@ -57,6 +57,7 @@ const busy: Status = {
     oldestAgeMs: 90_000,
     unheld: 2,
     overdue: 1,
+    withoutWorker: [],
     oldestDueMs: 65_000,
     stepMs: { p50: 4, p95: 20 },
     stuckSagas: [

@@ -4,6 +4,7 @@ import { parseAge } from '../age.ts'
 import { type Command, EXIT, hasFlag, type Invocation, textValue } from '../command.ts'
 import { judgeClock, measureClock } from '../doctor/clock-difference.ts'
 import type { DoctorFinding } from '../doctor/finding.ts'
+import { note } from '../doctor/finding.ts'
 import { findFutureRows } from '../doctor/future-rows.ts'
 import { judgePostgres } from '../doctor/judge-postgres.ts'
 import { judgeDroppedTables, judgeRevisions } from '../doctor/judge-revisions.ts'
@@ -74,7 +75,7 @@ export const doctorCommand: Command = {
   },
 }
 
-async function examine(opened: OpenedStore, { schema, ...plan }: Plan): Promise<DoctorFinding[]> {
+async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]> {
   const { store } = opened
   // Query the store before the raw pool, because the store has clearer errors for a failed connection.
   const found = await readRevisions(store, allTables)
@@ -94,15 +95,21 @@ async function examine(opened: OpenedStore, { schema, ...plan }: Plan): Promise<
       ...judgeSqlite(await readSqliteFacts(store, opened.path)),
     ]
   }
-  const proxy = judgeProxy(await readProxyFacts(opened.pool))
-  const facts = await readPostgresFacts(opened.pool, { prefix: store.tableName(''), schema })
+  const proxy =
+    opened.pool === undefined
+      ? note(
+          'proxy',
+          'a proxy cannot be detected through the database library',
+          'pass --store to check for one',
+        )
+      : judgeProxy(await readProxyFacts(opened.pool))
+  const facts = await readPostgresFacts(store)
   return [...revisions, ...clock, ...unattended, ...sagas, proxy, ...judgePostgres(facts, plan)]
 }
 
 interface Plan {
   readonly leaseMs: number
   readonly poolConnections: number | undefined
-  readonly schema: string | undefined
 }
 
 function readPlan(invocation: Invocation): Plan {
@@ -113,7 +120,6 @@ function readPlan(invocation: Invocation): Plan {
     leaseMs: lease === undefined ? LEASE_MS : parseAge('lease', lease),
     // When a pool is exhausted, Holdfast opens one additional connection outside it.
     poolConnections: poolSize === undefined ? undefined : (poolSize + 1) * processes,
-    schema: textValue(invocation, 'schema'),
   }
 }
 

@@ -1,17 +1,10 @@
-import {
-  allTables,
-  diffMigrations,
-  type PartName,
-  partNames,
-  type TableSet,
-  tablesFor,
-} from '../../admin/tables/index.ts'
+import { allTables, diffMigrations, type TableSet } from '../../admin/tables/index.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { type MigrationStep, migrate, printMigrations, type Store } from '../../store/index.ts'
 import { planMigration } from '../../store/migrations/migration-runner.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, hasFlag, type Report, textValue } from '../command.ts'
-import { STORE_OPTIONS, unconnectedStore, withStore } from '../open-store.ts'
+import { type Command, EXIT, hasFlag, type Report } from '../command.ts'
+import { STORE_OPTIONS, withStore, withUnconnectedStore } from '../open-store.ts'
 import { describeDroppedTables, findDroppedTables, type Revision, readRevisions } from '../revisions.ts'
 import { splitLines } from '../terminal-text.ts'
 
@@ -21,27 +14,22 @@ export const migrateCommand: Command = {
   description: [
     'Runs in one transaction. If several processes run it concurrently, only one of them migrates.',
     "This is the only command whose database role needs the privilege to create Holdfast's tables.",
-    `Parts: ${partNames.join(', ')}.`,
   ].join('\n'),
   options: {
     ...STORE_OPTIONS,
-    parts: {
-      type: 'string',
-      value: 'LIST',
-      summary: 'only the tables that these parts need, such as outbox,inbox; default: all',
-    },
     diff: { type: 'boolean', summary: 'print the SQL that would migrate this database, and change nothing' },
     print: { type: 'boolean', summary: 'print the SQL for an empty database; does not connect' },
     'dry-run': { type: 'boolean', summary: 'list the pending migrations, and change nothing' },
   },
   examples: [
+    { line: 'holdfast migrate', does: 'create the tables in the database of holdfast.config.ts' },
     { line: 'holdfast migrate --store sqlite:shop.db', does: 'create the tables in a file' },
     {
-      line: 'holdfast migrate --store postgres://deploy@db/shop --schema holdfast',
-      does: 'create the tables in an existing PostgreSQL schema',
+      line: 'holdfast migrate --store postgres://deploy@db/shop --schema jobs',
+      does: 'use another PostgreSQL schema than holdfast',
     },
     {
-      line: 'holdfast migrate --store postgres://db/shop --parts outbox,inbox --diff > holdfast.sql',
+      line: 'holdfast migrate --store postgres://db/shop --diff > holdfast.sql',
       does: 'write the SQL to a file for your own migration tool',
     },
   ],
@@ -50,13 +38,14 @@ export const migrateCommand: Command = {
     if (hasFlag(invocation, 'print') && hasFlag(invocation, 'dry-run')) {
       throw usageError('--print and --dry-run cannot be combined: choose one')
     }
-    const sets = setsOf(textValue(invocation, 'parts'))
+    const sets = allTables
     if (hasFlag(invocation, 'diff')) {
       if (hasFlag(invocation, 'print') || hasFlag(invocation, 'dry-run'))
         throw usageError('choose one of --diff, --print and --dry-run')
       return withStore(invocation, ({ store }) => reportDiff(store, sets), { anyRevision: true })
     }
-    if (hasFlag(invocation, 'print')) return reportSql(printMigrations(unconnectedStore(invocation), sets))
+    if (hasFlag(invocation, 'print'))
+      return withUnconnectedStore(invocation, (store) => reportSql(printMigrations(store, sets)))
     const dryRun = hasFlag(invocation, 'dry-run')
     return withStore(
       invocation,
@@ -87,15 +76,6 @@ export const migrateCommand: Command = {
       { create: !dryRun, anyRevision: true },
     )
   },
-}
-
-function setsOf(list: string | undefined): readonly TableSet[] {
-  if (list === undefined) return allTables
-  const parts = list.split(',').map((part) => part.trim() as PartName)
-  const unknown = parts.find((part) => !partNames.includes(part))
-  if (unknown !== undefined)
-    throw usageError(`"${unknown}" is not a part: choose from ${partNames.join(', ')}`)
-  return tablesFor(parts)
 }
 
 /** Implements --diff. Adds SQL comments about dropped tables, because migrations do not recreate them. */

@@ -78,9 +78,10 @@ export const serveCommand: Command = {
       return withStore(invocation, (opened) => runUntilSignal(invocation, opened.store, options), {
         anyRevision: true,
         maxPool: 10,
+        mayBeDown: true,
       })
     if (Object.keys(STORE_OPTIONS).some((name) => textValue(invocation, name) !== undefined))
-      throw usageError('the module exports a store, so --store, --prefix and --schema cannot be used')
+      throw usageError('the module exports a store, so --store, --schema and --config cannot be used')
     return runUntilSignal(invocation, store, options)
   },
 }

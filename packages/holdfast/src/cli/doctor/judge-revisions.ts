@@ -4,13 +4,7 @@ import { type DoctorFinding, note, ok, problem } from './finding.ts'
 /** Checks the revisions of Holdfast's tables. At least one feature must be installed. */
 export function judgeRevisions(revisions: readonly Revision[]): DoctorFinding[] {
   if (revisions.every((r) => r.state === 'missing')) {
-    return [
-      problem(
-        'schema',
-        "Holdfast's tables are missing",
-        'run "holdfast migrate", and check --schema and --prefix',
-      ),
-    ]
+    return [problem('schema', "Holdfast's tables are missing", 'run "holdfast migrate", and check --schema')]
   }
   return revisions.map(judge)
 }

@@ -1,4 +1,4 @@
-import type { PgPool } from '../open-store.ts'
+import type { Store } from '../../store/store.ts'
 
 /** The settings and state of a PostgreSQL server that `doctor` evaluates. */
 export interface PostgresFacts {
@@ -45,19 +45,14 @@ const SETTINGS = [
   'transaction_timeout',
 ]
 
-export async function readPostgresFacts(
-  pool: PgPool,
-  names: { readonly prefix: string; readonly schema: string | undefined },
-): Promise<PostgresFacts> {
-  const client = await pool.connect()
-  try {
-    // pg_settings reports these timeouts in milliseconds, even if they were set in another unit.
-    const { rows: settings } = await client.query(
-      'select name, setting from pg_settings where name = any($1)',
-      [SETTINGS],
-    )
-    const { rows: state } = await client.query(
-      `
+export async function readPostgresFacts(store: Store): Promise<PostgresFacts> {
+  // pg_settings reports these timeouts in milliseconds, even if they were set in another unit.
+  const settings = await store.read<SettingRow>(
+    'select name, setting from pg_settings where name = any(string_to_array($1, $2))',
+    [SETTINGS.join(), ','],
+  )
+  const state = await store.read<StateRow>(
+    `
       select current_setting('server_version_num')::integer as version_number,
              pg_is_in_recovery() as in_recovery,
              (select count(*)::integer from pg_stat_activity where backend_type = 'client backend') as connections,
@@ -72,10 +67,10 @@ export async function readPostgresFacts(
              (select rolsuper from pg_roles where rolname = current_user) as superuser,
              has_schema_privilege(coalesce((select oid from pg_namespace where nspname = $1),
                                            (select oid from pg_namespace where nspname = current_schema())), 'create') as may_create`,
-      [names.schema ?? null],
-    )
-    const { rows: tables } = await client.query(
-      `select c.relname as name,
+    [store.schema ?? null],
+  )
+  const tables = await store.read<TableRow>(
+    `select c.relname::text as name,
               c.relpersistence = 'u' as unlogged,
               coalesce('autovacuum_enabled=false' = any(c.reloptions), false) as autovacuum_off,
               coalesce(s.n_live_tup, 0)::float8 as live_rows,
@@ -89,12 +84,9 @@ export async function readPostgresFacts(
           and starts_with(c.relname, $1)
           and case when $2::text is null then n.nspname = any(current_schemas(false)) else n.nspname = $2::text end
         order by c.relname`,
-      [names.prefix, names.schema ?? null],
-    )
-    return toFacts(settings as SettingRow[], state[0] as StateRow, tables as TableRow[])
-  } finally {
-    client.release()
-  }
+    [store.tableName(''), store.schema ?? null],
+  )
+  return toFacts(settings, state[0] as StateRow, tables)
 }
 
 interface SettingRow {

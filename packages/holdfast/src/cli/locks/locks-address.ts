@@ -14,7 +14,7 @@ export const LOCKS_OPTIONS: Readonly<Record<string, OptionSpec>> = {
     type: 'string',
     value: 'TEXT',
     summary:
-      'the prefix of tables, keys or nodes; default holdfast_ (store), holdfast: (Redis), holdfast/locks/ (etcd) or /holdfast/locks (ZooKeeper)',
+      'with --locks, the prefix of keys or nodes; default holdfast: (Redis), holdfast/locks/ (etcd) or /holdfast/locks (ZooKeeper)',
   },
 }
 
@@ -45,7 +45,10 @@ export function locksAddress(invocation: Invocation): LocksAddress {
     throw usageError('use --locks instead of --store for Redis, etcd or ZooKeeper')
   }
   const text = option ?? (store === undefined ? invocation.io.env.HOLDFAST_LOCKS : undefined)
-  if (text === undefined || text === '') return { kind: 'store' }
+  if (text === undefined || text === '') {
+    if (textValue(invocation, 'prefix') !== undefined) throw usageError('--prefix needs --locks')
+    return { kind: 'store' }
+  }
   const named = option === undefined ? 'HOLDFAST_LOCKS' : '--locks'
   if (textValue(invocation, 'schema') !== undefined)
     throw usageError(`--schema is for a store, not for ${named}`)

@@ -82,7 +82,7 @@ function printSagas(sagas: Status['sagas']): string[][] {
 }
 
 /** Returns warnings about sagas that no runner handles. */
-function sagaWarnings({ unheld, overdue }: NonNullable<Status['sagas']>): string[] {
+function sagaWarnings({ unheld, overdue, withoutWorker }: NonNullable<Status['sagas']>): string[] {
   return [
     ...(unheld > 0
       ? [`sagas in partitions that no runner holds: ${unheld}; is a runner of their group running?`]
@@ -92,6 +92,9 @@ function sagaWarnings({ unheld, overdue }: NonNullable<Status['sagas']>): string
           `sagas that are due but not running: ${overdue}; check that a runner knows these sagas and has free capacity`,
         ]
       : []),
+    ...withoutWorker.map(
+      (name) => `no worker runs the saga "${name}": add it to the list of hf.worker, and start that worker`,
+    ),
   ]
 }
 

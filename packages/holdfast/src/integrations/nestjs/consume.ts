@@ -12,8 +12,7 @@ export type ConsumerTuning = Omit<
   'topic' | 'topics' | 'handler' | 'batchHandler' | 'batch'
 >
 
-export type ConsumeOptions<Name extends string = string> = ConsumerTuning &
-  ({ readonly topic: Name } | { readonly topics: readonly Name[] })
+export type ConsumeOptions<Name extends string = string> = ConsumerTuning & { readonly topic: Name }
 
 interface Batched {
   /** With this option, the method receives an array of messages. */

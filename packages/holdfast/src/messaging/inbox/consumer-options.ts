@@ -12,7 +12,6 @@ import {
   oneOf,
   resolveOptions,
   storedName,
-  valueThat,
 } from '../../core/validation/option-schemas.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../../primitives/idempotency/record-key.ts'
 import { OWNER_LABEL_MAX, uniqueOwner } from '../../primitives/lease/owner.ts'
@@ -87,28 +86,15 @@ export interface ConsumerBase {
 
 /** The options of `inbox.consumer` without their type parameters. */
 interface UntypedConsumerOptions extends ConsumerBase {
-  readonly topic?: string | undefined
-  readonly topics?: readonly string[] | undefined
+  readonly topic: string
   readonly handler?: Handler<never, never> | undefined
   readonly batchHandler?: BatchHandler<never, never> | undefined
   readonly batch?: { readonly maxSize?: number } | undefined
 }
 
-const topicName = storedName(IDEMPOTENCY_RECORD_KEY_MAX.phase)
-
 const Options = v.pipe(
   v.object({
-    topic: v.optional(topicName),
-    topics: v.optional(
-      valueThat<readonly string[]>(
-        'an array of different topic names',
-        (topics) =>
-          Array.isArray(topics) &&
-          topics.length > 0 &&
-          topics.every((topic) => v.is(topicName, topic)) &&
-          new Set(topics).size === topics.length,
-      ),
-    ),
+    topic: storedName(IDEMPOTENCY_RECORD_KEY_MAX.phase),
     handler: v.optional(functionOf<Handler<unknown, unknown>>()),
     batchHandler: v.optional(functionOf<BatchHandler<unknown, unknown>>()),
     batch: v.optional(v.object({ maxSize: v.optional(count(1, 10_000)) })),
@@ -132,29 +118,19 @@ const Options = v.pipe(
   }),
 )
 
-function contradictions({
-  topic,
-  topics,
-  handler,
-  batchHandler,
-  batch,
-  group,
-}: UntypedConsumerOptions): string[] {
-  const names = Array.isArray(topics) ? topics : [topic]
+function contradictions({ topic, handler, batchHandler, batch, group }: UntypedConsumerOptions): string[] {
   return [
-    (topic === undefined) === (topics === undefined) && 'give either topic or topics',
     (handler === undefined) === (batchHandler === undefined) && 'give either handler or batchHandler',
     batch !== undefined && batchHandler === undefined && 'the option batch needs a batchHandler',
     // The name of the lease scope contains both the group and the topic, and is limited to 200 characters.
-    names.some((name) => typeof name === 'string' && name.length + String(group).length > 180) &&
+    String(topic).length + String(group).length > 180 &&
       'group and topic must have at most 180 characters together',
   ].filter((problem) => problem !== false)
 }
 
 type Resolved = v.InferOutput<typeof Options>
 
-export interface ResolvedConsumer extends Omit<Resolved, 'topic' | 'topics' | 'batch' | 'owner'> {
-  readonly topics: readonly string[]
+export interface ResolvedConsumer extends Omit<Resolved, 'batch' | 'owner'> {
   /** The `owner` label, extended to a unique name. */
   readonly owner: string
   readonly maxBatchSize: number
@@ -162,10 +138,9 @@ export interface ResolvedConsumer extends Omit<Resolved, 'topic' | 'topics' | 'b
 
 /** @throws CONFIG_INVALID with a list of all invalid options */
 export function resolveConsumerOptions(given: UntypedConsumerOptions): ResolvedConsumer {
-  const { topic, topics, batch, owner, ...options } = resolveOptions('consumer', Options, given)
+  const { batch, owner, ...options } = resolveOptions('consumer', Options, given)
   return {
     ...options,
-    topics: topics ?? [topic as string],
     owner: uniqueOwner(owner),
     maxBatchSize: options.batchHandler === undefined ? 1 : (batch?.maxSize ?? 100),
   }

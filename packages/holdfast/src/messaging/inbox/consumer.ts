@@ -31,7 +31,7 @@ import { inboxTables } from './tables.ts'
 
 export interface ConsumerStats extends Readonly<HandlerTotals> {
   readonly group: string
-  /** The number of partitions that this process reads, out of `partitionsTotal` in all its topics. */
+  /** The number of partitions that this process reads, out of `partitionsTotal`. */
   readonly partitions: number
   readonly partitionsTotal: number
   /** The number of delivered messages that are waiting or being handled. */
@@ -80,7 +80,7 @@ export function startConsumer(
   retentionMs: number,
   options: ResolvedConsumer,
 ): Consumer {
-  const { group, topics, broker, log, autostart, signal } = options
+  const { group, broker, log, autostart, signal } = options
   const totals: HandlerTotals = { handled: 0, duplicates: 0, retries: 0, deadLetters: 0 }
   let run: ConsumerRun | undefined
   const worker = background(
@@ -104,7 +104,7 @@ export function startConsumer(
   const stats = (): ConsumerStats => ({
     group,
     partitions: sources().length,
-    partitionsTotal: topics.length * broker.partitions,
+    partitionsTotal: broker.partitions,
     inFlight: run?.scheduler.size ?? 0,
     parkedKeys: run?.parkedKeys ?? 0,
     running: run?.scheduler.running ?? 0,
@@ -176,8 +176,7 @@ class ConsumerRun {
   readonly #store: Store
   readonly #options: ResolvedConsumer
   readonly #partitions = new Set<ConsumerPartition>()
-  /** The topics whose leases have not been read yet. */
-  readonly #unknownTopics: Set<string>
+  #hasReadLeases = false
   readonly #parkingTurns: PrioritySemaphore
   readonly #failed = deferred<never>()
 
@@ -185,7 +184,6 @@ class ConsumerRun {
     this.#life = life
     this.#store = store
     this.#options = options
-    this.#unknownTopics = new Set(options.topics)
     this.scheduler = new MessageScheduler(life, runner, options)
     const handlers = store.dialect.singleWriter
       ? 1
@@ -202,7 +200,7 @@ class ConsumerRun {
     const [store, options] = [this.#store, this.#options]
     return runTogether(
       this.#life,
-      ...options.topics.map((topic) => (life: Life) => this.#readTopic(life, topic)),
+      (life) => this.#readTopic(life),
       (life) => retryDeadLetters(life, store, options, this.scheduler, () => this.sources()),
       (life) => keepPruningIdempotencyRecords(life, store, options.group, retentionMs),
       ({ stopping }) => Promise.race([this.#failed.promise, aborted(stopping)]),
@@ -222,25 +220,21 @@ class ConsumerRun {
 
   /** Returns true if every partition has a holder, and this process has subscribed to all that it holds. */
   async isReading(signal: AbortSignal | undefined): Promise<boolean> {
-    const { topics, group, owner, broker } = this.#options
-    let held = 0
-    for (const topic of topics) {
-      const options = { scope: leaseScope(group, topic), ...(signal && { signal }) }
-      const leases = await listLeases(this.#store, options).catch((error: unknown) => {
-        if (signal?.aborted || isPermanent(error)) throw error
-        return []
-      })
-      const running = leases.filter((lease) => lease.running)
-      if (running.length < broker.partitions) return false
-      held += running.filter((lease) => lease.owner === owner).length
-    }
-    return this.sources().length === held
+    const { topic, group, owner, broker } = this.#options
+    const options = { scope: leaseScope(group, topic), ...(signal && { signal }) }
+    const leases = await listLeases(this.#store, options).catch((error: unknown) => {
+      if (signal?.aborted || isPermanent(error)) throw error
+      return []
+    })
+    const running = leases.filter((lease) => lease.running)
+    if (running.length < broker.partitions) return false
+    return this.sources().length === running.filter((lease) => lease.owner === owner).length
   }
 
-  #readTopic(life: Life, topic: string): Promise<void> {
-    const { broker, group, owner, ttlMs } = this.#options
+  #readTopic(life: Life): Promise<void> {
+    const { topic, broker, group, owner, ttlMs } = this.#options
     const started = (): void => {
-      this.#unknownTopics.delete(topic)
+      this.#hasReadLeases = true
       this.#reportReady()
     }
     const context = {
@@ -268,7 +262,7 @@ class ConsumerRun {
   }
 
   #reportReady(): void {
-    if (this.#unknownTopics.size > 0) return
+    if (!this.#hasReadLeases) return
     for (const { source } of this.#partitions) if (source === undefined) return
     this.#life.started()
   }

@@ -34,7 +34,7 @@ import type { ReceivedMessage, ReceivedPayloadOf } from './received-message.ts'
 import { traceHandling } from './trace-handling.ts'
 
 export interface InboxOptions<Topics extends InboxTopics> {
-  /** The result of `defineTopics`. If set, creating a consumer for an undeclared topic throws. */
+  /** If set, creating a consumer for an undeclared topic throws. */
   readonly topics?: Topics | undefined
   /**
    * How long the inbox remembers handled messages, on the store's clock. A duplicate that arrives later is
@@ -51,25 +51,22 @@ export type ConsumerOptions<
   Tx = OwnTransaction,
 > = ConsumerBase & ConsumerWork<Topics, Name, Tx>
 
-/** The topics of a consumer and their handler. */
-export type ConsumerWork<Topics extends InboxTopics, Name extends string, Tx = OwnTransaction> = (
-  | { readonly topic: Name; readonly topics?: undefined }
-  /** Several topics with one handler. The order of messages from different topics is not guaranteed. */
-  | { readonly topics: readonly Name[]; readonly topic?: undefined }
-) &
-  (
-    | {
-        readonly handler: Handler<ReceivedPayloadOf<Topics, Name>, Tx>
-        readonly batchHandler?: undefined
-        readonly batch?: undefined
-      }
-    | {
-        readonly batchHandler: BatchHandler<ReceivedPayloadOf<Topics, Name>, Tx>
-        /** The maximum number of messages in one transaction. Default 100. */
-        readonly batch?: { readonly maxSize?: number }
-        readonly handler?: undefined
-      }
-  )
+/** The topic of a consumer and its handler. */
+export type ConsumerWork<Topics extends InboxTopics, Name extends string, Tx = OwnTransaction> = {
+  readonly topic: Name
+} & (
+  | {
+      readonly handler: Handler<ReceivedPayloadOf<Topics, Name>, Tx>
+      readonly batchHandler?: undefined
+      readonly batch?: undefined
+    }
+  | {
+      readonly batchHandler: BatchHandler<ReceivedPayloadOf<Topics, Name>, Tx>
+      /** The maximum number of messages in one transaction. Default 100. */
+      readonly batch?: { readonly maxSize?: number }
+      readonly handler?: undefined
+    }
+)
 
 export interface HandleMessageOptions {
   /**
@@ -154,11 +151,8 @@ export function createInbox<const Topics extends InboxTopics = InboxTopics>(
     if (topics !== undefined)
       checkArguments(
         'consumer',
-        ...resolved.topics.map(
-          (name) =>
-            topics.has(name) ||
-            `topic ${JSON.stringify(name)} is not declared (declared: ${[...topics.keys()].join(', ')})`,
-        ),
+        topics.has(resolved.topic) ||
+          `topic ${JSON.stringify(resolved.topic)} is not declared (declared: ${[...topics.keys()].join(', ')})`,
       )
     return startConsumer(store, rules, retentionMs, resolved)
   }

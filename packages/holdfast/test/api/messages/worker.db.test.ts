@@ -3,6 +3,7 @@ import { storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { advance, memoryBroker } from '../../../src/api/entries/testing.ts'
 import { databaseBroker, directBroker } from '../../../src/index.ts'
+import { holdfast as runCommand } from '../../cli/run.ts'
 import { emptyAddress, freshShop, openShop, record } from './shop.ts'
 
 const DAY_MS = 86_400_000
@@ -154,6 +155,11 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
         expect(effects.filter((what) => what.startsWith(`${name} ${id} `))).toEqual(expected)
       }
     expect(broker.messages).toHaveLength(6 * 6 + 2)
+
+    await after.stop() // the way back
+    await publish(1)
+    expect((await runCommand(['route', '--reset', '--store', old.url])).out).toContain('the queue')
+    await has(`billing k5 ${rounds - 1}`)
   })
 
   it('rejects the append of an old relay that has missed the move', async () => {

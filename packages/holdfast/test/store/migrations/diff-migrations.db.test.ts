@@ -1,13 +1,6 @@
 import { expect, it } from 'vitest'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
-import {
-  allTables,
-  diffMigrations,
-  lockTables,
-  migrate,
-  partNames,
-  tablesFor,
-} from '../../../src/admin/tables/index.ts'
+import { diffMigrations, lockTables, migrate, outboxTables } from '../../../src/admin/tables/index.ts'
 import { createTables } from '../../../src/store/migrations/create-tables.ts'
 
 it.each(storeKinds)('returns the statements that upgrade one part and add another on %s', async (kind) => {
@@ -18,14 +11,10 @@ it.each(storeKinds)('returns the statements that upgrade one part and add anothe
   }
   await using opened = await freshStore(kind, { tables: [lockTables] })
   const { store } = opened
-  const sets = [newer, ...tablesFor(['outbox'])]
+  const sets = [newer, outboxTables]
   const statements = await diffMigrations(store, sets)
   expect(statements).toContainEqual(expect.stringMatching(/^update "holdfast_revision" .* = 'lock'$/))
   for (const statement of statements) await store.execute(statement)
   expect(await diffMigrations(store, sets)).toEqual([])
   expect(await migrate(store, sets)).toEqual([])
-})
-
-it('assigns every table to at least one part', () => {
-  expect(tablesFor(partNames)).toEqual(allTables)
 })

@@ -82,7 +82,7 @@ export async function findUnconsumed({ store }: BoundedReader): Promise<Unattend
     subject: `group "${row.group_name}" of topic "${row.topic}"`,
     found: `${waiting(row)} in the topic "${row.topic}" for the group "${row.group_name}", and no consumer of this group holds their partitions`,
     advice:
-      'start a process with this consumer, or see why it does not work; remove a retired group with `removeGroup`',
+      'start a process with this consumer, or see why it does not work; remove a retired group with `databaseBroker(hf).removeGroup`',
     oldestAgeMs: waitingAgeMs(row),
   }))
 }
@@ -206,7 +206,7 @@ export function findOldTwoPhase(logs: readonly TwoPhaseStatus[], prepared: Prepa
       subject: 'two-phase commit',
       found: `two-phase commits are unfinished, the oldest for ${printAge(oldestAgeMs)}: ${plural(open, 'decision')} not carried out, ${plural(prepared.count, 'prepared transaction')} with locks`,
       advice:
-        'run twoPhase.recovery() in a process and check that every participant is available; see "holdfast two-phase list"',
+        'add twoPhase.recovery to the list of a worker and check that every participant is available; see "holdfast two-phase list"',
       oldestAgeMs,
     },
   ]

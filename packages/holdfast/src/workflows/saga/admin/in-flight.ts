@@ -13,6 +13,8 @@ export interface SagasInFlight {
   readonly unheld: number
   /** The number of sagas that are more than a minute late. Excludes the sagas counted in `unheld`. */
   readonly overdue: number
+  /** The names of the sagas that `unheld` and `overdue` count. */
+  readonly withoutWorker: readonly string[]
   /** The longest current wait for a runner to load a due saga. 0 if no saga is due. */
   readonly oldestDueMs: number
   /** Step durations of recently ended sagas. Undefined if there are no such steps. */
@@ -33,7 +35,7 @@ const STUCK_SHOWN = 10
 export async function readInFlight(store: Store): Promise<SagasInFlight> {
   return store.transaction(
     async (tx) => {
-      const { inFlight, unheld, overdue, oldestAgeMs, oldestDueMs } = await countInFlight(tx)
+      const { inFlight, unheld, overdue, withoutWorker, oldestAgeMs, oldestDueMs } = await countInFlight(tx)
       const stuck = await readStuck(tx)
       return {
         inFlight,
@@ -41,6 +43,7 @@ export async function readInFlight(store: Store): Promise<SagasInFlight> {
         oldestAgeMs: Math.max(oldestAgeMs, ...stuck.shown.map((saga) => saga.ageMs)),
         unheld,
         overdue,
+        withoutWorker,
         oldestDueMs,
         stepMs: await readStepMs(tx),
         stuckSagas: stuck.shown,
@@ -65,24 +68,31 @@ export async function readUnsettled(store: Store): Promise<string[]> {
 
 async function countInFlight(tx: Pick<TransactionBase, 'store' | 'query'>) {
   const { table, dialect } = tx.store
-  const [row] = await tx.query<Record<'in_flight' | 'oldest' | 'oldest_due' | 'unheld' | 'overdue', unknown>>(
+  const rows = await tx.query<
+    Record<'name' | 'in_flight' | 'oldest' | 'oldest_due' | 'unheld' | 'overdue', unknown>
+  >(
     // Check `started_at_ms` too. A new saga with a high priority has an old `poll_at_ms` but is not overdue.
-    sql`select count(*) as in_flight, max(f.now_ms - f.started_at_ms) as oldest,
+    sql`select f.name, count(*) as in_flight, max(f.now_ms - f.started_at_ms) as oldest,
         max(case when f.poll_at_ms <= f.now_ms then f.now_ms - f.due_at_ms end) as oldest_due,
         sum(case when f.is_held then 0 else 1 end) as unheld,
         sum(case when f.is_held and f.poll_at_ms < f.now_ms - ${OVERDUE_MS} and f.started_at_ms < f.now_ms - ${OVERDUE_MS}
           then 1 else 0 end) as overdue
-      from (select s.poll_at_ms, s.due_at_ms, s.started_at_ms, ${dialect.nowMs} as now_ms,
+      from (select s.name, s.poll_at_ms, s.due_at_ms, s.started_at_ms, ${dialect.nowMs} as now_ms,
           coalesce(l.until_ms, 0) > ${dialect.nowMs} as is_held
         from ${table('saga')} as s left join ${table('lease')} as l on l.name = s.partition_name and l.scope like 'saga/%'
-        where s.ended_at_ms is null and s.state <> 'stuck') as f`,
+        where s.ended_at_ms is null and s.state <> 'stuck') as f group by f.name order by f.name`,
   )
+  const all = (column: keyof (typeof rows)[number]) => rows.map((row) => Number(row[column] ?? 0))
+  const sum = (values: readonly number[]) => values.reduce((a, b) => a + b, 0)
   return {
-    inFlight: Number(row?.in_flight ?? 0),
-    oldestAgeMs: Math.max(0, Number(row?.oldest ?? 0)),
-    oldestDueMs: Math.max(0, Number(row?.oldest_due ?? 0)),
-    unheld: Number(row?.unheld ?? 0),
-    overdue: Number(row?.overdue ?? 0),
+    inFlight: sum(all('in_flight')),
+    oldestAgeMs: Math.max(0, ...all('oldest')),
+    oldestDueMs: Math.max(0, ...all('oldest_due')),
+    unheld: sum(all('unheld')),
+    overdue: sum(all('overdue')),
+    withoutWorker: rows
+      .filter((row) => Number(row.unheld) + Number(row.overdue) > 0)
+      .map((row) => String(row.name)),
   }
 }
 

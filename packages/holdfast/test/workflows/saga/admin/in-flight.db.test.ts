@@ -38,6 +38,7 @@ describe.each(stores)('readInFlight on $name', ({ open }) => {
       oldestAgeMs: 0,
       unheld: 0,
       overdue: 0,
+      withoutWorker: [],
       oldestDueMs: 0,
       stepMs: undefined,
       stuckSagas: [],
