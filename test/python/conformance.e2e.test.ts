@@ -4,15 +4,16 @@ import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { describeParticipantConformance } from '../../packages/holdfast/src/api/testing/index.ts'
-import { freshStore, storeKinds } from '../support/stores.ts'
+import { storeKinds } from '../support/stores.ts'
 import { python } from './python.ts'
+import { freshStoreForPython } from './store.ts'
 
 const script = fileURLToPath(new URL('conformance_service.py', import.meta.url))
 
 describe.each(storeKinds)('on %s', (kind) => {
   let url = ''
   beforeAll(async () => {
-    const opened = await freshStore(kind)
+    const opened = await freshStoreForPython(kind)
     await opened.store.execute(
       'create table account (id text primary key, balance int, held int, applied int)',
     )

@@ -2,16 +2,18 @@
  * Runs the Python client and the TypeScript library on the same database. Most tests expect Python to behave
  * exactly as TypeScript does.
  */
+
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { beforeAll, describe, expect, it } from 'vitest'
+import * as v from 'valibot'
+import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
 import { readVersioned, updateVersioned } from '../../packages/holdfast/src/concurrency/optimistic/index.ts'
 import { HoldfastError, isHoldfastError } from '../../packages/holdfast/src/core/errors/errors.ts'
+import { holdfast } from '../../packages/holdfast/src/index.ts'
 import { createInbox } from '../../packages/holdfast/src/messaging/inbox/index.ts'
-import { managedOutbox } from '../../packages/holdfast/src/messaging/managed-outbox.ts'
 import { createOutbox } from '../../packages/holdfast/src/messaging/outbox/index.ts'
 import { fence } from '../../packages/holdfast/src/primitives/fence/index.ts'
 import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
@@ -20,15 +22,18 @@ import type { Store, Transaction } from '../../packages/holdfast/src/store/store
 import { createParticipant } from '../../packages/holdfast/src/workflows/participant/index.ts'
 import { STEP_PHASES } from '../../packages/holdfast/src/workflows/participant/step.ts'
 import { freshPool } from '../support/postgres.ts'
-import { freshStore, storeKinds } from '../support/stores.ts'
+import { storeKinds } from '../support/stores.ts'
 import { python } from './python.ts'
+import { freshStoreForPython } from './store.ts'
 
 describe.each(storeKinds)('on %s', (kind) => {
   let store: Store
+  let url: string
   let peer: ReturnType<typeof startPeer>
   beforeAll(async () => {
-    const opened = await freshStore(kind)
+    const opened = await freshStoreForPython(kind)
     store = opened.store
+    url = kind === 'sqlite' ? `sqlite:${opened.at}` : opened.at
     peer = startPeer(opened.at)
     return async () => {
       await peer[Symbol.asyncDispose]()
@@ -50,16 +55,23 @@ describe.each(storeKinds)('on %s', (kind) => {
     const keys = ['a', 'é', 'e\u0301', '漢', '😀', '\uffff', "%s?'\\"].flatMap((text) =>
       [1, 2, 3, 7, 20, 33].map((n) => text.repeat(n) + n),
     )
-    const messages = [...keys, null, null, '😀'.repeat(100)].map((key, n) => ({
+    const messages = [...keys, '😀'.repeat(100)].map((key, n) => ({
       topic: 'tópico',
       id: `😀${n}`,
       key,
-      payload: { key, list: [0.1, -5, 2 ** 53 - 1, true, null, '\n"\u2028\u001f'] },
+      type: 'é',
+      data: { key, list: [0.1, -5, 2 ** 53 - 1, true, null, '\n"\u2028\u001f'] },
       headers: n % 2 === 0 ? {} : { é: '漢' },
     }))
-    const outbox = createOutbox(store, { name: 'ts' })
-    await store.transaction((tx) => Promise.all(messages.map((message) => outbox.publish(tx, message))))
-    await peer.commit('[publish(db, outbox="py", **m) for m in messages]', { messages })
+    const hf = holdfast(url)
+    onTestFinished(() => hf.close())
+    const topic = hf.topic('tópico', { events: { é: v.any() }, key: (data) => data.key })
+    await hf.transaction((tx) =>
+      Promise.all(messages.map(({ data, id, headers }) => topic.publish(tx, 'é', data, { id, headers }))),
+    )
+    await store.execute("update holdfast_outbox set name = 'ts'")
+    await peer.commit('[publish(db, **m) for m in messages]', { messages })
+    await store.execute("update holdfast_outbox set name = 'py' where name = 'default'")
     const rowsOf = (name: string) =>
       store.query(`select partition_no, message_id, topic, message_key, payload, headers
         from holdfast_outbox where name = '${name}' order by sequence`)
@@ -67,30 +79,29 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect(await rowsOf('py')).toEqual(await rowsOf('ts'))
   })
 
-  it('delivers to a managed outbox under its .local name, in order and after the delay', async () => {
-    const outbox = managedOutbox(store, {})
+  it('delivers to a consumer of the topic, in order and after the delay', async () => {
+    const hf = holdfast(url)
+    onTestFinished(() => hf.close())
+    const topic = hf.topic('t', { events: { counted: v.number() }, key: () => '😀' })
     const seen: unknown[] = []
-    outbox.consumer('kitchen', { topic: 't', handler: async (_tx, { payload }) => void seen.push(payload) })
-    const publish = 'publish(db, "t", n, key="😀", id=f"m{n}", outbox="default.local", delay_ms=delay)'
-    await outbox.start()
-    try {
-      await peer.commit('publish(db, "t", "for a broker")')
-      await peer.commit(publish, { n: -1, delay: 315_576_000_000 })
-      for (let n = 0; n < 20; n += 2) {
-        await peer.commit(publish, { n, delay: 0 })
-        await store.transaction((tx) => outbox.publish(tx, { topic: 't', key: '😀', payload: n + 1 }))
-      }
-      await peer.commit(publish, { n: 20, delay: 100 })
-      await expect.poll(() => seen.length).toBe(21)
-    } finally {
-      await outbox.stop()
+    const publish = 'publish(db, "t", "counted", n, key="😀", id=f"m{n}", delay_ms=delay)'
+    await hf.worker([topic.consumer('kitchen', { counted: (_tx, n) => seen.push(n) })]).start()
+    await peer.commit(publish, { n: -1, delay: 315_576_000_000 })
+    for (let n = 0; n < 20; n += 2) {
+      await peer.commit(publish, { n, delay: 0 })
+      await hf.transaction((tx) => topic.publish(tx, 'counted', n + 1))
     }
+    await peer.commit(publish, { n: 20, delay: 100 })
+    await expect.poll(() => seen.length).toBe(21)
     expect(seen).toEqual([...Array(21).keys()])
     const [later] = await store.query('select due_at_ms - published_at_ms as ms from holdfast_outbox_later')
     expect(Number(later?.ms)).toBeCloseTo(315_576_000_000, -4)
-    expect(await peer.commit('handle(db, Message("m0", "t"), str, group="kitchen.local").kind')).toBe(
-      'duplicate',
-    )
+    expect(await peer.commit('handle(db, Message("m0", "t"), str, group="kitchen").kind')).toBe('duplicate')
+
+    const [sent] = await store.query('select payload from holdfast_queue_message where log_offset = 1')
+    expect(
+      await peer.run('[Message("m", "t", payload).type, Message("m", "t", payload).data]', sent),
+    ).toEqual(['counted', 1])
   })
 
   it.each([
@@ -104,9 +115,11 @@ describe.each(storeKinds)('on %s', (kind) => {
     [{ headers: { a: 1 as never } }, 'PAYLOAD_INVALID'],
     [{ headers: { a: 'x'.repeat(16_377) } }, 'PAYLOAD_INVALID'],
   ])('refuses the invalid message %#', async (fields, code) => {
-    const message = { topic: 't', payload: 1, ...fields }
+    const message = { topic: 't', key: 'k', payload: 1, ...fields }
     await expect(createOutbox(store).check(store, message)).rejects.toMatchObject({ code })
-    await expect(peer.commit('publish(db, **message)', { message })).rejects.toMatchObject({ code })
+    await expect(
+      peer.commit('publish(db, type="e", data=m.pop("payload"), **m)', { m: message }),
+    ).rejects.toMatchObject({ code })
   })
 
   it('drops a message that Python has handled', async () => {
@@ -190,7 +203,7 @@ describe.each(storeKinds)('on %s', (kind) => {
 })
 
 it("makes TypeScript wait for Python's commit: order 'commit', fences and row locks", async () => {
-  await using opened = await freshStore('postgres')
+  await using opened = await freshStoreForPython('postgres')
   await using peer = startPeer(opened.at)
   const { store } = opened
   const outbox = createOutbox(store, { topics: { t: { order: 'commit' } } })
@@ -200,7 +213,7 @@ it("makes TypeScript wait for Python's commit: order 'commit', fences and row lo
       tx.lockRows('holdfast_fence', { resource: 'r' }),
   }
   for (const key of ['a', 'b', 'c', 'é', '😀'])
-    pairs[`publish(db, "t", 1, key="${key}", order="commit")`] = (tx) =>
+    pairs[`publish(db, "t", "e", 1, key="${key}", order="commit")`] = (tx) =>
       outbox.publish(tx, { topic: 't', key, payload: 2 })
   const waiting =
     "select 1 from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'"
@@ -213,16 +226,15 @@ it("makes TypeScript wait for Python's commit: order 'commit', fences and row lo
   }
 })
 
-it('finds the tables by prefix and schema', async () => {
+it('finds the tables in another schema', async () => {
   await using database = await freshPool()
   await using peer = startPeer(database.url)
-  const tables = { prefix: 'É%s?"_', schema: 'My.schema' }
-  await database.pool.query('create schema "My.schema"')
+  const tables = { schema: 'My.É%s?"' }
   const store = postgres(database.pool, tables)
   await migrate(store, allTables)
   for (const call of [
-    'publish(db, "t", 1, tables=Tables(**tables))',
-    'publish(db, "t", 1, delay_ms=1, tables=Tables(**tables))',
+    'publish(db, "t", "e", 1, key="k", tables=Tables(**tables))',
+    'publish(db, "t", "e", 1, key="k", delay_ms=1, tables=Tables(**tables))',
     'handle(db, Message("m", "t"), str, tables=Tables(**tables))',
     'check_fence(db, "r", 1, "h", tables=Tables(**tables))',
     'Participant(tables=Tables(**tables)).run(db, StepCall("s", "a", "do", 1), str)',

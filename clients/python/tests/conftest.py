@@ -67,7 +67,7 @@ class Stack:
         self.observer = (
             sqlite3.connect(place, isolation_level=None)
             if is_file
-            else psycopg.connect(place, autocommit=True)
+            else psycopg.connect(place, autocommit=True, options="-c search_path=public,holdfast")
         )
 
     def sql(self, text):

@@ -1,9 +1,11 @@
 /** test_client.py passes this module to `holdfast serve`. */
-import { saga } from 'holdfast/saga'
+import { holdfast } from 'holdfast'
 
-export const echo = saga('echo', async (s, input) => ({ input, signal: await s.receive('go') }))
+const hf = holdfast(process.env.HOLDFAST_STORE)
 
-export const broken = saga('broken', async () => {
+export const echo = hf.saga('echo', async (s, input) => ({ input, signal: await s.receive('go') }))
+
+export const broken = hf.saga('broken', async () => {
   throw new Error(new Error('sold out').stack)
 })
 

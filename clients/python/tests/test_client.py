@@ -27,12 +27,13 @@ TOKEN = "a token for the tests"
 
 class Served:
     def __init__(self, file, *options):
-        self.command = [*CLI, "serve", "--store", f"sqlite:{file}", *options]
+        self.command = [*CLI, "serve", *options]
+        self.store = f"sqlite:{file}"
         self.port = 0
         self.start()
 
     def start(self):
-        env = {**os.environ, "HOLDFAST_TOKEN": TOKEN}
+        env = {**os.environ, "HOLDFAST_TOKEN": TOKEN, "HOLDFAST_STORE": self.store}
         self.process = subprocess.Popen(
             [*self.command, "--thrift", str(self.port)], env=env, stderr=subprocess.PIPE, text=True
         )

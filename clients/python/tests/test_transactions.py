@@ -43,7 +43,7 @@ each_barrier = pytest.mark.parametrize("once", [as_message, as_step])
 CALLS = [
     lambda c: as_message(c, lambda _: None),
     lambda c: as_step(c, lambda _: None),
-    lambda c: publish(c, "t", 1),
+    lambda c: publish(c, "t", "e", 1, key="k"),
     lambda c: check_fence(c, "r", 1, "h"),
     lambda c: lock_rows(c, "item", {"id": 1}),
     lambda c: update_versioned(c, "item", {"id": 1}, 1, {"n": 1}),
@@ -82,7 +82,7 @@ def test_commits_and_rolls_back_with_the_caller(stack):
 def test_accepts_a_transaction_block_on_an_autocommit_connection(stack):
     with stack.connect(autocommit=True) as connection:
         with connection.transaction() if stack.driver == "psycopg" else connection:
-            publish(connection, "t", 1)
+            publish(connection, "t", "e", 1, key="k")
             assert stack.counts("holdfast_outbox") == [0]
     assert stack.counts("holdfast_outbox") == [1]
 
@@ -91,7 +91,7 @@ def test_accepts_a_transaction_block_on_an_autocommit_connection(stack):
 def test_a_caught_error_leaves_neither_effect_nor_work(stack, once):
     def interrupted(_):
         stack.insert(cursor, 2)
-        publish(cursor, "t", 1)
+        publish(cursor, "t", "e", 1, key="k")
         raise KeyboardInterrupt
 
     async def never_awaited(_): ...
@@ -132,7 +132,9 @@ def test_reports_work_that_ends_the_transaction(stack, once, end):
 
 @each_barrier
 def test_concurrent_duplicates_run_once(stack, once):
-    kinds = concurrently(stack, lambda cursor: once(cursor, lambda _: publish(cursor, "t", 1)).kind)
+    kinds = concurrently(
+        stack, lambda cursor: once(cursor, lambda _: publish(cursor, "t", "e", 1, key="k")).kind
+    )
     assert kinds.count("duplicate") + kinds.count("repeated") == 3
     assert stack.counts("holdfast_outbox") == [1]
 
@@ -227,7 +229,7 @@ def test_a_session_reads_locked_and_updated_rows_again(stack):
 def test_refuses_async_connections_and_pipelines(places):
     async def main():
         async with await psycopg.AsyncConnection.connect(places["psycopg"]) as connection:
-            publish(connection.cursor(), "t", 1)
+            publish(connection.cursor(), "t", "e", 1, key="k")
 
     with raises("UNSUPPORTED"):
         asyncio.run(main())
@@ -241,21 +243,28 @@ def test_prunes_only_old_rows_of_its_own_scope(stack):
         as_message(cursor, lambda _: None)
         as_step(cursor, lambda _: None)
         assert (prune_handled(cursor), Participant().prune(cursor)) == (0, 0)
-        cursor.execute("update holdfast_idempotency_record set recorded_at_ms = 0")
+        schema = "" if stack.driver == "sqlite3" else "holdfast."
+        cursor.execute(f"update {schema}holdfast_idempotency_record set recorded_at_ms = 0")
         assert (prune_handled(cursor), Participant().prune(cursor)) == (1, 2)
 
 
 @on("plain")
 def test_stores_the_value_of_a_string_enum(stack):
     with stack.transaction() as cursor:
-        publish(cursor, enum.Enum("Topic", {"PLACED": "order.placed"}, type=str).PLACED, 1)
+        publish(cursor, enum.Enum("Topic", {"PLACED": "order.placed"}, type=str).PLACED, "e", 1, key="k")
     assert stack.sql("select topic from holdfast_outbox") == [("order.placed",)]
 
 
 @pytest.mark.parametrize("value", [2**53, float("inf"), {1: 2}, {1}, b"x", Decimal(1)])
 def test_refuses_a_payload_that_would_change(value):
-    with raises("PAYLOAD_INVALID", r"\$\.a\[0\]"):
-        publish(None, "t", {"a": [value]})
+    with raises("PAYLOAD_INVALID", r"\$\.data\.a\[0\]"):
+        publish(None, "t", "e", {"a": [value]}, key="k")
+
+
+@pytest.mark.parametrize("payload", ["{", b"[]", {"type": 1, "data": 1}, {"type": "e"}, None])
+def test_refuses_to_read_a_payload_that_is_not_an_event(payload):
+    with raises("PAYLOAD_INVALID", "type and data"):
+        _ = Message("m", "t", payload).data
 
 
 @pytest.mark.parametrize("error", [HoldfastError("A", "b", outcome="unknown"), StepRefusedError("no")])

@@ -1,6 +1,6 @@
 /** The orders service. It runs the saga, and offers the saga and locks to Python over Thrift. */
-import { type AttemptContext, callThriftStep, postgres, saga, sagaRunner, serveThrift } from 'holdfast/legacy'
-import pg from 'pg'
+import { type AttemptContext, holdfast } from 'holdfast'
+import { callThriftStep, serveThrift } from 'holdfast/thrift'
 
 interface Order {
   readonly id: string
@@ -11,11 +11,12 @@ interface Order {
 }
 
 const { STOCK_PORT, ACCOUNTS_PORT, SHIPPING_PORT, ORDERS_PORT, ORDERS_DATABASE_URL } = process.env
+const hf = holdfast(ORDERS_DATABASE_URL)
 
 /**
  * If a service refuses, the earlier steps are compensated. Otherwise the transfer is confirmed at the end.
  */
-const placeOrder = saga('place-order', async (s, order: Order) => {
+const placeOrder = hf.saga('place-order', async (s, order: Order) => {
   await s.thrift('reserve', {
     url: `thrift://127.0.0.1:${STOCK_PORT}/reserve`,
     input: order,
@@ -36,7 +37,6 @@ function transfer(phase: 'try' | 'confirm' | 'cancel', input: Order) {
   }
 }
 
-const store = postgres(new pg.Pool({ connectionString: ORDERS_DATABASE_URL }))
 // The short lease lets the next process take over soon after a kill.
-sagaRunner(store, { sagas: [placeOrder], ttlMs: 2_000 })
-await serveThrift(store, { port: Number(ORDERS_PORT), sagas: [placeOrder] })
+await hf.worker([placeOrder], { ttlMs: 2_000 }).start()
+await serveThrift(hf, { port: Number(ORDERS_PORT), sagas: [placeOrder] })

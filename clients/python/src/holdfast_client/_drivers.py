@@ -48,8 +48,8 @@ class Driver(ABC):
 
     def table(self, name: str) -> str:
         assert self._tables is not None
-        schema, table = self._tables.schema, self._tables.prefix + name
-        return self.name(table) if schema is None else self.name(schema, table)
+        table = "holdfast_" + name
+        return self.name(self._tables.schema, table) if isinstance(self, Postgres) else self.name(table)
 
     def equal_to(self, columns: Mapping[str, object]) -> tuple[str, list[object]]:
         terms = [self.name(name) + (" is null" if v is None else " = ?") for name, v in columns.items()]

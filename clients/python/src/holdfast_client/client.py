@@ -88,7 +88,11 @@ class Client:
         First waits up to `wait_timeout_ms` for the saga to end or become stuck. Raises SAGA_NOT_FOUND if the saga
         does not exist.
         """
-        check("read_saga", is_name("id", id, 500), is_count("wait_timeout_ms", wait_timeout_ms, 0, _DURATION_MAX_MS))
+        check(
+            "read_saga",
+            is_name("id", id, 500),
+            is_count("wait_timeout_ms", wait_timeout_ms, 0, _DURATION_MAX_MS),
+        )
         saga = self._call("readSaga", id=id, waitTimeoutMs=wait_timeout_ms)
         return Saga(saga.id, saga.name, saga.state, json.loads(saga.outputJson or "null"), saga.reason)
 
@@ -120,7 +124,11 @@ class Client:
         host = re.sub(r"[^A-Za-z0-9.-]", "_", socket.gethostname())[:80]
         sent_at = time.monotonic()
         held = self._call(
-            "acquireLock", name=name, ttlMs=ttl_ms, waitTimeoutMs=wait_timeout_ms, owner=f"{host}:{os.getpid()}"
+            "acquireLock",
+            name=name,
+            ttlMs=ttl_ms,
+            waitTimeoutMs=wait_timeout_ms,
+            owner=f"{host}:{os.getpid()}",
         )
         return Lock(self._connections, held, sent_at, self._timeout_ms)
 
@@ -158,7 +166,9 @@ class Client:
         self.close()
 
     def _call(self, method: str, **arguments: Any) -> Any:
-        return self._connections.call(method, self._timeout_ms + arguments.get("waitTimeoutMs", 0), **arguments)
+        return self._connections.call(
+            method, self._timeout_ms + arguments.get("waitTimeoutMs", 0), **arguments
+        )
 
 
 class Lock:

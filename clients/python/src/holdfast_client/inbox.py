@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Generic, Literal, TypeVar
 
 from ._checks import check, is_name
+from ._json import payload_invalid
 from ._layers import finished, layer_of
 from ._prune import prune_idempotency_records
 from .tables import DEFAULT_TABLES, Tables
@@ -16,13 +18,34 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Message:
-    """A delivered message, identified by `id` and `topic`. Your callback receives all fields unchanged."""
+    """A delivered message, identified by `id` and `topic`. Your callback receives all fields unchanged.
+
+    `payload` is the JSON text that the broker delivered, or its parsed value. `type` and `data` read the event
+    in it, and raise PAYLOAD_INVALID if it is not an event.
+    """
 
     id: str
     topic: str
     payload: Any = None
     key: str | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def type(self) -> str:
+        return str(self._event()["type"])
+
+    @property
+    def data(self) -> Any:
+        return self._event()["data"]
+
+    def _event(self) -> dict[str, Any]:
+        try:
+            event = json.loads(self.payload) if isinstance(self.payload, (str, bytes)) else self.payload
+        except ValueError:
+            event = None
+        if isinstance(event, dict) and isinstance(event.get("type"), str) and "data" in event:
+            return event
+        raise payload_invalid(f'message of "{self.topic}"', "$", "must be an object with type and data")
 
 
 @dataclass(frozen=True)

@@ -14,6 +14,7 @@ from ._json import encode_json, payload_invalid
 from ._layers import layer_of
 from .tables import DEFAULT_TABLES, Tables
 
+_OUTBOX = "default"
 _PARTITIONS = 16
 _HEADERS_LIMIT_BYTES = 16_384
 _COLUMNS = "name, partition_no, message_id, topic, message_key, payload, headers"
@@ -23,45 +24,44 @@ _MARKS = "?, ?, ?, ?, ?, ?, ?"
 def publish(
     cursor: object,
     topic: str,
-    payload: object,
+    type: str,
+    data: object,
     *,
-    key: str | None = None,
+    key: str,
     id: str | None = None,
     headers: Mapping[str, str] | None = None,
     delay_ms: int = 0,
     order: Literal["publish", "commit"] = "publish",
-    outbox: str = "default",
     payload_limit_bytes: int = 1_048_576,
     tables: Tables = DEFAULT_TABLES,
 ) -> str:
-    """Saves a message in your open transaction and returns its id.
+    """Saves an event in your open transaction and returns its id.
 
-    If the transaction commits, the broker receives the message at least once. Otherwise it never does.
-    Messages with the same `key` keep their order, except delayed ones. `order="commit"` locks the key until
-    COMMIT. For a `managedOutbox` without a broker, pass `outbox="default.local"`.
-    Raises PAYLOAD_INVALID or CONFIG_INVALID before it writes.
+    If the transaction commits, the consumers of `topic` receive the event. Otherwise they never do.
+    Events with the same `key` keep their order, except delayed ones. `order="commit"` locks the key until
+    COMMIT. Raises PAYLOAD_INVALID or CONFIG_INVALID before it writes.
     """
     message_id = str(uuid.uuid4()) if id is None else id
     check(
         "publish",
         is_name("topic", topic),
-        key is None or is_name("key", key),
+        is_name("type", type),
+        is_name("key", key),
         is_name("id", message_id),
         is_count("delay_ms", delay_ms, 0, TEN_YEARS_MS),
         is_one_of("order", order, ("publish", "commit")),
-        is_name("outbox", outbox, 100),
         is_count("payload_limit_bytes", payload_limit_bytes, 1, 268_435_456),
     )
-    text = encode_json(f'payload of "{topic}"', payload, payload_limit_bytes)
-    row = (outbox, _partition_of(key or message_id), message_id, topic, key, text, _headers(topic, headers))
+    text = encode_json(f'event "{type}" of "{topic}"', {"type": type, "data": data}, payload_limit_bytes)
+    row = (_OUTBOX, _partition_of(key), message_id, topic, key, text, _headers(topic, headers))
     db = layer_of(cursor, tables).join("publish")
     if delay_ms > 0:
         into = f"{db.table('outbox_later')} ({_COLUMNS}, due_at_ms)"
         db.run(f"insert into {into} values ({_MARKS}, {db.now_ms} + ?)", *row, delay_ms)
         return message_id
-    if order == "commit" and key is not None and isinstance(db, Postgres):
+    if order == "commit" and isinstance(db, Postgres):
         # Lock before the insert, so that the key's next message gets its sequence number after this COMMIT.
-        db.run("select pg_advisory_xact_lock(?)", _lock_id_of(outbox, key))
+        db.run("select pg_advisory_xact_lock(?)", _lock_id_of(key))
     db.run(f"insert into {db.table('outbox')} ({_COLUMNS}) values ({_MARKS})", *row)
     return message_id
 
@@ -84,6 +84,6 @@ def _partition_of(key: str) -> int:
     return (value ^ (value >> 13)) % _PARTITIONS
 
 
-def _lock_id_of(outbox: str, key: str) -> int:
-    digest = hashlib.sha256("\0".join(["holdfast/outbox", outbox, key]).encode()).digest()
+def _lock_id_of(key: str) -> int:
+    digest = hashlib.sha256("\0".join(["holdfast/outbox", _OUTBOX, key]).encode()).digest()
     return int.from_bytes(digest[:8], "big", signed=True)

@@ -237,7 +237,9 @@ def _decide(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> 
         raise store_error("SERIALIZATION_FAILURE")
     if phase in ("do", "try", "confirm"):
         if forward == _COMPENSATED or ("compensate" if phase == "do" else "cancel") in found:
-            raise HoldfastError("STEP_COMPENSATED", f"{_name_of(call)}: the step was already compensated or cancelled")
+            raise HoldfastError(
+                "STEP_COMPENSATED", f"{_name_of(call)}: the step was already compensated or cancelled"
+            )
     if phase in ("do", "try") and forward.startswith(_REFUSED):
         raise StepRefusedError(**json.loads(forward.removeprefix(_REFUSED)), repeated=True)
     if not is_first:

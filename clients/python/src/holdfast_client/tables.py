@@ -9,18 +9,12 @@ from ._checks import check, is_name
 
 @dataclass(frozen=True)
 class Tables:
-    """The `--prefix` and `--schema` with which `holdfast migrate` created the tables."""
+    """The PostgreSQL schema in which `holdfast migrate` created the tables. SQLite has no schemas."""
 
-    prefix: str = "holdfast_"
-    schema: str | None = None
+    schema: str = "holdfast"
 
     def __post_init__(self) -> None:
-        check(
-            "Tables",
-            self.prefix == "" or is_name("prefix", self.prefix),
-            self.schema is None or is_name("schema", self.schema, 63),
-        )
-        check("Tables", len(self.prefix.encode()) <= 32 or "prefix must have at most 32 bytes")
+        check("Tables", is_name("schema", self.schema, 63))
 
 
 DEFAULT_TABLES = Tables()

@@ -36,8 +36,8 @@ import { workerCommand } from './commands/worker.ts'
 export const commandSections: CommandSections = {
   'Set up:': [migrateCommand, doctorCommand, participantCheckCommand],
   'Operate:': [
-    workerCommand,
     statusCommand,
+    workerCommand,
     studioCommand,
     ...deadLetterCommands,
     ...sagaCommands,

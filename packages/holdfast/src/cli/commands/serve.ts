@@ -10,7 +10,7 @@ import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
 import { importModule } from '../loader/import-module.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
-import { sagasOf } from '../sagas/load-module.ts'
+import { sagasOf, storeOf } from '../sagas/load-module.ts'
 import { terminalText } from '../terminal-text.ts'
 import { wholeNumber } from '../whole-number.ts'
 
@@ -30,7 +30,7 @@ export const serveCommand: Command = {
     module: {
       type: 'string',
       value: 'FILE',
-      summary: 'a module that exports the sagas to serve, and optionally store, lockEngine and ids',
+      summary: 'a module that exports the sagas to serve, and optionally hf, lockEngine and ids',
     },
     'no-runner': { type: 'boolean', summary: 'do not run sagas in this process' },
     'token-file': {
@@ -81,7 +81,7 @@ export const serveCommand: Command = {
         mayBeDown: true,
       })
     if (Object.keys(STORE_OPTIONS).some((name) => textValue(invocation, name) !== undefined))
-      throw usageError('the module exports a store, so --store, --schema and --config cannot be used')
+      throw usageError('the module has its own database, so --store, --schema and --config cannot be used')
     return runUntilSignal(invocation, store, options)
   },
 }
@@ -148,9 +148,10 @@ type Offered = Pick<ThriftServerOptions, 'sagas' | 'lockEngine' | 'ids'> & { sto
 async function readModule(path: string | undefined): Promise<Offered> {
   if (path === undefined) return {}
   const module = await importModule(path)
-  const { store, lockEngine, ids } = { ...(module.default as object), ...module } as Offered
+  const store = storeOf(module)
+  const { lockEngine, ids } = { ...(module.default as object), ...module } as Offered
   const sagas = sagasOf(module)
   if (sagas.length === 0 && !store && !lockEngine && !ids)
-    throw usageError(`${path} does not export a saga, store, lockEngine or ids`)
+    throw usageError(`${path} does not export a saga, hf, lockEngine or ids`)
   return { store, lockEngine, ids, sagas }
 }

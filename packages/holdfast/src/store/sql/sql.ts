@@ -8,6 +8,8 @@ import {
   show,
 } from '../../core/validation/arguments.ts'
 
+const IS_SQL: unique symbol = Symbol.for('holdfast.sql')
+
 /**
  * An SQL statement or fragment. Text, values and names are stored separately, so that values are always sent
  * as parameters and each dialect can use its own placeholders and quotes.
@@ -22,6 +24,15 @@ export class Sql {
     if (Array.isArray(from)) this.#parts = from
     else if (Array.isArray((from as Partial<Template> | undefined)?.strings)) this.template = from as Template
     else throw new HoldfastError('CONFIG_INVALID', { subject: 'sql', problems: [NOT_A_TEMPLATE] })
+  }
+
+  /** The command line and a CommonJS application load different copies of this class, but share a store. */
+  static [Symbol.hasInstance](value: unknown): value is Sql {
+    return (value as { readonly [IS_SQL]?: true } | null | undefined)?.[IS_SQL] === true
+  }
+
+  get [IS_SQL](): true {
+    return true
   }
 
   get parts(): readonly SqlPart[] {
