@@ -1,5 +1,5 @@
 import { type ParseArgsConfig, parseArgs } from 'node:util'
-import { failpointNames } from 'holdfast/legacy'
+import { failpointNames } from 'holdfast/internal/testing'
 import { FAULT_LEVELS, type FaultLevel } from './shared/faults.ts'
 
 /** An invalid command line. The message is one sentence. */

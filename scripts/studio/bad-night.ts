@@ -2,14 +2,13 @@
 
 import pg from 'pg'
 import * as v from 'valibot'
-import { openStore } from '../../examples/food-delivery/shared/store.ts'
-import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { openHoldfast } from '../../examples/food-delivery/shared/open-holdfast.ts'
+import { internalsOf } from '../../packages/holdfast/src/api/internals.ts'
 import { failpoints } from '../../packages/holdfast/src/api/testing/index.ts'
 import { createLocks } from '../../packages/holdfast/src/concurrency/lock/index.ts'
 import { createInbox } from '../../packages/holdfast/src/messaging/inbox/index.ts'
 import { createOutbox } from '../../packages/holdfast/src/messaging/outbox/index.ts'
 import { createReplica, defineCollection } from '../../packages/holdfast/src/replication/replica/index.ts'
-import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../packages/holdfast/src/store/store.ts'
 import { saga, sagaRunner } from '../../packages/holdfast/src/workflows/saga/index.ts'
@@ -29,10 +28,9 @@ export async function startBadNight(url: string) {
     const admin = new pg.Pool({ connectionString: url })
     await admin.query(`create database ${name}`).finally(() => admin.end())
     const address = new URL(name, url).href
-    const { store, close } = await openStore({ kind: 'postgres', url: address })
-    atStop(close)
-    await migrate(store, allTables)
-    return { store, url: address }
+    const hf = await openHoldfast({ kind: 'postgres', url: address })
+    atStop(hf.close)
+    return { store: internalsOf('example', hf).store, url: address }
   }
   const [bank, paris] = [await createDatabase('bank'), await createDatabase('paris')]
 
@@ -54,7 +52,7 @@ export async function startBadNight(url: string) {
 
 async function placeOrders({ store, place }: Shop) {
   const withoutCourier = await place(3)
-  await untilRows(store, 3, 'holdfast_dead_letter')
+  await untilRows(store, 3, 'holdfast.holdfast_dead_letter')
   await store.transaction((tx) => tx.execute("insert into courier values ('kim', 0, 0), ('noor', 0, 0)"))
 
   let hasExpired = true
@@ -74,7 +72,7 @@ async function placeOrders({ store, place }: Shop) {
     stuckCompensating: await place(1, { customer: 'broke', fault: trackingFails('cancelled') }),
     retrying: await place(2, { fault: bankIsDown }),
   }
-  await untilRows(store, 6, "holdfast_saga where state = 'stuck'")
+  await untilRows(store, 6, "holdfast.holdfast_saga where state = 'stuck'")
   await untilRows(store, 12, "orders where status = 'delivered'")
   hasExpired = false
   return orders
@@ -103,7 +101,7 @@ async function sendReceipts({ store, outbox, broker }: Shop, orderIds: string[],
     for (const orderId of orderIds)
       await analytics.publish(tx, { topic: 'sales', key: orderId, payload: { orderId } })
   })
-  await untilRows(store, 540, "holdfast_dead_letter where topic = 'receipts'")
+  await untilRows(store, 540, "holdfast.holdfast_dead_letter where topic = 'receipts'")
 }
 
 async function requestRefunds(store: Store, orderIds: string[], atStop: AtStop) {
@@ -162,7 +160,7 @@ async function createConflicts({ store: berlin, broker }: Shop, paris: Store, at
     const running = replica.start({ broker })
     atStop(() => running.stop())
   }
-  await untilRows(berlin, 2, 'holdfast_replica_conflict')
+  await untilRows(berlin, 2, 'holdfast.holdfast_replica_conflict')
 }
 
 function untilRows(store: Store, count: number, from: string) {

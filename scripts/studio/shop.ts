@@ -7,9 +7,10 @@ import { payment } from '../../examples/food-delivery/saga/payment.ts'
 import { restaurant } from '../../examples/food-delivery/saga/restaurant.ts'
 import { SERVICES } from '../../examples/food-delivery/shared/domain.ts'
 import { serve } from '../../examples/food-delivery/shared/http.ts'
+import { openHoldfast } from '../../examples/food-delivery/shared/open-holdfast.ts'
 import { openQueue } from '../../examples/food-delivery/shared/queue.ts'
 import { createTables } from '../../examples/food-delivery/shared/schema.ts'
-import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { internalsOf } from '../../packages/holdfast/src/api/internals.ts'
 import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
 
 /** Receives a request's headers and body as text. To intercept the request, throw or return a response. */
@@ -24,9 +25,8 @@ export async function openShop(url: string) {
   const database = { kind: 'postgres', url } as const
   const queue = await openQueue(database)
   const { broker } = queue
-  const runtime = await startRuntime({ database, broker, tables: allTables, losesCommit: undefined })
-  const { store } = runtime
-  await store.transaction(async (tx) => {
+  const setup = await openHoldfast(database)
+  await setup.transaction(async (tx) => {
     for (const statement of SERVICES.flatMap((name) => createTables(name, 'postgres')))
       await tx.execute(statement)
     await tx.execute("insert into account values ('ada', 900000, 900000), ('broke', 0, 0)")
@@ -41,19 +41,33 @@ export async function openShop(url: string) {
     const fault = faults.get(/order-\d+/.exec(request)?.[0] ?? '')
     return fault?.(hostname, request) ?? fetch(`http://127.0.0.1:${port}${pathname}`, init)
   }
-  const services = [order, payment, restaurant, delivery].map((start) =>
-    start({ ...runtime, fetch: send, without: undefined }),
+  let internals = internalsOf('shop', setup)
+  const service = await startRuntime(
+    { database, broker, losesCommit: undefined },
+    (hf, injectCommitFault) => {
+      internals = internalsOf('shop', hf)
+      const all = [order, payment, restaurant, delivery].map((define) =>
+        define(hf, { fetch: send, injectCommitFault, without: undefined }),
+      )
+      return {
+        work: all.flatMap(({ work }) => work),
+        routes: Object.assign({}, ...all.map(({ routes }) => routes)),
+        handlers: Object.assign({}, ...all.map(({ handlers }) => handlers)),
+        stop: async () => void (await Promise.all(all.map((one) => one.stop?.()))),
+      }
+    },
   )
-  const { port, server } = await serve(Object.assign({}, ...services.map(({ routes }) => routes)), {
-    handlers: Object.assign({}, ...services.map(({ handlers }) => handlers)),
+  await setup.close()
+  const { port, server } = await serve(service.routes, {
+    handlers: service.handlers ?? {},
     losesAnswer: () => false,
   })
 
   let nextNumber = 1001
   return {
-    store,
+    store: internals.store,
     broker,
-    outbox: runtime.outbox,
+    outbox: internals.outbox,
     /** Places orders as a customer does, and returns their ids. */
     async place(count: number, { customer = 'ada', fault }: { customer?: string; fault?: Fault } = {}) {
       const ids: string[] = []
@@ -76,9 +90,8 @@ export async function openShop(url: string) {
       return ids
     },
     async close() {
-      await Promise.all(services.map((service) => service.stop?.()))
       server.close().closeAllConnections()
-      await runtime.stop()
+      await service.stop()
       await queue.close()
     },
   }

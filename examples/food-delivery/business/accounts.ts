@@ -1,4 +1,4 @@
-import { type OwnTransaction, sql } from 'holdfast/legacy'
+import { type OwnTransaction, sql } from 'holdfast'
 
 export interface Charge {
   readonly orderId: string

@@ -1,4 +1,4 @@
-import { type OwnTransaction, sql } from 'holdfast/legacy'
+import { type OwnTransaction, sql } from 'holdfast'
 import { TRIP_FEE_CENTS } from '../shared/domain.ts'
 
 interface Courier {

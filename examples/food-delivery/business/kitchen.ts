@@ -1,4 +1,5 @@
-import { type OwnTransaction, sql } from 'holdfast/legacy'
+import { type OwnTransaction, sql } from 'holdfast'
+import type { Hf } from '../shared/open-holdfast.ts'
 import { readMenu, tryUpdateMenu } from './menu.ts'
 import type { Order } from './orders.ts'
 
@@ -11,7 +12,7 @@ export interface Ticket {
   readonly price_cents: number
   readonly menu_version: number
   readonly state: string
-  /** The saga step that waits for the reply. Null outside the saga flow. */
+  /** The address of the saga step that waits for the reply. Null outside the saga flow. */
   readonly asked_by: string | null
 }
 
@@ -28,7 +29,9 @@ export interface TicketChecks {
   readonly sell: (tx: OwnTransaction, ticket: Ticket) => Promise<boolean>
 }
 
-export const safeChecks: TicketChecks = { portionsLeft: lockPortions, sell: sellAtSeenPrice }
+export function safeChecks(hf: Hf): TicketChecks {
+  return { portionsLeft: lockPortions, sell: (tx, ticket) => sellAtSeenPrice(hf, tx, ticket) }
+}
 
 /** Queues an order for the cooks. */
 export async function createTicket(tx: OwnTransaction, order: Order, askedBy: string | null = null) {
@@ -50,7 +53,7 @@ export async function decideTicket(
   tx: OwnTransaction,
   ticket: Ticket,
   seenPortions: number,
-  checks: TicketChecks = safeChecks,
+  checks: TicketChecks,
 ): Promise<KitchenAnswer | undefined> {
   const [current] = await tx.lockRows<Ticket>('ticket', { id: ticket.id })
   if (current?.state !== 'new') return undefined
@@ -101,11 +104,11 @@ async function lockPortions(tx: OwnTransaction, dish: string): Promise<number> {
  * Sells a dish only at the price that the customer saw, using the menu's version as an optimistic lock.
  * Other sales also increment the version, so a conflict is retried as long as the price is unchanged.
  */
-async function sellAtSeenPrice(tx: OwnTransaction, ticket: Ticket): Promise<boolean> {
+async function sellAtSeenPrice(hf: Hf, tx: OwnTransaction, ticket: Ticket): Promise<boolean> {
   const { dish, order_id, price_cents } = ticket
   let version = BigInt(ticket.menu_version)
-  while (!(await tryUpdateMenu(tx, dish, version, { last_order: order_id }))) {
-    const menu = await readMenu(tx, dish)
+  while (!(await tryUpdateMenu(hf, tx, dish, version, { last_order: order_id }))) {
+    const menu = await readMenu(hf, tx, dish)
     if (menu.priceCents !== price_cents) return false
     version = menu.version
   }

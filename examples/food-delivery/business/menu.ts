@@ -1,4 +1,6 @@
-import { type OwnTransaction, readVersioned, sql, updateVersioned } from 'holdfast/legacy'
+import { type OwnTransaction, sql } from 'holdfast'
+import { readVersioned, updateVersioned } from 'holdfast/lock'
+import type { Hf } from '../shared/open-holdfast.ts'
 
 interface MenuRow {
   readonly price_cents: number
@@ -6,23 +8,25 @@ interface MenuRow {
 
 /** Returns the price of a dish and the version of its row. Sales and price changes increment the version. */
 export async function readMenu(
+  hf: Hf,
   tx: OwnTransaction,
   dish: string,
 ): Promise<{ priceCents: number; version: bigint }> {
-  const menu = await readVersioned<MenuRow>(tx, 'menu', { dish })
+  const menu = await readVersioned<MenuRow>(hf, tx, 'menu', { dish })
   if (menu === undefined) throw new Error(`${dish} is not on the menu`)
   return { priceCents: menu.row.price_cents, version: menu.version as bigint }
 }
 
 /** Updates the menu row if it still has `version`. Otherwise writes nothing and returns false. */
 export async function tryUpdateMenu(
+  hf: Hf,
   tx: OwnTransaction,
   dish: string,
   version: bigint,
   changes: { readonly price_cents: number } | { readonly last_order: string },
 ): Promise<boolean> {
   try {
-    await updateVersioned(tx, 'menu', { dish }, version, changes)
+    await updateVersioned(hf, tx, 'menu', { dish }, version, changes)
     return true
   } catch (error) {
     if ((error as { code?: string }).code === 'VERSION_CONFLICT') return false
@@ -31,10 +35,15 @@ export async function tryUpdateMenu(
 }
 
 /** Sets and logs a new price. Retries if a concurrent sale changes the version. */
-export async function changePrice(tx: OwnTransaction, dish: string, priceCents: number): Promise<void> {
-  let { version } = await readMenu(tx, dish)
-  while (!(await tryUpdateMenu(tx, dish, version, { price_cents: priceCents }))) {
-    version = (await readMenu(tx, dish)).version
+export async function changePrice(
+  hf: Hf,
+  tx: OwnTransaction,
+  dish: string,
+  priceCents: number,
+): Promise<void> {
+  let { version } = await readMenu(hf, tx, dish)
+  while (!(await tryUpdateMenu(hf, tx, dish, version, { price_cents: priceCents }))) {
+    version = (await readMenu(hf, tx, dish)).version
   }
   await tx.execute(
     sql`insert into menu_log (dish, kind, price_cents) values (${dish}, 'price', ${priceCents})`,

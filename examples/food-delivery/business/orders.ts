@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { type OwnTransaction, sql } from 'holdfast/legacy'
+import { type OwnTransaction, sql } from 'holdfast'
 import type { PlaceOrder } from '../shared/domain.ts'
 
 /** An order, as sent to the other services. */

@@ -1,26 +1,18 @@
-import type { OwnTransaction } from 'holdfast/legacy'
-import type { Event, Topic } from '../shared/domain.ts'
-import type { Routes } from '../shared/http.ts'
-import type { Runtime } from './runtime.ts'
+import type { WorkDefinition } from 'holdfast'
+import type { Handlers, Routes } from '../shared/http.ts'
+import type { Hf } from '../shared/open-holdfast.ts'
 import type { Mechanism } from './without.ts'
 
-/** The dependencies of a service in the Holdfast version. */
-export interface HoldfastContext extends Pick<Runtime, 'store' | 'transaction' | 'read'> {
-  /** Publishes through the outbox: the event is sent if, and only if, `tx` commits. */
-  publish(tx: OwnTransaction, topic: Topic, event: Event): Promise<unknown>
-  /** Handles each message of a topic once, in one transaction. */
-  on<E extends Event>(
-    topic: Topic,
-    group: string,
-    handle: (tx: OwnTransaction, event: E) => Promise<void>,
-  ): void
-  /** The mechanism that is disabled in this run, if any. */
-  readonly without: Mechanism | undefined
-}
-
-/** Starts a service. `inFlight` counts its unfinished work other than messages. */
-export type HoldfastService = (context: HoldfastContext) => {
-  readonly routes: Routes
+/** The parts of a service. */
+export interface ServiceParts {
+  /** The list for the service's worker. */
+  readonly work: readonly WorkDefinition[]
+  readonly routes?: Routes
+  readonly handlers?: Handlers
+  /** Counts the service's unfinished work other than messages. */
   readonly inFlight?: () => Promise<number>
   readonly stop?: () => Promise<void>
 }
+
+/** Defines a service with Holdfast's public API. `without` is the mechanism that is disabled in this run. */
+export type HoldfastService = (hf: Hf, without: Mechanism | undefined) => ServiceParts

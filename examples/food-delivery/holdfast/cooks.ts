@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type OwnTransaction, sql } from 'holdfast/legacy'
+import { type OwnTransaction, type Sql, sql } from 'holdfast'
 import { selectStock, type Ticket } from '../business/kitchen.ts'
 import { kitchenMs } from '../shared/domain.ts'
-import type { HoldfastContext } from './context.ts'
+import type { Hf } from '../shared/open-holdfast.ts'
 
 /**
  * Accepts or refuses an order in the kitchen, unless it is already decided. `seenPortions` is the stock that
@@ -18,10 +18,9 @@ const RETRY_MS = 50
  * Processes new tickets concurrently. Tickets are rows, so the next process finds the undecided tickets after
  * a crash. If the outcome of a commit is unknown, the next poll shows whether the ticket is still new.
  */
-export function startCooks(
-  { read, transaction }: Pick<HoldfastContext, 'read' | 'transaction'>,
-  decide: Decide,
-) {
+export function startCooks(hf: Hf, decide: Decide) {
+  const read = <Row extends object>(statement: Sql) =>
+    hf.transaction((tx) => tx.query<Row>(statement), { readOnly: true })
   const inFlight = new Set<number | string>()
   let stopped = false
   let again = false
@@ -47,7 +46,7 @@ export function startCooks(
   async function cook(ticket: Ticket): Promise<void> {
     const [stock] = await read<{ portions_left: number }>(selectStock(ticket.dish))
     await sleep(kitchenMs(ticket.order_id))
-    await transaction((tx) => decide(tx, ticket, Number(stock?.portions_left)))
+    await hf.transaction((tx) => decide(tx, ticket, Number(stock?.portions_left)))
   }
 
   /** Starts a poll. If a poll is already running, schedules one more after it. */

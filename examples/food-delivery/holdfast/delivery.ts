@@ -1,12 +1,19 @@
 import { sendCourier } from '../business/couriers.ts'
-import type { DispatchEvent } from '../shared/domain.ts'
 import type { HoldfastService } from './context.ts'
+import { defineTopics, QUICK_RETRY } from './topics.ts'
 
 /** The delivery service: sends a courier for each confirmed order. */
-export const delivery: HoldfastService = ({ publish, on }) => {
-  on<DispatchEvent>('dispatch', 'delivery', async (tx, { orderId }) => {
-    await sendCourier(tx, orderId)
-    await publish(tx, 'answers', { kind: 'delivered', orderId })
-  })
-  return { routes: {} }
+export const delivery: HoldfastService = (hf) => {
+  const { dispatch, answers } = defineTopics(hf)
+  const couriers = dispatch.consumer(
+    'delivery',
+    {
+      async confirmed(tx, { orderId }) {
+        await sendCourier(tx, orderId)
+        await answers.publish(tx, 'delivered', { orderId })
+      },
+    },
+    QUICK_RETRY,
+  )
+  return { work: [couriers] }
 }

@@ -1,13 +1,16 @@
-import { sql } from 'holdfast/legacy'
+import { sql } from 'holdfast'
 import { changePrice } from '../business/menu.ts'
 import type { Routes } from '../shared/http.ts'
-import type { HoldfastContext } from './context.ts'
+import type { Hf } from '../shared/open-holdfast.ts'
 
 /** The routes with which customers read the menu and the restaurant's manager changes prices. */
-export function menuRoutes({ read, transaction }: Pick<HoldfastContext, 'read' | 'transaction'>): Routes {
+export function menuRoutes(hf: Hf): Routes {
   return {
     async 'GET /menu'() {
-      const rows = await read<{ dish: string; price_cents: number; version: string }>(sql`select * from menu`)
+      const rows = await hf.transaction(
+        (tx) => tx.query<{ dish: string; price_cents: number; version: string }>(sql`select * from menu`),
+        { readOnly: true },
+      )
       const menu = rows.map((row) => ({
         dish: row.dish,
         priceCents: row.price_cents,
@@ -18,7 +21,7 @@ export function menuRoutes({ read, transaction }: Pick<HoldfastContext, 'read' |
 
     async 'PUT /menu/:name'({ name: dish, body }) {
       const { priceCents } = body as { priceCents: number }
-      await transaction((tx) => changePrice(tx, dish, priceCents))
+      await hf.transaction((tx) => changePrice(hf, tx, dish, priceCents))
       return { status: 200, body: {} }
     },
   }

@@ -1,8 +1,9 @@
-import { type OwnTransaction, sql } from 'holdfast/legacy'
+import { type OwnTransaction, sql } from 'holdfast'
 import { endOrder } from '../business/orders.ts'
 import type { AnswerEvent } from '../shared/domain.ts'
 import type { HoldfastService } from './context.ts'
 import { orderRoutes } from './order-routes.ts'
+import { defineTopics, QUICK_RETRY } from './topics.ts'
 
 interface OrderRow {
   readonly id: string
@@ -14,9 +15,28 @@ interface OrderRow {
 }
 
 /** The order service: accepts orders and tracks them until they are delivered or cancelled. */
-export const order: HoldfastService = (context) => {
-  const { publish, on, without } = context
-  on<AnswerEvent>('answers', 'order', async (tx, { kind, orderId }) => {
+export const order: HoldfastService = (hf, without) => {
+  const { orders, dispatch, answers } = defineTopics(hf)
+  const progress = answers.consumer(
+    'order',
+    {
+      charged: record('charged'),
+      declined: record('declined'),
+      accepted: record('accepted'),
+      'sold-out': record('sold-out'),
+      'price-changed': record('price-changed'),
+      refunded: record('refunded'),
+      returned: record('returned'),
+      delivered: record('delivered'),
+    },
+    QUICK_RETRY,
+  )
+
+  function record(kind: AnswerEvent['kind']) {
+    return (tx: OwnTransaction, { orderId }: { readonly orderId: string }) => applyAnswer(tx, kind, orderId)
+  }
+
+  async function applyAnswer(tx: OwnTransaction, kind: AnswerEvent['kind'], orderId: string): Promise<void> {
     const [before] = await tx.lockRows<OrderRow>('orders', { id: orderId })
     if (before === undefined) return
     const row = withAnswer(before, kind)
@@ -35,7 +55,7 @@ export const order: HoldfastService = (context) => {
         return refunded && returned ? endOrder(tx, orderId, 'cancelled') : undefined
       }
     }
-  })
+  }
 
   /** Confirms or cancels the order once both the payment service and the restaurant have replied. */
   async function decide(tx: OwnTransaction, { id, payment, kitchen }: OrderRow): Promise<void> {
@@ -44,17 +64,18 @@ export const order: HoldfastService = (context) => {
     const returnStock = kitchen === 'accepted'
     if (refund && returnStock) {
       await tx.execute(sql`update orders set status = 'confirmed' where id = ${id}`)
-      await publish(tx, 'dispatch', { kind: 'confirmed', orderId: id })
+      await dispatch.publish(tx, 'confirmed', { orderId: id })
     } else if ((refund || returnStock) && without !== 'compensate') {
       await tx.execute(sql`update orders set status = 'cancelling' where id = ${id}`)
-      await publish(tx, 'orders', { kind: 'cancelled', orderId: id, refund, returnStock })
+      await orders.publish(tx, 'cancelled', { orderId: id, refund, returnStock })
     } else {
       await endOrder(tx, id, 'cancelled')
     }
   }
 
   return {
-    routes: orderRoutes(context, (tx, order) => publish(tx, 'orders', { kind: 'placed', ...order })),
+    work: [progress],
+    routes: orderRoutes(hf, (tx, order) => orders.publish(tx, 'placed', order)),
   }
 }
 

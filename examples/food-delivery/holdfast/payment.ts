@@ -1,20 +1,26 @@
-import { sql } from 'holdfast/legacy'
+import { sql } from 'holdfast'
 import { charge, lockBalance, type ReadBalance, refund } from '../business/accounts.ts'
-import type { OrderEvent } from '../shared/domain.ts'
 import type { HoldfastService } from './context.ts'
+import { defineTopics, QUICK_RETRY } from './topics.ts'
 
 /** The payment service: charges and refunds accounts. */
-export const payment: HoldfastService = ({ publish, on, without }) => {
+export const payment: HoldfastService = (hf, without) => {
+  const { orders, answers } = defineTopics(hf)
   const readBalance = without === 'lock' ? readBalanceUnlocked : lockBalance
-  on<OrderEvent>('orders', 'payment', async (tx, event) => {
-    const { orderId } = event
-    if (event.kind === 'placed') {
-      await publish(tx, 'answers', { kind: await charge(tx, event, readBalance), orderId })
-    } else if (event.refund && (await refund(tx, orderId, readBalance))) {
-      await publish(tx, 'answers', { kind: 'refunded', orderId })
-    }
-  })
-  return { routes: {} }
+  const charges = orders.consumer(
+    'payment',
+    {
+      async placed(tx, order) {
+        await answers.publish(tx, await charge(tx, order, readBalance), { orderId: order.orderId })
+      },
+      async cancelled(tx, { orderId, refund: isCharged }) {
+        if (isCharged && (await refund(tx, orderId, readBalance)))
+          await answers.publish(tx, 'refunded', { orderId })
+      },
+    },
+    QUICK_RETRY,
+  )
+  return { work: [charges] }
 }
 
 const readBalanceUnlocked: ReadBalance = async (tx, account) => {

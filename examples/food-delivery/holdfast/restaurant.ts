@@ -1,4 +1,4 @@
-import { sql } from 'holdfast/legacy'
+import { sql } from 'holdfast'
 import {
   createTicket,
   decideTicket,
@@ -7,39 +7,44 @@ import {
   safeChecks,
   type TicketChecks,
 } from '../business/kitchen.ts'
-import type { OrderEvent } from '../shared/domain.ts'
 import type { HoldfastService } from './context.ts'
 import { startCooks } from './cooks.ts'
 import { menuRoutes } from './menu-routes.ts'
+import { defineTopics, QUICK_RETRY } from './topics.ts'
 import type { Mechanism } from './without.ts'
 
 /** The restaurant service: manages the menu and the stock, and accepts or refuses orders. */
-export const restaurant: HoldfastService = (context) => {
-  const { publish, on, without } = context
-  const checks = checksWithout(without)
-  on<OrderEvent>('orders', 'restaurant', async (tx, event) => {
-    const { orderId } = event
-    if (event.kind === 'placed') {
-      await createTicket(tx, event)
-      tx.afterCommit(() => cooks.wake())
-    } else if (event.returnStock && (await returnPortions(tx, orderId))) {
-      await publish(tx, 'answers', { kind: 'returned', orderId })
-    }
-  })
+export const restaurant: HoldfastService = (hf, without) => {
+  const { orders, answers } = defineTopics(hf)
+  const checks = checksWithout(without, safeChecks(hf))
+  const tickets = orders.consumer(
+    'restaurant',
+    {
+      async placed(tx, order) {
+        await createTicket(tx, order)
+        tx.afterCommit(() => cooks.wake())
+      },
+      async cancelled(tx, { orderId, returnStock }) {
+        if (returnStock && (await returnPortions(tx, orderId)))
+          await answers.publish(tx, 'returned', { orderId })
+      },
+    },
+    QUICK_RETRY,
+  )
 
-  const cooks = startCooks(context, async (tx, ticket, seenPortions) => {
+  const cooks = startCooks(hf, async (tx, ticket, seenPortions) => {
     const answer = await decideTicket(tx, ticket, seenPortions, checks)
-    if (answer !== undefined) await publish(tx, 'answers', { kind: answer, orderId: ticket.order_id })
+    if (answer !== undefined) await answers.publish(tx, answer, { orderId: ticket.order_id })
   })
 
-  return { routes: menuRoutes(context), inFlight: cooks.inFlight, stop: cooks.stop }
+  return { work: [tickets], routes: menuRoutes(hf), inFlight: cooks.inFlight, stop: cooks.stop }
 }
 
-function checksWithout(mechanism: Mechanism | undefined): TicketChecks {
-  if (mechanism === 'lock') return { ...safeChecks, portionsLeft: async (_tx, _dish, seen) => seen }
+function checksWithout(mechanism: Mechanism | undefined, safe: TicketChecks): TicketChecks {
+  if (mechanism === 'lock') return { ...safe, portionsLeft: async (_tx, _dish, seen) => seen }
   if (mechanism === 'version') {
     return {
-      ...safeChecks,
+      ...safe,
       async sell(tx, ticket) {
         await tx.execute(sql`update menu set last_order = ${ticket.order_id} where dish = ${ticket.dish}`)
         await logSale(tx, ticket)
@@ -47,5 +52,5 @@ function checksWithout(mechanism: Mechanism | undefined): TicketChecks {
       },
     }
   }
-  return safeChecks
+  return safe
 }

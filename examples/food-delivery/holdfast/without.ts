@@ -1,4 +1,5 @@
-import type { OwnTransaction } from 'holdfast/legacy'
+import type { Broker, OwnTransaction } from 'holdfast'
+import type { Hf } from '../shared/open-holdfast.ts'
 
 /** The mechanisms that `--without` can disable. */
 export const MECHANISMS = ['transaction', 'outbox', 'inbox', 'compensate', 'lock', 'version'] as const
@@ -51,5 +52,51 @@ export function withAutocommit(tx: OwnTransaction, maybeDisconnect: () => void):
     beforeCommit: tx.beforeCommit.bind(tx),
     afterCommit: tx.afterCommit.bind(tx),
     transaction: (work) => work(withAutocommit(tx, maybeDisconnect)),
+  }
+}
+
+/** `--without outbox`: sends the event after the commit. A crash between commit and send loses the event. */
+export function withoutOutbox(hf: Hf, broker: Broker): Hf {
+  return {
+    ...hf,
+    topic: (topic, definition) => ({
+      ...hf.topic(topic, definition),
+      async publish(tx, type, data) {
+        const id = crypto.randomUUID()
+        const payload = JSON.stringify({ type, data })
+        const message = {
+          id,
+          topic,
+          key: definition.key(data as never),
+          payload,
+          headers: {},
+          publishedAtMs: Date.now(),
+        }
+        tx.afterCommit(
+          async () => void (await broker.publish([message], { signal: AbortSignal.timeout(5_000) })),
+        )
+        return { id }
+      },
+    }),
+  }
+}
+
+/** `--without inbox`: assigns a new id to each delivery, so that the inbox cannot detect duplicates. */
+export function withoutDeduplication(broker: Broker): Broker {
+  return {
+    name: broker.name,
+    partitions: broker.partitions,
+    publish: (batch, options) => broker.publish(batch, options),
+    subscribe: (subscription, deliver) =>
+      broker.subscribe(subscription, (delivery) =>
+        deliver({
+          redelivered: delivery.redelivered,
+          ack: () => delivery.ack(),
+          release: () => delivery.release(),
+          message: { ...delivery.message, id: crypto.randomUUID() },
+        }),
+      ),
+    close: () => broker.close(),
+    [Symbol.asyncDispose]: () => broker.close(),
   }
 }

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import type { Broker } from 'holdfast/legacy'
+import type { Broker } from 'holdfast'
 import type { Event, ServiceName, Topic } from '../shared/domain.ts'
 import type { Service } from '../shared/service.ts'
 import type { NaiveContext, NaiveService } from './context.ts'

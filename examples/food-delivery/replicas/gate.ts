@@ -1,5 +1,4 @@
-import type { Broker, Delivery } from 'holdfast/legacy'
-import { HoldfastError } from 'holdfast/legacy'
+import { type Broker, type Delivery, HoldfastError } from 'holdfast'
 
 /** Simulates a network partition. Between `cut` and `heal`, publishing fails and incoming messages wait. */
 export interface Gate {

@@ -6,7 +6,7 @@ import {
   type PeerLink,
   pnCounter,
   type RecordVersion,
-} from 'holdfast/legacy'
+} from 'holdfast/replica'
 import { type LocalSite, logOperation, type SiteParts } from './local-site.ts'
 import {
   type CollectionName,
@@ -34,22 +34,24 @@ export async function startHoldfastSite(
   parts: SiteParts,
   without: ReplicaMechanism | undefined,
 ): Promise<LocalSite> {
-  const { site, store } = parts
-  const replica = createReplica(store, { id: site, members: SITES, collections: COLLECTIONS })
+  const { site, hf } = parts
+  const replica = createReplica(hf, { id: site, members: SITES, collections: COLLECTIONS })
   const link = (peer: SiteName): PeerLink =>
     linkWithout({ ask: (question) => parts.ask(peer, question) }, without)
   const peers = Object.fromEntries(SITES.filter((peer) => peer !== site).map((peer) => [peer, link(peer)]))
-  const running = replica.start({
-    broker: brokerWithout(parts.broker, without),
+  const replication = replica.replication({
+    broker: () => brokerWithout(parts.broker, without),
     ...(without === 'pulls' ? {} : { peers }),
     pullIntervalMs: 700,
     heartbeatIntervalMs: 500,
     ttlMs: 1_500,
   })
+  const worker = hf.worker([replication])
+  void worker.start() // the site accepts writes while it is cut off from the broker
 
   return {
     async operate(operation) {
-      const change = await store.transaction((tx) => perform(tx, operation))
+      const change = await hf.transaction((tx) => perform(tx, operation))
       const { staleMs } = await replica.staleness()
       if (!operation.confirm || change === undefined) return { confirmed: false, staleMs }
       const confirmed = await replica.confirmed(change, { writtenBy: 2, timeoutMs: CONFIRM_MS }).then(
@@ -72,7 +74,7 @@ export async function startHoldfastSite(
       )
     },
     answer: (question) => replica.answer(question),
-    stop: () => running.stop({ drainTimeoutMs: 1_000 }),
+    stop: () => worker.stop({ drainTimeoutMs: 1_000 }),
   }
 
   async function perform(tx: Parameters<typeof logOperation>[0], operation: Operation) {
@@ -83,7 +85,7 @@ export async function startHoldfastSite(
         confirm,
       })
     }
-    const saw = (await replica.get(tx, name, key)).versions.map(nameOf)
+    const saw = (await replica.get(name, key, { tx })).versions.map(nameOf)
     const change =
       kind === 'delete'
         ? await replica.delete(tx, name, key, { confirm })
@@ -95,7 +97,7 @@ export async function startHoldfastSite(
 
   async function read(name: CollectionName, key: string): Promise<Reading> {
     if (name === 'likes') {
-      const { value } = await replica.get(store, name, key)
+      const { value } = await replica.get(name, key)
       return {
         collection: name,
         key,
@@ -103,7 +105,7 @@ export async function startHoldfastSite(
         total: Number(pnCounter.total(value ?? pnCounter.empty)),
       }
     }
-    const { values }: FoundRecord<Named> = await replica.get(store, name, key)
+    const { values }: FoundRecord<Named> = await replica.get(name, key)
     return { collection: name, key, versions: values.map(({ id }) => id), total: 0 }
   }
 }

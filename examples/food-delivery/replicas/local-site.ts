@@ -1,5 +1,5 @@
-import type { Broker, Store, Transaction } from 'holdfast/legacy'
-import { sql } from 'holdfast/legacy'
+import { type Broker, type OwnTransaction, sql } from 'holdfast'
+import type { Hf } from '../shared/open-holdfast.ts'
 import type { SiteDump } from './audit.ts'
 import type { Entry, Operation, Reading, SiteName } from './operations.ts'
 
@@ -23,7 +23,7 @@ export interface LocalSite {
 
 export interface SiteParts {
   readonly site: SiteName
-  readonly store: Store
+  readonly hf: Hf
   readonly broker: Broker
   /** Sends a request to a peer. Rejects if either site is disconnected, or if the peer is down. */
   ask(peer: SiteName, question: unknown): Promise<unknown>
@@ -34,7 +34,7 @@ export const ENTRY_TABLE =
 
 /** Logs an operation for the audit. `tx` must be the transaction that performs the operation. */
 export async function logOperation(
-  tx: Transaction,
+  tx: OwnTransaction,
   { id, collection, key, kind }: Operation,
   { wrote, saw }: Pick<Entry, 'wrote' | 'saw'>,
 ): Promise<void> {
@@ -44,8 +44,11 @@ export async function logOperation(
   )
 }
 
-export async function dump(site: SiteName, store: Store, local: LocalSite): Promise<SiteDump> {
-  const rows = await store.read<Omit<Entry, 'site' | 'saw'> & { saw: string }>('select * from demo_entry')
+export async function dump(site: SiteName, hf: Hf, local: LocalSite): Promise<SiteDump> {
+  const rows = await hf.transaction(
+    (tx) => tx.query<Omit<Entry, 'site' | 'saw'> & { saw: string }>('select * from demo_entry'),
+    { readOnly: true },
+  )
   return {
     site,
     readings: await local.readings(),

@@ -1,6 +1,6 @@
 /** Naive replication: a site sends each row to its peers after the commit, and the newest timestamp wins. */
 import { randomUUID } from 'node:crypto'
-import { sql } from 'holdfast/legacy'
+import { type OwnTransaction, type Sql, sql } from 'holdfast'
 import type { LocalSite, SiteParts } from './local-site.ts'
 import { logOperation } from './local-site.ts'
 import { type CollectionName, type Operation, SITES } from './operations.ts'
@@ -15,8 +15,9 @@ interface NaiveRow {
   readonly updated_at_ms: number
 }
 
-export async function startNaiveSite({ site, store, broker }: SiteParts): Promise<LocalSite> {
-  await store.execute(
+export async function startNaiveSite({ site, hf, broker }: SiteParts): Promise<LocalSite> {
+  const execute = (statement: Sql | string) => hf.transaction((tx) => tx.execute(statement))
+  await execute(
     'create table if not exists naive_row (collection text not null, key text primary key, version text not null, total integer not null, updated_at_ms integer not null)',
   )
   const subscriptions = await Promise.all(
@@ -32,7 +33,7 @@ export async function startNaiveSite({ site, store, broker }: SiteParts): Promis
 
   return {
     async operate(operation) {
-      const row = await store.transaction(async (tx) => {
+      const row = await hf.transaction(async (tx) => {
         const { collection, key, kind, id } = operation
         const [old] = await tx.query<NaiveRow>(sql`select * from naive_row where key = ${key}`)
         const next = {
@@ -51,7 +52,9 @@ export async function startNaiveSite({ site, store, broker }: SiteParts): Promis
       return { confirmed: false, staleMs: null }
     },
     async readings() {
-      const rows = await store.read<NaiveRow>('select * from naive_row')
+      const rows = await hf.transaction((tx) => tx.query<NaiveRow>('select * from naive_row'), {
+        readOnly: true,
+      })
       return rows.map(({ collection, key, version, total }) => ({
         collection,
         key,
@@ -68,13 +71,13 @@ export async function startNaiveSite({ site, store, broker }: SiteParts): Promis
     if (from === site) return
     if (kind === 'delete') {
       const { key, updated_at_ms } = row
-      await store.execute(sql`delete from naive_row where key = ${key} and updated_at_ms <= ${updated_at_ms}`)
-    } else await upsert(store, row)
+      await execute(sql`delete from naive_row where key = ${key} and updated_at_ms <= ${updated_at_ms}`)
+    } else await hf.transaction((tx) => upsert(tx, row))
   }
 
-  async function upsert(on: Pick<typeof store, 'execute'>, row: NaiveRow): Promise<void> {
+  async function upsert(tx: OwnTransaction, row: NaiveRow): Promise<void> {
     const { collection, key, version, total, updated_at_ms } = row
-    await on.execute(
+    await tx.execute(
       sql`insert into naive_row (collection, key, version, total, updated_at_ms)
         values (${collection}, ${key}, ${version}, ${total}, ${updated_at_ms})
         on conflict (key) do update set version = excluded.version, total = excluded.total,

@@ -1,10 +1,11 @@
 /** The process of one site. It receives its configuration, operations and network faults over IPC. */
 import { createServer, type IncomingMessage } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { allTables, faultyBroker, migrate, storeQueue } from 'holdfast/legacy'
+import { databaseBroker } from 'holdfast'
+import { faultyBroker } from 'holdfast/testing'
 import { runAsChild } from '../process/program.ts'
 import { FAULT_LEVELS, type FaultLevel } from '../shared/faults.ts'
-import { openStore } from '../shared/store.ts'
+import { openHoldfast } from '../shared/open-holdfast.ts'
 import type { SiteDump } from './audit.ts'
 import { gate } from './gate.ts'
 import { startHoldfastSite } from './holdfast-site.ts'
@@ -45,14 +46,12 @@ runAsChild<SiteConfig, SiteCommand, FromSite>(async (siteConfig, parent) => {
   parent.onCommand((command) => {
     if (command.kind === 'peers') ports = command.ports
   })
-  const { store } = await openStore({ kind: 'sqlite', path: config.storePath })
-  const queue = await openStore({ kind: 'sqlite', path: config.queuePath })
-  await migrate(store, allTables)
-  await migrate(queue.store, allTables)
-  await store.execute(ENTRY_TABLE)
+  const hf = await openHoldfast({ kind: 'sqlite', path: config.storePath })
+  const queue = await openHoldfast({ kind: 'sqlite', path: config.queuePath })
+  await hf.transaction((tx) => tx.execute(ENTRY_TABLE))
   const { duplicate, delay, maxDelayMs, reorder } = FAULT_LEVELS[faults]
   const network = gate(
-    faultyBroker(storeQueue(queue.store, { partitions: 2, maxPollIntervalMs: 30, source: site }), {
+    faultyBroker(databaseBroker(queue, { partitions: 2, maxPollIntervalMs: 30, source: site }), {
       duplicate,
       delay,
       maxDelayMs: maxDelayMs * 3,
@@ -64,7 +63,7 @@ runAsChild<SiteConfig, SiteCommand, FromSite>(async (siteConfig, parent) => {
   )
   const parts: SiteParts = {
     site,
-    store,
+    hf,
     broker: network.broker,
     async ask(peer, question) {
       if (network.isCut) throw new Error('the site is disconnected')
@@ -95,7 +94,7 @@ runAsChild<SiteConfig, SiteCommand, FromSite>(async (siteConfig, parent) => {
     if (command.kind === 'network') command.cut ? network.cut() : network.heal()
     if (command.kind === 'operation') void operate(command.operation)
     if (command.kind === 'dump') {
-      dump(site, store, local).then(
+      dump(site, hf, local).then(
         (found) => parent.send({ kind: 'dumped', number: command.number, dump: found }),
         () => parent.send({ kind: 'dumped', number: command.number }),
       )
@@ -115,7 +114,7 @@ runAsChild<SiteConfig, SiteCommand, FromSite>(async (siteConfig, parent) => {
     server.close()
     await local.stop()
     await network.broker.close()
-    await Promise.all([store.close(), queue.close()])
+    await Promise.all([hf.close(), queue.close()])
   }
 })
 

@@ -1,5 +1,6 @@
 /** Disables one replication mechanism, so that the audit can show which anomaly it prevents. */
-import type { Broker, PeerLink } from 'holdfast/legacy'
+import type { Broker } from 'holdfast'
+import type { PeerLink } from 'holdfast/replica'
 
 /**
  * The effect of disabling each mechanism:

@@ -1,19 +1,17 @@
-import type { Runtime } from '../holdfast/runtime.ts'
-import type { Handlers, Routes } from '../shared/http.ts'
+import type { OwnTransaction } from 'holdfast'
+import type { ServiceParts } from '../holdfast/context.ts'
+import type { Hf } from '../shared/open-holdfast.ts'
 import type { SagaMechanism } from './without.ts'
 
-/** The dependencies of a service in the saga version. */
-export interface SagaServiceContext extends Runtime {
+/** The faults that the demo injects into a service of the saga version. */
+export interface SagaFaults {
   /** Calls another service by name. Requests may be delayed or duplicated. */
   readonly fetch: typeof fetch
+  /** Lets the commit of a saga step's transaction fail. Call it after the last write. */
+  injectCommitFault(tx: OwnTransaction): void
   /** The mechanism that is disabled in this run, if any. */
   readonly without: SagaMechanism | undefined
 }
 
-/** Starts a service. `inFlight` counts its unfinished work other than messages. */
-export type SagaService = (context: SagaServiceContext) => {
-  readonly routes: Routes
-  readonly handlers?: Handlers
-  readonly inFlight?: () => Promise<number>
-  readonly stop?: () => Promise<void>
-}
+/** Defines a service with Holdfast's public API. */
+export type SagaService = (hf: Hf, faults: SagaFaults) => ServiceParts

@@ -1,18 +1,10 @@
-// @ts-nocheck until this service moves to the front door
-import type { Outbox, StandardSchemaV1, Store } from 'holdfast/legacy'
-import { type Saga, saga, sql } from 'holdfast/legacy'
+import { type defineSagaReplies, type StandardSchemaV1, sql } from 'holdfast'
 import type { KitchenAnswer } from '../business/kitchen.ts'
 import { endOrder, type Order } from '../business/orders.ts'
+import type { Hf } from '../shared/open-holdfast.ts'
+import type { SagaFaults } from './context.ts'
+import { defineCommands } from './topics.ts'
 import { type Attempt, sendStatus } from './tracking.ts'
-import type { SagaMechanism } from './without.ts'
-
-export interface PlaceOrderOptions {
-  readonly store: Store
-  readonly outbox: Outbox
-  /** Calls another service by name. */
-  readonly fetch: typeof fetch
-  readonly without: SagaMechanism | undefined
-}
 
 /** Enough attempts to outlast repeated kills, so that an outage never cancels an order. */
 const RETRY = { maxAttempts: 500, initialDelayMs: 20, maxDelayMs: 400 }
@@ -21,14 +13,19 @@ const RETRY = { maxAttempts: 500, initialDelayMs: 20, maxDelayMs: 400 }
  * Defines the saga of one order. It starts in the transaction that inserts the order, so a crash cannot
  * lose it. Either all four services complete their steps, or the completed steps are compensated.
  */
-export function placeOrderSaga({ store, outbox, fetch, without }: PlaceOrderOptions): Saga<Order, void> {
+export function placeOrderSaga(
+  hf: Hf,
+  replies: ReturnType<typeof defineSagaReplies>,
+  { fetch, without }: SagaFaults,
+) {
+  const { tickets, dispatch } = defineCommands(hf)
   const compensates = without !== 'compensate'
   const showStatus = (orderId: string, status: string) => (attempt: Attempt) =>
     sendStatus(fetch, orderId, status, attempt)
 
-  return saga('place-order', async (s, order: Order) => {
+  return hf.saga('place-order', async (s, order: Order) => {
     const { orderId, customer, totalCents } = order
-    await s.transaction('begin', store, (tx) => setStatus(tx, orderId, 'asked'), {
+    await s.transaction('begin', (tx) => setStatus(tx, orderId, 'asked'), {
       compensate: (tx) => endOrder(tx, orderId, 'cancelled'),
       ...retried,
     })
@@ -47,26 +44,23 @@ export function placeOrderSaga({ store, outbox, fetch, without }: PlaceOrderOpti
           ...retried,
         }),
       kitchen: (both) =>
-        both.message('ticket', {
-          outbox,
-          topic: 'tickets',
-          payload: order,
-          reply: { schema: answerOf<KitchenAnswer>('accepted', 'sold-out', 'price-changed') },
-          ...(compensates ? { compensate: { payload: order } } : {}),
+        both.message('ticket', tickets, 'create', order, {
+          reply: { on: replies, schema: answerOf<KitchenAnswer>('accepted', 'sold-out', 'price-changed') },
+          ...(compensates ? { compensate: { type: 'withdraw' as const, data: { orderId } } } : {}),
         }),
     })
     const [payment, kitchen] = [answers.payment.kind, answers.kitchen.kind]
-    await s.transaction('record replies', store, (tx) =>
+    await s.transaction('record replies', (tx) =>
       tx.execute(sql`update orders set payment = ${payment}, kitchen = ${kitchen} where id = ${orderId}`),
     )
     if (payment !== 'charged' || kitchen !== 'accepted') throw new Error(`${payment}, ${kitchen}`)
 
     // Once the customer has seen the confirmation, the order must be delivered and is never compensated.
     const forward = await s.pivot('show status confirmed', showStatus(orderId, 'confirmed'), { retry: RETRY })
-    await forward.transaction('confirm', store, (tx) => setStatus(tx, orderId, 'confirmed'))
-    await forward.message('courier', { outbox, topic: 'dispatch', payload: { orderId }, reply: {} })
+    await forward.transaction('confirm', (tx) => setStatus(tx, orderId, 'confirmed'))
+    await forward.message('courier', dispatch, 'send', { orderId }, { reply: { on: replies } })
     await forward.step('show status delivered', showStatus(orderId, 'delivered'), { retry: RETRY })
-    await forward.transaction('end', store, (tx) => endOrder(tx, orderId, 'delivered'))
+    await forward.transaction('end', (tx) => endOrder(tx, orderId, 'delivered'))
   })
 }
 

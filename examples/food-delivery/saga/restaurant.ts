@@ -1,35 +1,30 @@
-// @ts-nocheck until this service moves to the front door
-import { createParticipant, MESSAGE_HEADERS, replyToSaga } from 'holdfast/legacy'
-import { createTicket, decideTicket, withdrawTicket } from '../business/kitchen.ts'
-import type { Order } from '../business/orders.ts'
+import { replyToSaga, sagaHandler } from 'holdfast'
+import { createTicket, decideTicket, safeChecks, withdrawTicket } from '../business/kitchen.ts'
 import { startCooks } from '../holdfast/cooks.ts'
 import { menuRoutes } from '../holdfast/menu-routes.ts'
+import { QUICK_RETRY } from '../holdfast/topics.ts'
 import type { SagaService } from './context.ts'
-import { performMessage } from './message-step.ts'
-import { participantWithout } from './without.ts'
+import { defineCommands } from './topics.ts'
 
 /** The restaurant service: manages the menu and the stock, and receives orders as messages from sagas. */
-export const restaurant: SagaService = (context) => {
-  const { store, outbox, without, on } = context
-  const participant = participantWithout(without, createParticipant(store))
-  on<Order>('tickets', 'restaurant', (tx, message) =>
-    performMessage(participant, tx, message, async ({ phase, step }) => {
-      if (phase === 'compensate') return withdrawTicket(tx, message.payload.orderId)
-      await createTicket(tx, message.payload, step)
-      tx.afterCommit(() => cooks.wake())
-    }),
+export const restaurant: SagaService = (hf) => {
+  const kitchen = defineCommands(hf).tickets.consumer(
+    'restaurant',
+    {
+      create: sagaHandler(hf, async (tx, order, { replyTo }) => {
+        await createTicket(tx, order, replyTo)
+        tx.afterCommit(() => cooks.wake())
+      }),
+      withdraw: sagaHandler(hf, (tx, { orderId }) => withdrawTicket(tx, orderId)),
+    },
+    QUICK_RETRY,
   )
 
-  // A cook replies after the message handler has finished, so the ticket stores the name of the waiting step.
-  const cooks = startCooks(context, async (tx, ticket, seenPortions) => {
-    const kind = await decideTicket(tx, ticket, seenPortions)
-    if (kind === undefined) return
-    const headers = {
-      [MESSAGE_HEADERS.saga]: ticket.order_id,
-      [MESSAGE_HEADERS.step]: String(ticket.asked_by),
-    }
-    await replyToSaga(tx, outbox, { headers }, { topic: 'answers', payload: { kind } })
+  // A cook replies after the message handler has finished, so the ticket stores the address of the waiting step.
+  const cooks = startCooks(hf, async (tx, ticket, seenPortions) => {
+    const kind = await decideTicket(tx, ticket, seenPortions, safeChecks(hf))
+    if (kind !== undefined) await replyToSaga(hf, tx, ticket.asked_by ?? undefined, { kind })
   })
 
-  return { routes: menuRoutes(context), inFlight: cooks.inFlight, stop: cooks.stop }
+  return { work: [kitchen], routes: menuRoutes(hf), inFlight: cooks.inFlight, stop: cooks.stop }
 }

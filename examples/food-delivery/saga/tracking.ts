@@ -1,6 +1,8 @@
-import type { AttemptContext } from 'holdfast/legacy'
-import { fence, fencingHeader, type OwnTransaction, once, readFencingHeader, sql } from 'holdfast/legacy'
+import { type AttemptContext, sql } from 'holdfast'
+import { fencingHeader, readFencingHeader } from 'holdfast/http'
+import { fence } from 'holdfast/lock'
 import type { Routes } from '../shared/http.ts'
+import type { Hf } from '../shared/open-holdfast.ts'
 
 export type Attempt = Pick<AttemptContext, 'epoch' | 'key' | 'signal'>
 
@@ -25,32 +27,23 @@ export async function sendStatus(
 }
 
 /** The route of the tracking page, which stores the latest status of each order. */
-export function trackingRoutes({
-  transaction,
-  fenced,
-}: {
-  transaction<T>(work: (tx: OwnTransaction) => Promise<T>): Promise<T>
-  readonly fenced: boolean
-}): Routes {
+export function trackingRoutes(hf: Hf, { fenced }: { readonly fenced: boolean }): Routes {
   return {
     async 'PUT /tracking/:name'({ name: orderId, headers, body }) {
       const { says } = body as { says: string }
       const lock = readFencingHeader(String(headers['fencing-token']))
-      const write = async (tx: OwnTransaction): Promise<void> => {
-        // Reject the update if another process has taken over the saga.
-        if (fenced) await fence(tx, lock)
-        // Skip duplicates, which could overwrite a newer status from the same process.
-        // The id includes the token, so an update from another process does not count as a duplicate.
-        const record = { scope: 'tracking', id: `${headers['idempotency-key']}/${lock.token}` }
-        await once(tx, record, () =>
-          tx.execute(
+      // Skip duplicates, which could overwrite a newer status from the same process.
+      // The key includes the token, so an update from another process does not count as a duplicate.
+      const key = `${headers['idempotency-key']}/${lock.token}`
+      try {
+        await hf.once({ scope: 'tracking', key }, async (tx) => {
+          // Reject the update if another process has taken over the saga.
+          if (fenced) await fence(hf, tx, lock)
+          await tx.execute(
             sql`insert into tracking (order_id, says, at_ms) values (${orderId}, ${says}, ${Date.now()})
               on conflict (order_id) do update set says = excluded.says, at_ms = excluded.at_ms`,
-          ),
-        )
-      }
-      try {
-        await transaction(write)
+          )
+        })
       } catch (error) {
         if ((error as { code?: string }).code !== 'STALE_FENCE') throw error
         return { status: 412, body: { error: { code: 'STALE_FENCE' } } } // a retry cannot succeed

@@ -1,4 +1,7 @@
-import type { Participant, StepCall, StepContext, Transaction } from 'holdfast/legacy'
+import type { OwnTransaction } from 'holdfast'
+import type { HttpStep } from 'holdfast/http'
+import { barrierOf, internalsOf, type Participant, stepRoute } from 'holdfast/internal/testing'
+import type { Hf } from '../shared/open-holdfast.ts'
 
 /** The mechanisms that `--without` can disable in the saga flow. */
 export const SAGA_MECHANISMS = ['barrier', 'epoch', 'compensate'] as const
@@ -11,32 +14,27 @@ export const SAGA_PREVENTS = {
   compensate: 'halfDone',
 } as const satisfies Record<SagaMechanism, string>
 
-/** Wraps a participant to disable `mechanism`. */
-export function participantWithout(
-  mechanism: SagaMechanism | undefined,
-  participant: Participant,
-): Participant {
-  if (mechanism === 'barrier') return withoutDeduplication(participant)
-  if (mechanism === 'epoch') return withoutEpochs(participant)
-  return participant
+/** Does the same as `sagaStep`, with one mechanism of its barrier disabled. */
+export function sagaStepWithout<Input>(
+  mechanism: 'barrier' | 'epoch',
+  hf: Hf,
+  step: HttpStep<Input, OwnTransaction>,
+): (request: Request) => Promise<Response> {
+  const barrier = barrierOf(internalsOf('demo', hf), 'http')
+  return stepRoute(mechanism === 'barrier' ? withoutDeduplication(barrier) : withoutEpochs(barrier), step)
 }
 
 /** `--without barrier`: runs every call, including duplicates. */
 function withoutDeduplication(participant: Participant): Participant {
-  const contextOf = (call: StepCall, signal: AbortSignal): StepContext => ({
-    ...call,
-    forward: undefined,
-    signal,
-  })
   return {
     ...participant,
-    run: async (tx, call, work) => ({
-      kind: 'done',
-      result: await work(contextOf(call, (tx as Transaction).signal)),
-    }),
     transaction: (call, work, options) =>
       participant.store.transaction(
-        async (tx) => ({ kind: 'done', result: await work(tx, contextOf(call, tx.signal)) }),
+        async (tx) =>
+          ({
+            kind: 'done',
+            result: await work(tx, { ...call, forward: undefined, signal: tx.signal }),
+          }) as never,
         options,
       ),
   }
@@ -46,7 +44,6 @@ function withoutDeduplication(participant: Participant): Participant {
 function withoutEpochs(participant: Participant): Participant {
   return {
     ...participant,
-    run: (tx, call, work) => participant.run(tx, { ...call, epoch: 0n }, work),
     transaction: (call, work, options) => participant.transaction({ ...call, epoch: 0n }, work, options),
   }
 }

@@ -1,5 +1,5 @@
-import type { Broker } from 'holdfast/legacy'
-import { faultyBroker } from 'holdfast/legacy'
+import type { Broker } from 'holdfast'
+import { faultyBroker } from 'holdfast/testing'
 import type { FaultRates, FaultReport } from './faults.ts'
 import { chance } from './random.ts'
 
@@ -20,7 +20,7 @@ export function faultyTransport(
   let publishes = 0
   const about = (message: { topic: string; key: string | null; payload: string }, where: string): void => {
     // Use only the idempotency key before the dot, because the rest of the order id is random.
-    subject = `${where}/${message.topic}/${message.key?.split('.')[0]}/${/"kind":"([^"]*)"/.exec(message.payload)?.[1]}`
+    subject = `${where}/${message.topic}/${message.key?.split('.')[0]}/${/"(?:kind|type)":"([^"]*)"/.exec(message.payload)?.[1]}`
     draws = 0
   }
   const marking: Broker = {

@@ -1,5 +1,6 @@
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
+import { createServer, type IncomingMessage, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { toNodeHandler } from 'holdfast/http'
 
 export interface Request {
   readonly headers: IncomingMessage['headers']
@@ -18,17 +19,14 @@ export interface Response {
  */
 export type Routes = Readonly<Record<string, (request: Request) => Promise<Response>>>
 
-/** A raw handler that reads the request and writes the response, such as a participant's middleware. */
-export type Handler = (
-  incoming: IncomingMessage,
-  outgoing: Pick<ServerResponse, 'writeHead' | 'end'>,
-) => Promise<void>
+/** A route in the form of the Fetch API, such as the result of `sagaStep`. */
+export type Handler = (request: globalThis.Request) => Promise<globalThis.Response>
 export type Handlers = Readonly<Record<string, Handler>>
 
 export interface ServeOptions {
   /** If this returns true, the server handles the request and then closes the socket without a response. */
   readonly losesAnswer: (request: Pick<Request, 'headers'>) => boolean
-  /** Raw handlers take precedence over routes. */
+  /** Handlers take precedence over routes. */
   readonly handlers?: Handlers
 }
 
@@ -40,7 +38,9 @@ export async function serve(
   const server = createServer(async (incoming, outgoing) => {
     const handler = handlers[`${incoming.method} ${incoming.url}`]
     if (handler !== undefined) {
-      await handler(incoming, losesAnswer(incoming) ? droppedResponse(outgoing) : outgoing)
+      const isLost = losesAnswer(incoming)
+      const respond: Handler = (request) => handler(request).finally(() => isLost && outgoing.destroy())
+      await toNodeHandler(respond)(incoming, outgoing).catch(() => outgoing.destroy())
       return
     }
     const [route, name] = match(incoming.method ?? '', incoming.url ?? '', routes)
@@ -60,11 +60,6 @@ export async function serve(
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   return { port: (server.address() as AddressInfo).port, server }
-}
-
-/** Returns a response object that closes the connection instead of sending the response. */
-function droppedResponse(outgoing: ServerResponse): Parameters<Handler>[1] {
-  return { writeHead: () => outgoing, end: () => outgoing.destroy() }
 }
 
 function match(method: string, url: string, routes: Routes): [Routes[string] | undefined, string] {

@@ -1,4 +1,4 @@
-import { isHoldfastError, migrate, type Store, type TableSet } from 'holdfast/legacy'
+import { isHoldfastError } from 'holdfast'
 
 const WARN_EVERY_MS = 30_000
 const RETRY_MS = 50
@@ -7,20 +7,19 @@ const RETRY_MS = 50
  * Creates Holdfast's tables when a service starts, and retries until the database is available.
  * `migrate` is idempotent, so a retry is safe even if the outcome of a COMMIT is unknown.
  */
-export async function prepareTables(store: Store, sets: readonly TableSet[]): Promise<void> {
-  const { clock } = store
+export async function prepareTables(hf: { migrate(): Promise<void> }): Promise<void> {
   let warnAtMs = 0
   for (;;) {
     try {
-      await migrate(store, sets)
+      await hf.migrate()
       return
     } catch (error) {
       if (!isHoldfastError(error) || !RETRYABLE_CODES.has(error.code)) throw error
-      if (clock.monotonic() >= warnAtMs) {
-        warnAtMs = clock.monotonic() + WARN_EVERY_MS
+      if (performance.now() >= warnAtMs) {
+        warnAtMs = performance.now() + WARN_EVERY_MS
         console.warn(`could not create the tables; retrying: ${error.message}`)
       }
-      await clock.sleep(RETRY_MS)
+      await new Promise((resolve) => setTimeout(resolve, RETRY_MS))
     }
   }
 }

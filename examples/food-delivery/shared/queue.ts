@@ -1,9 +1,7 @@
-import type { Broker } from 'holdfast/legacy'
-import { queueTables, storeQueue } from 'holdfast/legacy'
+import { type Broker, databaseBroker } from 'holdfast'
 import type { DatabaseAddress } from './database.ts'
 import type { ServiceName } from './domain.ts'
-import { prepareTables } from './prepare.ts'
-import { openStore } from './store.ts'
+import { openHoldfast } from './open-holdfast.ts'
 
 /** The message queue between the services. The naive and Holdfast versions use the same implementation. */
 export interface Queue {
@@ -14,9 +12,8 @@ export interface Queue {
 }
 
 export async function openQueue(address: DatabaseAddress): Promise<Queue> {
-  const { store, close } = await openStore(address)
-  await prepareTables(store, [queueTables])
-  const broker = storeQueue(store, { partitions: PARTITIONS, maxPollIntervalMs: 20, ackIntervalMs: 20 })
+  const hf = await openHoldfast(address)
+  const broker = databaseBroker(hf, { partitions: PARTITIONS, maxPollIntervalMs: 20, ackIntervalMs: 20 })
   return {
     broker,
     async unread(service) {
@@ -25,7 +22,7 @@ export async function openQueue(address: DatabaseAddress): Promise<Queue> {
     },
     async close() {
       await broker.close()
-      await close()
+      await hf.close()
     },
   }
 }

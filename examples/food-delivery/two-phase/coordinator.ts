@@ -1,9 +1,10 @@
 /**
  * A coordinator process. It places the orders from the supervisor concurrently and reports their outcomes.
  */
-import { armFailpointsFromEnv, createTwoPhase, postgres } from 'holdfast/legacy'
+import { holdfast } from 'holdfast'
+import { armFailpointsFromEnv } from 'holdfast/internal/testing'
+import { createTwoPhase } from 'holdfast/two-phase'
 import { runAsChild } from '../process/program.ts'
-import { openPgPool } from '../shared/database.ts'
 import type { Order } from './orders.ts'
 import {
   type Mode,
@@ -34,25 +35,23 @@ export type FromCoordinator =
 const POOL_MAX = 12
 
 runAsChild<CoordinatorConfig, Order, FromCoordinator>(async (config, parent) => {
-  const pools = await Promise.all(
-    [config.paymentUrl, config.restaurantUrl].map((url) => openPgPool(url, POOL_MAX)),
-  )
-  const [payment, restaurant] = pools.map((pool) => postgres(pool)) as [
-    ReturnType<typeof postgres>,
-    ReturnType<typeof postgres>,
-  ]
+  const payment = holdfast(config.paymentUrl, { maxConnections: POOL_MAX })
+  const restaurant = holdfast(config.restaurantUrl, { maxConnections: POOL_MAX })
   const databases = { payment, restaurant }
-  const twoPhase = createTwoPhase(payment, { participants: databases })
-  if (config.mode === 'holdfast') await twoPhase.check()
-  const recovery =
-    config.mode === 'holdfast' ? twoPhase.recovery({ intervalMs: 250, inDoubtTimeoutMs: 1_000 }) : undefined
+  const twoPhase = createTwoPhase(payment, databases, {
+    recovery: { intervalMs: 250, inDoubtTimeoutMs: 1_000 },
+  })
+  if (config.mode === 'holdfast') {
+    await twoPhase.check()
+    void payment.worker([twoPhase.recovery]).start()
+  }
   const guessing =
     config.mode === 'without-decision'
       ? setInterval(() => void recoverWithoutDecision(databases).catch(() => {}), 250)
       : undefined
   const place = {
     naive: (order: Order) => placeNaively(databases, order),
-    holdfast: (order: Order) => placeWithHoldfast(databases, twoPhase, order),
+    holdfast: (order: Order) => placeWithHoldfast(twoPhase, order),
     'without-decision': (order: Order) => placeWithoutDecision(databases, order),
   }[config.mode]
   armFailpointsFromEnv(config.failpoints)
@@ -70,8 +69,7 @@ runAsChild<CoordinatorConfig, Order, FromCoordinator>(async (config, parent) => 
 
   return async () => {
     clearInterval(guessing)
-    await recovery?.stop()
-    await twoPhase.close()
-    await Promise.all(pools.map((pool) => pool.end()))
+    await payment.close()
+    await restaurant.close()
   }
 })

@@ -1,11 +1,11 @@
 /** `npm start -- --flow two-phase`: orders update two databases while their coordinators are killed. */
 import { randomBytes } from 'node:crypto'
-import { migrate, postgres, twoPhaseTables } from 'holdfast/legacy'
 import { startEmbeddedPostgres } from '../../bank/embedded-postgres.ts'
 import type { Io } from '../main.ts'
 import { flowReport } from '../report/flow-report.ts'
 import { totalAnomalies } from '../report/rows.ts'
 import { openPgPool, type PgPool } from '../shared/database.ts'
+import { openHoldfast } from '../shared/open-holdfast.ts'
 import { chance } from '../shared/random.ts'
 import { type Anomalies, audit, type Finding } from './audit.ts'
 import { type Answered, Coordinators } from './coordinators.ts'
@@ -97,7 +97,7 @@ async function run(
     const { payment, restaurant } = databases
     await fill(payment, paymentTables())
     await fill(restaurant, restaurantTables(portionsOf(orders)))
-    if (mode === 'holdfast') await migrate(postgres(payment.pool), [twoPhaseTables])
+    if (mode === 'holdfast') await (await openHoldfast({ kind: 'postgres', url: payment.url })).close()
     const intervalMs = KILL_EVERY_MS[faults]
     const coordinators = new Coordinators(COORDINATORS, planOrders(orders, seed), (index, incarnation) => ({
       mode,

@@ -1,15 +1,14 @@
 /** Three ways to commit an order's changes to the payment and restaurant databases. */
 import { randomUUID } from 'node:crypto'
-import type { TwoPhase } from 'holdfast/legacy'
-import { failpoint, type OwnTransaction, type Store, sql } from 'holdfast/legacy'
+import { type OwnTransaction, sql } from 'holdfast'
+import { failpoint, internalsOf } from 'holdfast/internal/testing'
+import type { TwoPhaseCoordinator } from 'holdfast/two-phase'
+import type { Hf } from '../shared/open-holdfast.ts'
 import type { Order } from './orders.ts'
 
 export type Mode = 'naive' | 'holdfast' | 'without-decision'
 
-export interface Databases {
-  readonly payment: Store
-  readonly restaurant: Store
-}
+export type Databases = Readonly<Record<'payment' | 'restaurant', Hf>>
 
 /** A business rule rejects the order, so all of its changes must be undone. */
 export class Refused extends Error {}
@@ -34,13 +33,12 @@ async function reserve(tx: OwnTransaction, { id, dish, quantity }: Order): Promi
 
 /** Commits the charge and the reservation atomically. */
 export async function placeWithHoldfast(
-  { payment, restaurant }: Databases,
-  twoPhase: TwoPhase,
+  twoPhase: TwoPhaseCoordinator<Databases>,
   order: Order,
 ): Promise<void> {
-  await twoPhase([payment, restaurant], async ([p, r]) => {
-    await charge(p, order)
-    await reserve(r, order)
+  await twoPhase.transaction(async (tx) => {
+    await charge(tx.payment, order)
+    await reserve(tx.restaurant, order)
   })
 }
 
@@ -82,14 +80,15 @@ export async function placeWithoutDecision({ payment, restaurant }: Databases, o
 
 /** Rolls back all abandoned transactions, because recovery cannot know which of them should commit. */
 export async function recoverWithoutDecision({ payment, restaurant }: Databases): Promise<void> {
-  for (const store of [payment, restaurant]) {
-    for (const { gid, ageMs } of await prepared(store).list('demo:')) {
-      if (ageMs > 1_000) await prepared(store).rollback(gid)
+  for (const hf of [payment, restaurant]) {
+    for (const { gid, ageMs } of await prepared(hf).list('demo:')) {
+      if (ageMs > 1_000) await prepared(hf).rollback(gid)
     }
   }
 }
 
-function prepared(store: Store) {
+function prepared(hf: Hf) {
+  const { store } = internalsOf('demo', hf)
   if (store.prepared === undefined) throw new Error('the store does not support prepared transactions')
   return store.prepared
 }

@@ -1,14 +1,20 @@
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { HoldfastError } from '../core/errors/errors.ts'
-import { checkArguments, isObject } from '../core/validation/arguments.ts'
+import { checkArguments, isCount, isObject } from '../core/validation/arguments.ts'
 import { engineOf } from '../store/orm/engine-of.ts'
 import type { PgPoolLike } from '../store/postgres/postgres-client.ts'
 import { postgres } from '../store/postgres/postgres-store.ts'
 import type { SqliteDatabaseLike } from '../store/sqlite/sqlite-client.ts'
+import type { SqliteOptions } from '../store/sqlite/sqlite-store.ts'
 import { sqlite } from '../store/sqlite/sqlite-store.ts'
 import type { OwnTransaction } from '../store/store.ts'
 import { assembleHoldfast, type Holdfast, type HoldfastOptions } from './holdfast.ts'
+
+export interface UrlOptions extends HoldfastOptions, Pick<SqliteOptions, 'synchronous' | 'busyTimeoutMs'> {
+  /** PostgreSQL only. The size of the pool. Default 10. */
+  readonly maxConnections?: number | undefined
+}
 
 /**
  * Connects Holdfast to a database, for applications without a database library. `tx` is Holdfast's own
@@ -27,22 +33,30 @@ import { assembleHoldfast, type Holdfast, type HoldfastOptions } from './holdfas
  * ```
  */
 export function holdfast(
-  ...given: [] | [url: string | undefined, options?: HoldfastOptions | undefined]
+  ...given: [] | [url: string | undefined, options?: UrlOptions | undefined]
 ): Holdfast<OwnTransaction> {
   const [url, options = {}] = given.length === 0 ? ['sqlite:holdfast.db'] : given
   // The message never repeats the address, which may contain a password.
   checkArguments('holdfast', isAddress(url), isObject('options', options))
+  const { maxConnections = 10, synchronous, busyTimeoutMs, ...rest } = options
+  checkArguments('holdfast', isCount('maxConnections', maxConnections, 1, 10_000))
   if (url?.startsWith('sqlite:')) {
     const Database = loadSqliteDriver()
     return assembleHoldfast(
-      engineOf(sqlite({ open: () => new Database(url.slice('sqlite:'.length)) })),
-      options,
+      engineOf(
+        sqlite({
+          open: () => new Database(url.slice('sqlite:'.length)),
+          ...(synchronous && { synchronous }),
+          ...(busyTimeoutMs !== undefined && { busyTimeoutMs }),
+        }),
+      ),
+      rest,
     )
   }
   const { Pool } = load<{ Pool: new (options: object) => OwnPool }>('pg', 'PostgreSQL needs the package pg')
-  const pool = new Pool({ connectionString: url, allowExitOnIdle: true })
+  const pool = new Pool({ connectionString: url, max: maxConnections, allowExitOnIdle: true })
   pool.on?.('error', () => {}) // the pool discards an idle connection that breaks
-  return assembleHoldfast(engineOf(postgres(pool, { prepare: options.prepare })), options, async () =>
+  return assembleHoldfast(engineOf(postgres(pool, { prepare: options.prepare })), rest, async () =>
     pool.ending ? undefined : pool.end(),
   )
 }

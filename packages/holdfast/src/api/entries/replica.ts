@@ -12,7 +12,7 @@ export { handlePeerRequest } from '../../replication/replica/http/answer-peer.ts
 export type { RecordAnswer, RecordRequest } from '../../replication/replica/http/answer-record.ts'
 export { httpPeer } from '../../replication/replica/http/http-peer.ts'
 export type { PeerLink, PeerRequest } from '../../replication/replica/peer-link.ts'
-export type { MergeFunction, MergePolicy } from '../../replication/replica/policy.ts'
+export type { MergeFunction, MergePolicy, RecordVersion } from '../../replication/replica/policy.ts'
 export type { FoundRecord, ReadOptions } from '../../replication/replica/read.ts'
 export type { ReplicaOptions } from '../../replication/replica/replica-options.ts'
 export type { ReplicaStatus, Staleness } from '../../replication/replica/status.ts'

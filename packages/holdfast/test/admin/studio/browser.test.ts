@@ -65,7 +65,7 @@ const see = (text: string | RegExp) => page.getByText(text).filter({ visible: tr
 const follow = (name: string) => page.getByRole('main').getByRole('link', { name }).first().click()
 const button = (name: string) => page.getByRole('button', { name, exact: true })
 const rowsIn = async (from: string) => (await night.store.query(`select 1 from ${from}`)).length
-const receipts = () => rowsIn("holdfast_dead_letter where topic = 'receipts'")
+const receipts = () => rowsIn("holdfast.holdfast_dead_letter where topic = 'receipts'")
 
 async function confirm(label: string, done = 1): Promise<void> {
   await button(label).click()
@@ -344,9 +344,9 @@ describe('actions', () => {
     await button('Continue').click()
     await confirm('Signal 1 saga')
     await button('Purge').click()
-    expect(await rowsIn(`holdfast_saga where id = 'refund-1' and output = '"yes"'`)).toBe(1)
+    expect(await rowsIn(`holdfast.holdfast_saga where id = 'refund-1' and output = '"yes"'`)).toBe(1)
     await confirm('Purge 1 saga')
-    expect(await rowsIn("holdfast_saga where id = 'refund-1'")).toBe(0)
+    expect(await rowsIn("holdfast.holdfast_saga where id = 'refund-1'")).toBe(0)
   })
 
   it('purges only with a filter, counts first, stops between batches and continues', async () => {
@@ -372,7 +372,7 @@ describe('actions', () => {
   it('releases one lock, and all that match', async () => {
     const held = () =>
       night.store.query(
-        "select name from holdfast_lock where entries::text like '%back-office%' order by name",
+        "select name from holdfast.holdfast_lock where entries::text like '%back-office%' order by name",
       )
     await open('locks?search=menu-import')
     await button('Release').click()
