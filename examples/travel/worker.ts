@@ -11,4 +11,4 @@ process.once('SIGTERM', async () => {
   await databases.close()
   process.exit(0)
 })
-await databases.trips.worker([bookTrip(databases, die)]).start()
+await databases.trips.worker([bookTrip(databases, die)], { ttlMs: 2_000 }).start()

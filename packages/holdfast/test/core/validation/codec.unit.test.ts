@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { decodeResult, encodeResult } from '../../../src/core/validation/codec.ts'
+import { decodeResult, encodeInput, encodeResult } from '../../../src/core/validation/codec.ts'
 
 const encode = (value: unknown, maxBytes = 100_000) => encodeResult('result', value, maxBytes)
 const roundTrip = (value: unknown) => decodeResult(encode(value))
@@ -54,6 +54,13 @@ describe('the codec of stored values', () => {
     const foreign = { $holdfast: 'Function', value: 'x' }
     expect(decodeResult(JSON.stringify(foreign))).toEqual(foreign)
   })
+
+  it.each([[() => {}], [{ save() {} }], [[Symbol('s')]], [{ total: new URL('http://a') }]])(
+    'refuses an input that would change (%#)',
+    (value) => {
+      expect(() => encodeInput('input', value, 100)).toThrow(/cannot be stored|would change its type/)
+    },
+  )
 
   it('refuses a value above the limit without expanding it', () => {
     let doubled: unknown = 1

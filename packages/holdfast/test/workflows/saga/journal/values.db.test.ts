@@ -2,24 +2,21 @@
 
 import { describe, expect, it } from 'vitest'
 import { sql } from '../../../../src/store/sql/sql.ts'
-import { saga } from '../../../../src/workflows/saga/index.ts'
+import { saga, sagaOperations } from '../../../../src/workflows/saga/index.ts'
 import { database } from '../parts.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, startRunner } from '../stores.ts'
 
-const cyclic: Record<string, unknown> = {}
-cyclic.self = cyclic
+const unreadable = {
+  get id(): never {
+    throw new Error('the session is closed')
+  },
+}
 
-/** Invalid values, each with a pattern for the expected error message. */
+/** The values that cannot be stored, each with a pattern for the expected error message. */
 const BAD: readonly (readonly [what: string, value: unknown, pattern: RegExp])[] = [
-  ['a bigint', 1n, /bigint/],
-  ['a nested Date', { at: [new Date(0)] }, /\$\.at\[0\].*Date/],
-  ['a circular object', cyclic, /itself|cycl/i],
-  ['undefined inside', { a: undefined, b: [undefined] }, /undefined/],
-  ['a function', { f: () => 1 }, /function/],
-  ['NaN', [Number.NaN], /NaN/],
-  ['a Map', new Map([[1, 2]]), /Map/],
-  ['5 MB', 'x'.repeat(5_000_000), /bytes/],
+  ['a getter that throws', unreadable, /threw an error when it was read/],
+  ['17 MB', 'x'.repeat(17_000_000), /bytes/],
 ]
 
 describe.each(stores)('values on $name', ({ open }) => {
@@ -39,8 +36,6 @@ describe.each(stores)('values on $name', ({ open }) => {
     })
     await using _runner = await startRunner(store, [job])
     for (const [i, [what, , pattern]] of BAD.entries()) {
-      // An undefined property is omitted, not rejected. A later test in this file covers that case.
-      if (what === 'undefined inside') continue
       await expect(job.run(store, i, { id: what }), what).rejects.toThrow(pattern)
       expect(await effectsOf(store, what), what).toEqual(['done', 'undone'])
     }
@@ -64,14 +59,33 @@ describe.each(stores)('values on $name', ({ open }) => {
     await using _runner = await startRunner(store, [job])
     for (const [i, [what, , pattern]] of BAD.entries()) {
       for (const where of ['own', 'other'] as const) {
-        // Like JSON, the barrier omits undefined properties.
-        if (what === 'undefined inside') continue
-        if (where === 'other' && what === 'a nested Date') continue
         const id = `${what} ${where}`
         await expect(job.run(store, [i, where], { id }), id).rejects.toThrow(pattern)
         expect([...(await effectsOf(store, id)), ...(await effectsOf(other, id))], id).toEqual([])
       }
     }
+  })
+
+  it('a step whose result cannot be stored is not compensated, and waits for an operator', async () => {
+    await using opened = await open()
+    const { store } = opened
+    let compensations = 0
+    let isFixed = false
+    const job = saga('job', async (s, i: number) => {
+      await s.step('charge', () => (isFixed ? 1 : BAD[i]?.[1]), { compensate: () => (compensations += 1) })
+    })
+    await using _runner = await startRunner(store, [job])
+    for (const [i, [id, , pattern]] of BAD.entries()) {
+      isFixed = false
+      await expect(job.run(store, i, { id })).rejects.toMatchObject({
+        code: 'SAGA_STUCK',
+        message: expect.stringMatching(pattern),
+      })
+      isFixed = true
+      await sagaOperations(store).retry(id)
+      await job.get(store, id).result()
+    }
+    expect(compensations).toBe(0)
   })
 
   it('a saga with an invalid output compensates', async () => {
@@ -85,7 +99,6 @@ describe.each(stores)('values on $name', ({ open }) => {
     await using _runner = await startRunner(store, [job])
     const expected: string[] = []
     for (const [i, [what, , pattern]] of BAD.entries()) {
-      if (what === 'undefined inside') continue
       await expect(job.run(store, i, { id: what }), what).rejects.toThrow(pattern)
       expected.push(what)
     }

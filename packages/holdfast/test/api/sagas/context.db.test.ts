@@ -1,0 +1,161 @@
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { randomUUID } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { describe, expect, it, vi } from 'vitest'
+import { storeKinds } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { createSagaAdmin } from '../../../src/api/entries/admin.ts'
+import { defineLeader } from '../../../src/api/entries/lock.ts'
+import { type ContextCarrier, type OwnTransaction, sql } from '../../../src/index.ts'
+import { freshShop, record } from '../messages/shop.ts'
+
+const tenant = new AsyncLocalStorage<string>()
+const request = new AsyncLocalStorage<string>()
+const context: ContextCarrier<string> = {
+  capture: () => tenant.getStore(),
+  restore: (name, run) => tenant.run(name, run),
+}
+const inRequest = <T>(name: string, run: () => T): T => tenant.run(name, () => request.run(name, run))
+const current = () => `${tenant.getStore()}/${request.getStore()}`
+
+describe.each(storeKinds)('the async context on %s', (kind) => {
+  describe.each([
+    ['without a carrier', undefined, () => 'undefined/undefined'],
+    ['with a carrier', context, (name: string) => `${name}/undefined`],
+  ] as const)('%s', (_, carrier, expected) => {
+    it('does not come from the request that started the worker', async () => {
+      const { hf, orders } = await freshShop(kind, { context: carrier })
+      const seen = new Set<string>()
+      const see = (what: string) => void seen.add(`${what} ${current()}`)
+      const worker = hf.worker([
+        orders.consumer('one', { placed: (_tx, { id }) => see(`one ${id}`) }),
+        orders.batchConsumer('batch', (_tx, events) => events.map(({ key }) => see(`batch ${key[0]}`))),
+        hf.cron('cron', '* * * * * *', () => see('cron')),
+        defineLeader(hf, 'leader', async () => see('leader')),
+      ])
+      await hf.transaction(async (tx) => {
+        for (const id of 'abab') await inRequest(id, () => orders.publish(tx, 'placed', { id, n: 1 }))
+        await orders.publish(tx, 'placed', { id: 'c', n: 1 })
+      })
+      await inRequest('first', () => worker.start())
+      await until(() => seen.size >= 8)
+      const none = 'undefined/undefined'
+      const handled = ['one', 'batch'].flatMap((how) => [
+        `${how} a ${expected('a')}`,
+        `${how} b ${expected('b')}`,
+        `${how} c ${none}`,
+      ])
+      expect(seen).toEqual(new Set([...handled, `cron ${none}`, `leader ${none}`]))
+    })
+
+    it('is the same in all parts of a saga, whether or not the worker had room', async () => {
+      const { hf, orders } = await freshShop(kind, { context: carrier })
+      const seen = new Set<string>()
+      const see = (name: string, where: string) => void seen.add(`${name} ${where} ${current()}`)
+      const child = hf.saga('child', async (_s, name: string) => see(name, 'child'))
+      const parent = hf.saga('parent', async (s, name: string) => {
+        see(name, 'code')
+        await s.step('step', () => see(name, 'step'), { compensate: () => see(name, 'compensation') })
+        await s.transaction('tx', () => see(name, 'transaction'))
+        await s.message('tell', orders, 'placed', { id: name, n: 1 })
+        await s.child('child', child, name)
+        throw new Error('no')
+      })
+      const told = orders.consumer('told', { placed: (_tx, { id }) => see(id, 'handler') })
+      const worker = hf.worker([parent, child, told], { sagas: { concurrency: 2, parkDelayMs: 0 } })
+      await worker.start()
+      const names = [...'abcdef']
+      const start = (name: string, i: number) =>
+        i % 2 ? parent.start(hf, name) : hf.transaction((tx) => parent.start(tx, name))
+      await Promise.all(names.map((name, i) => inRequest(name, () => start(name, i))))
+      await worker.drain()
+      const places = ['code', 'step', 'compensation', 'transaction', 'handler', 'child']
+      expect(seen).toEqual(
+        new Set(names.flatMap((name) => places.map((at) => `${name} ${at} ${expected(name)}`))),
+      )
+    })
+  })
+})
+
+it('is empty even if Holdfast is first loaded during a request, or a callback enters a context', async () => {
+  vi.resetModules()
+  const load = () =>
+    import('../../../src/core/diagnostics/async-context.ts').then((module) => module.inEmptyContext)
+  const inEmptyContext = await inRequest('first', load)
+  inEmptyContext(() => tenant.enterWith('entered'))
+  expect(await inRequest('second', () => inEmptyContext(() => Promise.resolve().then(current)))).toBe(
+    'undefined/undefined',
+  )
+})
+
+it('refuses a context that is not JSON, and keeps a saga whose context cannot be restored', async () => {
+  let captured: unknown = 1n
+  let restore: ContextCarrier['restore'] = () => {}
+  const { hf, orders } = await freshShop('sqlite', {
+    context: { capture: () => captured, restore: (value, run) => restore(value, run) },
+  })
+  const job = hf.saga('job', async () => 'done')
+  await expect(job.start(hf, undefined)).rejects.toThrow('captured context')
+  await expect(hf.transaction((tx) => orders.publish(tx, 'placed', { id: 'a', n: 1 }))).rejects.toThrow(
+    'captured context',
+  )
+  captured = 'a'
+  await hf.worker([job]).start()
+  await expect(job.run(undefined, { id: 'j' })).rejects.toMatchObject({
+    code: 'SAGA_STUCK',
+    message: expect.stringContaining('without calling run'),
+  })
+  restore = (_value, run) => run()
+  await createSagaAdmin(hf).retry('j')
+  expect(await job.get('j').result()).toBe('done')
+})
+
+it('applies row-level security with the grants of the page on tenants', async () => {
+  const { hf, orders, effects } = await freshShop('postgres', { context })
+  const role = `tenant_${randomUUID().slice(0, 8)}`
+  const page = readFileSync(new URL('../../../../../docs/how-to/tenants.md', import.meta.url), 'utf8')
+  const grants = (page.match(/^grant .*holdfast.*;$/gm) ?? []).map((grant) =>
+    grant.replace('app_tenant', role),
+  )
+  const run = (statements: string[]) =>
+    hf.transaction(async (tx) => {
+      for (const statement of statements) await tx.execute(statement)
+    })
+  await run([
+    `create role ${role}`,
+    `grant all on effect, effect_at_seq to ${role}`,
+    'alter table effect enable row level security',
+    "create policy own on effect using (what like current_setting('app.tenant') || ' %')",
+    ...grants,
+  ])
+  async function note(tx: OwnTransaction, what: string): Promise<void> {
+    await tx.query(
+      sql`select set_config('role', ${role}, true), set_config('app.tenant', ${tenant.getStore() ?? ''}, true)`,
+    )
+    await record(tx, `${tenant.getStore()} ${what} sees ${(await tx.query('select 1 from effect')).length}`)
+  }
+  const job = hf.saga('job', (s) =>
+    s.transaction('step', async (tx) => {
+      await note(tx, 'step')
+      await orders.publish(tx, 'placed', { id: s.sagaId, n: 1 })
+    }),
+  )
+  const worker = hf.worker([job, orders.consumer('c', { placed: (tx) => note(tx, 'handler') })])
+  try {
+    for (const name of 'ab') {
+      await inRequest(name, () =>
+        hf.once({ scope: name, key: 'k', input: 1 }, async (tx) => {
+          await note(tx, 'request')
+          await orders.publish(tx, 'cancelled', { id: name, n: 1 }, { delayMs: 60_000 })
+          return (await job.start(tx, undefined)).id
+        }),
+      )
+      await worker.drain()
+    }
+    expect(await effects()).toEqual(
+      [...'ab'].flatMap((name) => ['request', 'step', 'handler'].map((at, n) => `${name} ${at} sees ${n}`)),
+    )
+  } finally {
+    await run([`drop owned by ${role}`, `drop role ${role}`])
+  }
+})
