@@ -1,18 +1,18 @@
-import { allTables, migrate, postgres, saga, sagaRunner, sql } from 'holdfast/legacy'
+import { holdfast } from 'holdfast/pg'
 import { openPool } from '../lib/server.ts'
 import type { Job, SagaSystem } from './job.ts'
 
 export async function open(job: Job): Promise<SagaSystem> {
   const pool = openPool(job.url, 20)
-  const store = postgres(pool)
-  await migrate(store, allTables)
+  const hf = holdfast(pool)
+  await hf.migrate()
   let hanging = job.mode === 'hang'
-  const work = saga('work', async (s, steps: number) => {
+  const work = hf.saga('work', async (s, steps: number) => {
     for (let i = 0; i < steps; i++) {
       if (job.kind === 'trivial') await s.step('step', async () => i)
       else {
         await s.transaction('step', (tx) =>
-          tx.execute(sql`insert into business (id, v) values (${`${s.sagaId}/${i}`}, ${'x'})`),
+          tx.query('insert into business (id, v) values ($1, $2)', [`${s.sagaId}/${i}`, 'x']),
         )
       }
       if (hanging && i === 0) await s.step('hang', () => new Promise(() => {}))
@@ -20,17 +20,18 @@ export async function open(job: Job): Promise<SagaSystem> {
     }
     return steps
   })
-  const runner = sagaRunner(store, { sagas: [work], concurrency: 500, ttlMs: 2_000, retentionMs: false })
-  await runner.ready
+  const worker = hf.worker([work], { ttlMs: 2_000, sagas: { concurrency: 500, retentionMs: false } })
+  await worker.start()
   return {
-    run: (id) => work.run(store, job.steps, { id }),
-    hang: (id) => work.start(store, job.steps, { id }),
+    run: (id) => work.run(job.steps, { id }),
+    hang: (id) => work.start(hf, job.steps, { id }),
     async recovered(ids) {
       hanging = false
-      await Promise.all(ids.map((id) => work.get(store, id).result()))
+      await Promise.all(ids.map((id) => work.get(id).result()))
     },
     async stop() {
-      await runner.stop({ drainTimeoutMs: 1_000 })
+      await worker.stop({ drainTimeoutMs: 1_000 })
+      await hf.close()
       await pool.end()
     },
   }

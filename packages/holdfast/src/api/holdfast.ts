@@ -88,7 +88,7 @@ export interface Holdfast<Tx> extends AnyHoldfast {
     name: string,
     code: (s: SagaContext<Tx>, input: Input) => Promise<Output>,
     options?: SagaOptions<Input>,
-  ): SagaDefinition<Tx, Input, Output>
+  ): SagaDefinition<Tx, Input, Stored<Output>>
   /**
    * Defines a schedule. At each tick, `work` commits exactly once, however many workers run it. After an
    * outage, only the latest missed tick runs. `work` can also be a saga, which receives the tick as its input.

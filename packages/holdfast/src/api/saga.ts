@@ -29,14 +29,14 @@ export interface SagaDefinition<Tx, Input, Output> extends WorkDefinition {
    * await hf.transaction((tx) => checkout.start(tx, order, { id: order.id }))
    * ```
    */
-  start(tx: Tx | AnyHoldfast, input: Input, options?: StartOptions): Promise<SagaHandle<Stored<Output>, Tx>>
+  start(tx: Tx | AnyHoldfast, input: Input, options?: StartOptions): Promise<SagaHandle<Output, Tx>>
   /**
    * Starts the saga and waits for its output. A worker in any process can run it.
    * @throws the errors of `start` and of the handle's `result`
    */
-  run(input: Input, options?: StartOptions): Promise<Stored<Output>>
+  run(input: Input, options?: StartOptions): Promise<Output>
   /** Returns the handle of a saga that any process may have started. Does no I/O. */
-  get(id: string): SagaHandle<Stored<Output>, Tx>
+  get(id: string): SagaHandle<Output, Tx>
 }
 
 export function defineSaga<Tx, Input, Output>(
@@ -44,7 +44,7 @@ export function defineSaga<Tx, Input, Output>(
   name: string,
   code: (s: SagaContext<Tx>, input: Input) => Promise<Output>,
   options?: SagaOptions<Input>,
-): SagaDefinition<Tx, Input, Output> {
+): SagaDefinition<Tx, Input, Stored<Output>> {
   const { store } = owner
   const engine = saga(name, code as never, options) as AnySaga
   const subject = `start of saga "${name}"`

@@ -6,7 +6,6 @@ export { type CheckResult, checkParticipant } from './conformance/run-checks.ts'
 export type { RefusalDetails } from './errors.ts'
 export { type HttpStep, type StepHandler, stepRoute } from './http/answer-step.ts'
 export { type CallStepOptions, callStep } from './http/call-step.ts'
-export { stepErrorSchema, stepResultSchema } from './http/schemas.ts'
 export { STEP_HEADERS, stepHeaders } from './http/wire.ts'
 export {
   createParticipant,

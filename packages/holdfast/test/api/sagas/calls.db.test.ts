@@ -50,7 +50,7 @@ describe.each(storeKinds)('hf.saga on %s', (kind) => {
     const checkout = hf.saga('checkout', async (s, input: typeof row) => {
       const charged = await s.step(
         'charge',
-        () => ({ ...input, total: { toJSON: () => '1.50' }, save() {} }),
+        () => ({ ...input, total: { toJSON: (): string => '1.50' }, save() {} }),
         {
           compensate: ({ result }) => void seen.push(result),
         },
@@ -210,7 +210,6 @@ it('refuses bad definitions, starts and calls', async () => {
     ['result of createTwoPhase', (s) => s.twoPhase('a', hf as never, () => {})],
     // @ts-expect-error the event needs an id
     ['$.id', (s) => s.message('a', orders, 'placed', { n: 1 })],
-    // @ts-expect-error the topic has no such event
     [
       'no event',
       (s) =>
@@ -219,6 +218,7 @@ it('refuses bad definitions, starts and calls', async () => {
           orders,
           'placed',
           { id: 'a', n: 1 },
+          // @ts-expect-error the topic has no such event
           { compensate: { type: 'gone', data: { id: 'a', n: 1 } } },
         ),
     ],

@@ -1,13 +1,16 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { randomUUID } from 'node:crypto'
 import { readFileSync } from 'node:fs'
-import { describe, expect, it, vi } from 'vitest'
+import { sql } from 'drizzle-orm'
+import { drizzle } from 'drizzle-orm/node-postgres'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { createSagaAdmin } from '../../../src/api/entries/admin.ts'
+import { createDeadLetterAdmin, createSagaAdmin } from '../../../src/api/entries/admin.ts'
 import { defineLeader } from '../../../src/api/entries/lock.ts'
-import { type ContextCarrier, type OwnTransaction, sql } from '../../../src/index.ts'
-import { freshShop, record } from '../messages/shop.ts'
+import { type ContextCarrier, sagaHandler, silentLog, type TxOf } from '../../../src/index.ts'
+import { holdfast } from '../../../src/integrations/libraries/drizzle.ts'
+import { freshShop, Order } from '../messages/shop.ts'
 
 const tenant = new AsyncLocalStorage<string>()
 const request = new AsyncLocalStorage<string>()
@@ -111,14 +114,12 @@ it('refuses a context that is not JSON, and keeps a saga whose context cannot be
 })
 
 it('applies row-level security with the grants of the page on tenants', async () => {
-  const { hf, orders, effects } = await freshShop('postgres', { context })
+  const { url, hf: owner, effects } = await freshShop('postgres')
   const role = `tenant_${randomUUID().slice(0, 8)}`
   const page = readFileSync(new URL('../../../../../docs/how-to/tenants.md', import.meta.url), 'utf8')
-  const grants = (page.match(/^grant .*holdfast.*;$/gm) ?? []).map((grant) =>
-    grant.replace('app_tenant', role),
-  )
+  const grants = (page.match(/^grant .*;$/gm) ?? []).map((grant) => grant.replace('app_tenant', role))
   const run = (statements: string[]) =>
-    hf.transaction(async (tx) => {
+    owner.transaction(async (tx) => {
       for (const statement of statements) await tx.execute(statement)
     })
   await run([
@@ -128,34 +129,54 @@ it('applies row-level security with the grants of the page on tenants', async ()
     "create policy own on effect using (what like current_setting('app.tenant') || ' %')",
     ...grants,
   ])
-  async function note(tx: OwnTransaction, what: string): Promise<void> {
-    await tx.query(
-      sql`select set_config('role', ${role}, true), set_config('app.tenant', ${tenant.getStore() ?? ''}, true)`,
+  onTestFinished(() => run([`drop owned by ${role}`, `drop role ${role}`]))
+  const db = drizzle(url)
+  onTestFinished(() => db.$client.end())
+  const hf = holdfast(db, {
+    context,
+    log: silentLog,
+    transaction: (work) =>
+      db.transaction(async (tx) => {
+        await tx.execute(
+          sql`select set_config('role', ${role}, true), set_config('app.tenant', ${tenant.getStore() ?? ''}, true)`,
+        )
+        return work(tx)
+      }),
+  })
+  onTestFinished(() => hf.close())
+  const note = (tx: TxOf<typeof hf>, what: string) =>
+    tx.execute(
+      sql`insert into effect (what) select concat_ws(' ', current_setting('app.tenant'), ${what}::text, 'sees', count(*)) from effect`,
     )
-    await record(tx, `${tenant.getStore()} ${what} sees ${(await tx.query('select 1 from effect')).length}`)
-  }
-  const job = hf.saga('job', (s) =>
-    s.transaction('step', async (tx) => {
-      await note(tx, 'step')
-      await orders.publish(tx, 'placed', { id: s.sagaId, n: 1 })
-    }),
-  )
-  const worker = hf.worker([job, orders.consumer('c', { placed: (tx) => note(tx, 'handler') })])
-  try {
-    for (const name of 'ab') {
-      await inRequest(name, () =>
-        hf.once({ scope: name, key: 'k', input: 1 }, async (tx) => {
-          await note(tx, 'request')
-          await orders.publish(tx, 'cancelled', { id: name, n: 1 }, { delayMs: 60_000 })
-          return (await job.start(tx, undefined)).id
-        }),
-      )
-      await worker.drain()
+  const orders = hf.topic('orders', { events: { placed: Order, cancelled: Order }, key: (order) => order.id })
+  const job = hf.saga('job', async (s) => {
+    await s.receive('go')
+    await s.transaction('step', (tx) => note(tx, 'step'))
+    await s.message('tell', orders, 'placed', { id: s.sagaId, n: 1 })
+  })
+  let isBroken = true
+  const placed = sagaHandler(hf, (tx, _order: unknown, { attempt }) => {
+    if (isBroken && (attempt === 1 || tenant.getStore() === 'b')) throw new Error('no')
+    return note(tx, 'handler')
+  })
+  const worker = hf.worker([
+    job,
+    orders.consumer('c', { placed }, { retry: { maxAttempts: 3, initialDelayMs: 1 } }),
+  ])
+  for (const name of 'ab') {
+    const place = async (tx: TxOf<typeof hf>) => {
+      await note(tx, 'request')
+      await orders.publish(tx, 'cancelled', { id: name, n: 1 })
+      await orders.publish(tx, 'cancelled', { id: name, n: 1 }, { delayMs: 60_000 })
+      await (await job.start(tx, undefined)).signal('go', 1, { tx })
     }
-    expect(await effects()).toEqual(
-      [...'ab'].flatMap((name) => ['request', 'step', 'handler'].map((at, n) => `${name} ${at} sees ${n}`)),
-    )
-  } finally {
-    await run([`drop owned by ${role}`, `drop role ${role}`])
+    await inRequest(name, () => hf.once({ scope: name, key: 'k', input: 1 }, place))
+    await worker.drain()
   }
+  isBroken = false
+  await createDeadLetterAdmin(hf).retry({ topic: 'orders' })
+  await worker.drain()
+  expect(await effects()).toEqual(
+    [...'ab'].flatMap((name) => ['request', 'step', 'handler'].map((at, n) => `${name} ${at} sees ${n}`)),
+  )
 })
