@@ -1,5 +1,7 @@
 import { findSagas, sendSignal } from '../../admin/api/actions/named-sagas.ts'
 import { checkArguments, isCount, isName, show } from '../../core/validation/arguments.ts'
+import { encodeResult } from '../../core/validation/codec.ts'
+import { encodeJson } from '../../core/validation/json.ts'
 import { parseExactJson } from '../../primitives/thrift/exact-json.ts'
 import { readSaga, signalSaga, startSaga, type WireSaga } from '../../primitives/thrift/idl.ts'
 import type { Store } from '../../store/store.ts'
@@ -24,7 +26,7 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
   async function describe({ id, name, state, reason }: SagaInfo, signal: AbortSignal): Promise<WireSaga> {
     if (state !== 'completed') return { id, name, state, reason: firstLine(reason ?? '') }
     const output = await sagaHandle(store, id).result({ signal })
-    return { id, name, state, outputJson: JSON.stringify(output ?? null) }
+    return { id, name, state, outputJson: encodeResult('output', output, Number.POSITIVE_INFINITY) ?? 'null' }
   }
 
   return [
@@ -53,5 +55,8 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
 }
 
 function parseOptionalJson(subject: string, json: string | undefined): unknown {
-  return json === undefined ? undefined : parseExactJson(subject, json)
+  if (json === undefined) return undefined
+  const value = parseExactJson(subject, json)
+  encodeJson(subject, value, Number.POSITIVE_INFINITY) // a saga would accept 1e999 as Infinity
+  return value
 }

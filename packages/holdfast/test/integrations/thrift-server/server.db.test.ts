@@ -16,7 +16,7 @@ import {
   startSaga,
 } from '../../../src/primitives/thrift/idl.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { saga, sagaOperations } from '../../../src/workflows/saga/index.ts'
+import { saga, sagaOperations, sagaRunner } from '../../../src/workflows/saga/index.ts'
 import { clientOf, frameOf, LOGIN, rawSocket, serve } from './served.ts'
 
 const sagas = [saga('offered', async () => {})]
@@ -67,6 +67,16 @@ it('hides other sagas, and rejects forged replies and integers that would be rou
     expect((await start(json)).invalid?.code).toBe('PAYLOAD_INVALID')
   expect(await start('["\\"9007199254740993", 0.12345678901234567, 9007199254740991]')).toEqual({})
   expect(await client.call(signalSaga, { id: 'a', name: 'reply:charge' })).toHaveProperty('invalid')
+})
+
+it('returns an output that plain JSON cannot hold', async () => {
+  await using db = await freshStore('sqlite')
+  const count = saga('count', async () => ({ n: 1n }))
+  await using _runner = sagaRunner(db.store, { sagas: [count] })
+  await using server = await serve(db.store, { sagas: [count] })
+  await count.run(db.store, undefined, { id: 'a' })
+  const { success } = await (await clientOf(server)).call(readSaga, { id: 'a' })
+  expect(success?.outputJson).toBe('{"n":{"$holdfast":"bigint","value":"1"}}')
 })
 
 it('logs an unexpected error once, and does not show it to the client', async () => {

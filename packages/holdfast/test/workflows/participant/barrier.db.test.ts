@@ -247,12 +247,11 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await rows(store)).toEqual([])
   })
 
-  it('rolls back if the result cannot be stored as JSON', async () => {
+  it('rolls back if the result cannot be stored', async () => {
     const { store } = opened
     const p = createParticipant(store)
-    const cyclic: Record<string, unknown> = {}
-    cyclic.self = cyclic
-    for (const result of [1n, cyclic, Number.NaN, new Map(), 'x'.repeat(1_000_001)]) {
+    const unreadable = { toJSON: () => JSON.parse('{') }
+    for (const result of [unreadable, 'x'.repeat(1_000_001)]) {
       await expect(
         p.transaction(call('do'), async (tx) => {
           await tx.execute(apply('order-1', 'half'))

@@ -11,23 +11,13 @@ import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, quick, startRunner } from '../stores.ts'
 
 describe.each(stores)('pitfalls on $name', ({ open }) => {
-  it('an input that is not valid JSON is rejected before any effect', async () => {
+  it('an input that cannot be stored is rejected before any effect', async () => {
     await using opened = await open()
     const { store } = opened
     let ran = 0
     const bad = saga('bad', async (s, _input: unknown) => s.step('a', () => (ran += 1)))
     await using _runner = await startRunner(store, [bad])
-    const cyclic: Record<string, unknown> = {}
-    cyclic.self = cyclic
-    for (const input of [
-      1n,
-      { at: new Date() },
-      cyclic,
-      () => 1,
-      Number.NaN,
-      new Map(),
-      'x'.repeat(5_000_000),
-    ]) {
+    for (const input of [() => 1, { at: new URL('http://a') }, 'x'.repeat(5_000_000)]) {
       await expect(bad.start(store, input)).rejects.toMatchObject({
         code: 'PAYLOAD_INVALID',
         outcome: 'not-applied',
@@ -37,18 +27,6 @@ describe.each(stores)('pitfalls on $name', ({ open }) => {
     expect([Number(row?.n), ran]).toEqual([0, 0])
     expect(await bad.run(store, undefined)).toBe(1)
     expect(await bad.run(store, 'x'.repeat(900_000))).toBe(2)
-  })
-
-  it('a step whose result is not valid JSON fails and is compensated without a result', async () => {
-    await using opened = await open()
-    const { store } = opened
-    const undone: unknown[] = []
-    const bad = saga('bad', async (s) => {
-      await s.step('a', () => new Date(), { compensate: ({ result }) => void undone.push(result) })
-    })
-    await using _runner = await startRunner(store, [bad])
-    await expect(bad.run(store, undefined)).rejects.toThrow('a Date cannot be encoded as JSON')
-    expect(undone).toEqual([undefined])
   })
 
   it('a thrown value that is not an Error fails the saga with a readable message', async () => {
