@@ -80,13 +80,10 @@ function filters(all: readonly { readonly name: string }[]): string[] {
   return Object.keys((all.find((c) => c.name === 'dead-letters list') as Command).options)
 }
 
-it.each(['reference/tables.md', 'reference/rights.md', 'how-to/retire-holdfast.md'])(
-  '%s names every table',
-  (name) => {
-    const named = new Set(page(name).match(/\bholdfast_[a-z_]*[a-z]\b/g))
-    expect([...named].filter((n) => !n.endsWith('_seq')).sort()).toEqual([...tables].sort())
-  },
-)
+it.each(['reference/tables.md', 'how-to/retire-holdfast.md'])('%s names every table', (name) => {
+  const named = new Set(page(name).match(/\bholdfast_[a-z_]*[a-z]\b/g))
+  expect([...named].filter((n) => !n.endsWith('_seq')).sort()).toEqual([...tables].sort())
+})
 
 it('race.md lists all fields and options of a race', () => {
   const source = readFileSync(join(root, 'packages/devtools/src/race/race.ts'), 'utf8')

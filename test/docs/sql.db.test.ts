@@ -33,7 +33,7 @@ function sqlOf(page: string): string[] {
 it('the grants in rights.md are enough for everything except migrate', async () => {
   await using database = await freshPool()
   const role = `app_${database.url.slice(-12)}`
-  await migrate(postgres(database.pool), allTables)
+  await migrate(postgres(database.pool, { schema: 'holdfast' }), allTables)
   await database.pool.query(
     'revoke create on schema public from public; create table mine (id text primary key)',
   )
@@ -46,7 +46,7 @@ it('the grants in rights.md are enough for everything except migrate', async () 
   const pool = new pg.Pool({ connectionString: url.href })
   pool.on('error', () => {})
   try {
-    const store = postgres(pool)
+    const store = postgres(pool, { schema: 'holdfast' })
     const outbox = createOutbox(store, { topics: { t: { order: 'commit' } } })
     const queue = storeQueue(store)
     await store.transaction(
@@ -103,7 +103,7 @@ it('retire-holdfast.md leaves nothing behind on PostgreSQL', async () => {
   const client = new pg.Client({ connectionString: database.url })
   await client.connect()
   try {
-    for (const block of sqlOf('how-to/retire-holdfast.md')) await client.query(block)
+    await client.query(sqlOf('how-to/retire-holdfast.md')[0] as string)
     const { rows } = await client.query("select relname from pg_class where relname like '%holdfast%'")
     expect(rows).toEqual([])
   } finally {
@@ -116,7 +116,7 @@ it('retire-holdfast.md leaves nothing behind on SQLite', async () => {
   const path = folder.file('shop.db')
   await holdfast(['migrate', '--store', `sqlite:${path}`])
   const db = openSqlite(path)
-  for (const block of sqlOf('how-to/retire-holdfast.md')) db.exec(block)
+  db.exec(sqlOf('how-to/retire-holdfast.md')[1] as string)
   expect(db.prepare("select name from sqlite_master where name like '%holdfast%'").all()).toEqual([])
   db.close()
 })

@@ -22,31 +22,25 @@ const { version, exports } = JSON.parse(readFileSync(join(root, 'packages/holdfa
  */
 const script = (load: string) => `
 async function main() {
-  const { migrate, sql } = ${load}('holdfast')
-  const { sqlite } = ${load}('holdfast/sqlite')
-  const { createOutbox } = ${load}('holdfast/outbox')
-  const { directBroker } = ${load}('holdfast/broker')
-  const { allTables } = ${load}('holdfast/tables')
-  const builtin = process.getBuiltinModule('node:sqlite')
-  const Database = builtin ? builtin.DatabaseSync : require('libsql')
-  const store = sqlite({ open: () => new Database(process.argv[2]) })
-  await migrate(store, allTables)
-  await store.execute('create table orders (id integer primary key)')
-  const outbox = createOutbox(store)
+  const { directBroker, holdfast, sql } = ${load}('holdfast')
+  const received = []
+  const broker = () => directBroker({ handle: (m) => void received.push(m.payload) })
+  const hf = holdfast('sqlite:' + process.argv[2], { broker })
+  await hf.migrate()
+  await hf.transaction((tx) => tx.execute('create table orders (id integer primary key)'))
+  const placed = { '~standard': { version: 1, vendor: 'test', validate: (value) => ({ value }) } }
+  const topic = hf.topic('orders', { events: { placed }, key: ({ id }) => String(id) })
   const order = (id, fail) =>
-    store.transaction(async (tx) => {
+    hf.transaction(async (tx) => {
       await tx.execute(sql\`insert into orders (id) values (\${id})\`)
-      await outbox.publish(tx, { topic: 'order.placed', key: String(id), payload: { id } })
+      await topic.publish(tx, 'placed', { id })
       if (fail) throw new Error('no')
     })
   await order(1)
   await order(2, true).catch(() => {})
-  const received = []
-  const relay = outbox.relay({ broker: directBroker({ handle: (m) => void received.push(m.payload) }), manual: true })
-  await relay.drainOnce()
-  await relay.stop()
-  const orders = await store.read('select id from orders')
-  await store.close()
+  await hf.worker([]).drain({ idleMs: 0 })
+  const orders = await hf.transaction((tx) => tx.query('select id from orders'))
+  await hf.close()
   process.stdout.write(JSON.stringify({ node: process.versions.node, orders, received }))
 }
 `
@@ -124,7 +118,7 @@ describe.each(['20', '22', '24'])('on Node %s', (major) => {
     const result = JSON.parse(run(node, [name, application.file(`${name}-${major}.db`)], application.path))
     expect(result.node.split('.')[0]).toBe(major)
     expect(result.orders).toEqual([{ id: 1 }])
-    expect(result.received).toEqual(['{"id":1}'])
+    expect(result.received).toEqual(['{"type":"placed","data":{"id":1}}'])
   })
 
   it('runs the demo from the checkout', () => {
@@ -204,17 +198,10 @@ describe('with the tools', () => {
     await using database = await freshPool()
     await database.pool.query('create table orders (id text); create table invoices (order_id text)')
     writeFileSync(project.file('outbox.mjs'), blockOf('ts'))
-    const url = new URL(database.url)
     const child = spawn(process.execPath, ['outbox.mjs'], {
       cwd: project.path,
       stdio: 'inherit',
-      env: {
-        PGHOST: url.hostname,
-        PGPORT: url.port,
-        PGUSER: decodeURIComponent(url.username),
-        PGPASSWORD: decodeURIComponent(url.password),
-        PGDATABASE: url.pathname.slice(1),
-      },
+      env: { DATABASE_URL: database.url },
     })
     const closed = once(child, 'close')
     const invoices = async () => (await database.pool.query('select order_id from invoices')).rows
