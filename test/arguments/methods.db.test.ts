@@ -204,7 +204,6 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       publish: [OWN_TX, must({ topic: 't', payload: 1 })],
       check: [must(store), must({ topic: 't', payload: 1 })],
-      committed: NOTHING,
       relay: [required({ broker, manual: true })],
       figures: NOTHING,
     },
@@ -230,7 +229,6 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       handle: [TX, must(MESSAGE), FN, options()],
       consumer: [required({ broker, topic: 't', group: 'g', handler: () => {} })],
-      drainOnce: [required({ broker, topic: 't', group: 'g', handler: () => {} }), options()],
     },
   },
   {

@@ -54,8 +54,6 @@ export interface DefinedWork {
   readonly recurring?: Recurring
   /** Other background work. `create` returns it without starting it. */
   readonly part?: { readonly name: string; create(): Background }
-  /** Deletes the definition's old records. Workers call it every ten minutes, and once per drain. */
-  readonly prune?: (signal: AbortSignal) => Promise<unknown>
 }
 
 /**

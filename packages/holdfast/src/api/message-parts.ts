@@ -10,7 +10,14 @@ import type { Consumer } from '../messaging/inbox/consumer.ts'
 import { createInbox } from '../messaging/inbox/inbox.ts'
 import { repartitionParked } from '../messaging/inbox/parked-rows.ts'
 import type { RelayOptions } from '../messaging/outbox/relay/relay-options.ts'
-import { hasRelay, moveRoute, otherRoute, readRoute, unreadInQueue } from '../messaging/route.ts'
+import {
+  hasRelay,
+  hasUsedQueue,
+  moveRoute,
+  otherRoute,
+  readRoute,
+  unreadInQueue,
+} from '../messaging/route.ts'
 import type { Background, Life } from '../primitives/worker/background.ts'
 import type { DefinedConsumer, Internals } from './internals.ts'
 
@@ -83,10 +90,14 @@ export class MessageParts {
       const name = `consumer:${consumer.topic}/${consumer.group}`
       const via = await this.#sourceOf(consumer, route, target, this.#running.get(name)?.via)
       isSettled &&= via === target
-      await this.#use(life, name, via, (from) => {
+      await this.#use(life, name, via, async (source) => {
+        // A group that continues on the broker must not skip what was relayed while it finished the queue.
+        const isContinued =
+          consumer.from === 'latest' && source !== queue && (await hasUsedQueue(store, consumer))
+        const from = isContinued ? 'earliest' : consumer.from
         const { topic, onFailure, maxPayloadBytes } = consumer
         const inbox = createInbox(store, { topics: { [topic]: { onFailure } }, retentionMs, maxPayloadBytes })
-        return inbox.consumer({ ...tune(consumer.options), broker: from, log, autostart: false })
+        return inbox.consumer({ ...tune(consumer.options), from, broker: source, log, autostart: false })
       })
     }
     this.#isSettled = isSettled
@@ -111,13 +122,18 @@ export class MessageParts {
     return via
   }
 
-  async #use(life: Life, name: string, via: Broker | undefined, create: (via: Broker) => Background) {
+  async #use(
+    life: Life,
+    name: string,
+    via: Broker | undefined,
+    create: (via: Broker) => Background | Promise<Background>,
+  ) {
     const before = this.#running.get(name)
     if (before?.via === via || life.stopping.aborted) return
     await before?.part.stop()
     this.#running.delete(name)
     if (via === undefined || life.stopping.aborted) return this.#options.setPart(name)
-    const part = create(via)
+    const part = await create(via)
     this.#running.set(name, { via, part })
     this.#options.setPart(name, part)
   }

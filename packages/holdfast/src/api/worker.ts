@@ -422,7 +422,6 @@ class WorkerRun {
   async #pruneShared(signal: AbortSignal): Promise<void> {
     await pruneOnce(this.#owner, signal)
     await pruneParticipants(this.#owner, this.#options.participants.retentionMs, signal)
-    for (const { prune } of this.#all) await prune?.(signal)
     while ((await this.#queue.sweep()).removed > 0) signal.throwIfAborted()
   }
 

@@ -67,8 +67,8 @@ export async function moveRoute(store: Store, broker: Broker, own: readonly Topi
     sql`select distinct p.topic, c.group_name as "group"
       from ${store.table('queue_cursor')} c join ${store.table('queue_partition')} p on p.id = c.partition_id`,
   )
-  for (const { topic, group, from } of [...own, ...stored])
-    await broker.declare?.({ topic, group, ...(from && { from }) })
+  for (const { topic, group, from } of [...stored, ...own])
+    await broker.prepareGroup?.({ topic, group, ...(from && { from }) })
   await store.execute(
     sql`update ${store.table('queue_route')} set broker = ${broker.name} where broker is null`,
   )
@@ -77,6 +77,15 @@ export async function moveRoute(store: Store, broker: Broker, own: readonly Topi
 /** Makes the queue in the database the route again. Messages that are still on the broker stay there. */
 export async function resetRoute(store: Store): Promise<void> {
   await store.execute(sql`update ${store.table('queue_route')} set broker = null`)
+}
+
+/** Returns true if the group has ever subscribed to the queue. */
+export async function hasUsedQueue(store: Store, { topic, group }: TopicGroup): Promise<boolean> {
+  const rows = await store.read(
+    sql`select 1 as found from ${store.table('queue_cursor')} c join ${store.table('queue_partition')} p on p.id = c.partition_id
+      where p.topic = ${topic} and c.group_name = ${group} limit 1`,
+  )
+  return rows.length > 0
 }
 
 /** A query that returns a row if the queue has messages that the group has not acknowledged. */

@@ -111,6 +111,7 @@ export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Brok
   return {
     name: broker.name,
     partitions: broker.partitions,
+    prepareGroup: async (group) => broker.prepareGroup?.(group),
 
     async publish(batch, given: { readonly signal: AbortSignal; readonly publisher?: Publisher }) {
       const lost = new Set(batch.filter((m) => drawFault('lose', options.lose, m) !== undefined))

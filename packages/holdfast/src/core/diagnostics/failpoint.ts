@@ -9,7 +9,7 @@ export function setFailpointHook(next: FailpointHook | undefined): void {
 
 /**
  * Marks a point at which a test can inject a crash, an error or a pause. Does nothing unless a test has
- * enabled this failpoint through `holdfast/testing`. In production, the cost is one comparison.
+ * enabled this failpoint through `api/testing`. In production, the cost is one comparison.
  */
 export function failpoint(name: string): void | Promise<void> {
   return hook === undefined ? undefined : hook(name)

@@ -83,8 +83,11 @@ export interface Broker extends AsyncDisposable {
    * crashes, its unsettled messages are redelivered within seconds.
    */
   subscribe(subscription: SubscribeOptions, deliver: (delivery: Delivery) => void): Promise<Subscription>
-  /** Registers a group, so that the broker keeps messages for it before its first subscription. */
-  declare?(options: Pick<SubscribeOptions, 'topic' | 'group' | 'from'>): Promise<void>
+  /**
+   * Makes the broker keep messages for a group that has not subscribed yet. Only brokers that keep messages
+   * per group need it.
+   */
+  prepareGroup?(options: Pick<SubscribeOptions, 'topic' | 'group' | 'from'>): Promise<void>
   close(): Promise<void>
 }
 

@@ -140,24 +140,6 @@ const DrainOptions = v.object({
   signal: v.optional(abortSignal),
 } satisfies EntriesOf<DrainUntilIdleOptions>)
 
-/**
- * Starts a consumer and runs it until no message has arrived for `idleMs`. Then stops the consumer and
- * releases its partitions, even after an error.
- */
-export async function drainConsumer(
-  start: () => Consumer,
-  options: DrainUntilIdleOptions | undefined,
-): Promise<ConsumerStats> {
-  const consumer = start()
-  consumer.start()
-  try {
-    await consumer.drainUntilIdle(options)
-  } finally {
-    await consumer.stop()
-  }
-  return consumer.stats()
-}
-
 /** Checks the consumer's tables. @throws SCHEMA_REVISION if they are missing or incompatible */
 async function requireTables(store: Store, signal: AbortSignal): Promise<void> {
   await store.transaction(

@@ -16,13 +16,7 @@ import type { AnyTransaction } from '../../store/store.ts'
 import { runSteps } from '../../store/transaction/steps.ts'
 import type { Message } from '../broker/index.ts'
 import { type Topics as InboxTopics, topicsOption } from '../topics.ts'
-import {
-  type Consumer,
-  type ConsumerStats,
-  type DrainUntilIdleOptions,
-  drainConsumer,
-  startConsumer,
-} from './consumer.ts'
+import { type Consumer, startConsumer } from './consumer.ts'
 import {
   type BatchHandler,
   type ConsumerBase,
@@ -108,16 +102,6 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
    * @throws CONFIG_INVALID with a list of all invalid options
    */
   consumer<Name extends keyof Topics & string>(options: ConsumerOptions<Topics, Name>): Consumer
-
-  /**
-   * Handles messages until none has arrived for `idleMs`, then stops. Use it in serverless functions and cron
-   * jobs. Messages that arrive later wait for the next call.
-   * @throws DRAIN_TIMEOUT after `deadlineMs`; unfinished messages wait for the next call
-   */
-  drainOnce<Name extends keyof Topics & string>(
-    options: ConsumerOptions<Topics, Name>,
-    drain?: DrainUntilIdleOptions,
-  ): Promise<ConsumerStats>
 }
 
 const TEN_YEARS_MS = 315_576_000_000
@@ -175,9 +159,5 @@ export function createInbox<const Topics extends InboxTopics = InboxTopics>(
         )
       }),
     consumer,
-    drainOnce: <Name extends keyof Topics & string, Tx>(
-      given: ConsumerOptions<Topics, Name, Tx>,
-      drain?: DrainUntilIdleOptions,
-    ) => drainConsumer(() => consumer(given), drain),
   }
 }

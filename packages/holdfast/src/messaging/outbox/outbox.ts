@@ -89,13 +89,6 @@ export interface Outbox<T extends Topics = any> {
   ): Promise<void>
 
   /**
-   * Wakes the relays of this process. With `notify`, also wakes the relays of other processes. This normally
-   * happens automatically. Call this method only if the transaction was committed on another connection, for
-   * example with COMMIT PREPARED.
-   */
-  committed(): void
-
-  /**
    * Starts a relay, which publishes messages to the broker until it is stopped. If the database is
    * unavailable, the relay waits for it.
    * @throws CONFIG_INVALID; UNSUPPORTED for `listen` if the database does not support it
@@ -166,10 +159,6 @@ class StoreOutbox implements Outbox {
   async check(store: Store, message: OutboundMessage): Promise<void> {
     this.#assertOwn({ store })
     await prepareMessage(this.#options, message)
-  }
-
-  committed(): void {
-    this.#wake(undefined)
   }
 
   relay(options: RelayOptions): Relay {

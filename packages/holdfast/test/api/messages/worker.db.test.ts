@@ -1,10 +1,12 @@
-import { describe, expect, it } from 'vitest'
+import { PGlite } from '@electric-sql/pglite'
+import { holdfast as onPglite } from 'holdfast/pglite'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { advance, memoryBroker } from '../../../src/api/entries/testing.ts'
 import { databaseBroker, directBroker } from '../../../src/index.ts'
 import { holdfast as runCommand } from '../../cli/run.ts'
-import { emptyAddress, freshShop, openShop, record } from './shop.ts'
+import { emptyAddress, freshShop, Order, openShop, record } from './shop.ts'
 
 const DAY_MS = 86_400_000
 
@@ -173,6 +175,41 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
     expect(await hf.transaction((tx) => tx.query(`select topic from ${table('outbox')}`))).toHaveLength(1)
     expect(await effects()).toEqual([])
   })
+})
+
+it('skips nothing on the broker for a consumer that started with from: latest', async () => {
+  const [old, shared] = [await freshShop('sqlite'), await freshShop('sqlite')]
+  // Like Kafka and NATS, this broker does not know a group before its first subscription.
+  const { prepareGroup: _, ...broker } = databaseBroker(shared.hf)
+  const next = openShop(old.url, { broker: () => broker })
+  const workerOf = ({ hf, orders }: typeof old) =>
+    hf.worker([orders.consumer('c', { placed: (tx, { id }) => record(tx, id) }, { from: 'latest' })])
+  await workerOf(old).drain()
+  await old.hf.transaction((tx) => old.orders.publish(tx, 'placed', { id: 'a', n: 1 }))
+  await next.hf.worker([]).drain({ idleMs: 0 })
+  await workerOf(next).drain()
+  expect(await old.effects()).toEqual(['a'])
+})
+
+it('drains and advances on the single session of PGlite', async () => {
+  const db = new PGlite()
+  const hf = onPglite(db)
+  onTestFinished(() => hf.close().then(() => db.close()))
+  await hf.migrate()
+  const seen: string[] = []
+  const orders = hf.topic('orders', { events: { placed: Order }, key: (order) => order.id })
+  const hold = hf.saga('hold', async (s) => {
+    await s.sleep('wait', DAY_MS)
+    await s.transaction('place', (tx) => orders.publish(tx, 'placed', { id: 'late', n: 1 }))
+  })
+  const worker = hf.worker([hold, orders.consumer('c', { placed: (_tx, { id }) => seen.push(id) })])
+  await db.transaction(async (tx) => {
+    await orders.publish(tx, 'placed', { id: 'now', n: 1 })
+    await hold.start(tx, undefined)
+  })
+  expect([await worker.drain(), seen]).toEqual([true, ['now']])
+  await advance(worker, DAY_MS)
+  expect(seen).toEqual(['now', 'late'])
 })
 
 it('carries events through a queue in another database', async () => {

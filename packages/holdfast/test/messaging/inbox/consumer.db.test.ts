@@ -8,8 +8,7 @@ import type { Broker, Message } from '../../../src/messaging/broker/index.ts'
 import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
 import { createInbox } from '../../../src/messaging/inbox/index.ts'
 import { createOutbox } from '../../../src/messaging/outbox/index.ts'
-import { listLeases } from '../../../src/primitives/lease/index.ts'
-import type { OwnTransaction, Store } from '../../../src/store/store.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { applied, apply, stores } from './stores.ts'
 
 /** Options of a consumer that retries quickly. */
@@ -60,53 +59,6 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       running: 0,
       partitions: 4,
     })
-  })
-
-  it('drainOnce handles waiting messages, releases the partitions, and leaves later messages', async () => {
-    await using opened = await open()
-    const { store } = opened
-    await using broker = memoryBroker({ partitions: 4 })
-    const inbox = createInbox(store)
-    const options = {
-      broker,
-      ...ledger,
-      handler: (tx: OwnTransaction, { id }: { id: string }) => tx.execute(apply(id, id)),
-    }
-    await send(
-      broker,
-      numbered(20, (i) => `k${i % 7}`),
-    )
-    expect(await inbox.drainOnce(options, { idleMs: 50 })).toMatchObject({ handled: 20, partitions: 0 })
-    expect((await listLeases(store)).filter((lease) => lease.leftMs > 0)).toEqual([])
-    await send(broker, [testMessage({ id: 'later', topic: 'paid', key: 'k1', payload: {} })])
-    expect(await applied(store)).toHaveLength(20)
-    expect(await inbox.drainOnce(options, { idleMs: 50 })).toMatchObject({ handled: 1, duplicates: 0 })
-    expect(await applied(store)).toHaveLength(21)
-  })
-
-  it('drainOnce leaves unfinished messages for the next call when its deadline passes', async () => {
-    await using opened = await open()
-    const { store } = opened
-    await using broker = memoryBroker({ partitions: 1 })
-    await send(
-      broker,
-      numbered(1, () => 'k'),
-    )
-    const options = { broker, ...ledger }
-    const stuck = createInbox(store).drainOnce(
-      {
-        ...options,
-        handler: (_tx, _message, { signal }) =>
-          new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason))),
-        handlerTimeoutMs: 300,
-        retry: { maxAttempts: 50 },
-      },
-      { idleMs: 20, deadlineMs: 100 },
-    )
-    await expect(stuck).rejects.toMatchObject({ code: 'DRAIN_TIMEOUT' })
-    const handler = (tx: OwnTransaction, { id }: { id: string }) => tx.execute(apply(id, id))
-    const next = await createInbox(store).drainOnce({ ...options, handler }, { idleMs: 50 })
-    expect(next).toMatchObject({ handled: 1 })
   })
 
   it('handles up to `concurrency` keys concurrently, but only one message per key', async () => {

@@ -7,6 +7,7 @@ import { describeStoreContract } from '../../../../../test/contracts/store.ts'
 import { pgbouncerServer } from '../../../../../test/support/pgbouncer.ts'
 import { freshDatabase } from '../../../../../test/support/postgres.ts'
 import { describeWith } from '../../../../../test/support/servers.ts'
+import { until } from '../../../../../test/support/wait.ts'
 import { allTables } from '../../../src/admin/tables/index.ts'
 import { judgeProxy, readProxyFacts } from '../../../src/cli/doctor/proxy.ts'
 import { createLocks } from '../../../src/concurrency/lock/index.ts'
@@ -64,7 +65,7 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer in transaction mode', (p
         await store.transaction((tx) =>
           outbox.publish(tx, { topic: 'order', key: `k${i % 3}`, payload: { i } }),
         )
-      const stats = await createInbox(connect()).drainOnce({
+      await using consumer = createInbox(connect()).consumer({
         broker,
         topic: 'order',
         group: 'payments',
@@ -73,7 +74,9 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer in transaction mode', (p
           await tx.execute(sql`insert into paid (id, seen) values (${id}, 1)`)
         },
       })
-      expect(stats).toMatchObject({ handled: 30, duplicates: 0, deadLetters: 0 })
+      await until(() => consumer.stats().handled === 30)
+      await consumer.stop()
+      expect(consumer.stats()).toMatchObject({ handled: 30, duplicates: 0, deadLetters: 0 })
       expect(await store.query(sql`select count(*)::int as n from paid`)).toEqual([{ n: 30 }])
       await relay.stop()
       await locks.close()

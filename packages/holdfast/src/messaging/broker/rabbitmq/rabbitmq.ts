@@ -131,6 +131,8 @@ export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOp
       await declare(topic, group)
     },
 
+    prepareGroup: ({ topic, group }) => declare(topic, group),
+
     async removeGroup(options) {
       const { topic, group } = resolveGroupOptions('rabbitmq.removeGroup', options)
       await withChannel(async (channel) => {

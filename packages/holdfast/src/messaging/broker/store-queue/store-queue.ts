@@ -193,6 +193,8 @@ export function storeQueue(
       await registerGroup(store, name, from)
     },
 
+    prepareGroup: (options) => queue.declare(options),
+
     removeGroup: async (options) =>
       removeGroup(store, resolveGroupOptions('storeQueue.removeGroup', options)),
 
