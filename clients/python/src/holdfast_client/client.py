@@ -85,8 +85,8 @@ class Client:
     def read_saga(self, id: str, *, wait_timeout_ms: int = 0) -> Saga:
         """Returns the state of a saga.
 
-        First waits up to `wait_timeout_ms` for the saga to end or become stuck. Raises SAGA_NOT_FOUND if the saga
-        does not exist.
+        First waits up to `wait_timeout_ms` for the saga to end or become stuck. Raises SAGA_NOT_FOUND if the
+        saga does not exist.
         """
         check(
             "read_saga",

@@ -20,8 +20,8 @@ T = TypeVar("T")
 class Message:
     """A delivered message, identified by `id` and `topic`. Your callback receives all fields unchanged.
 
-    `payload` is the JSON text that the broker delivered, or its parsed value. `type` and `data` read the event
-    in it, and raise PAYLOAD_INVALID if it is not an event.
+    `payload` is the JSON text that the broker delivered, or its parsed value. `type` and `data` read the
+    event in it, and raise PAYLOAD_INVALID if it is not an event.
     """
 
     id: str

@@ -3,8 +3,8 @@
 Each saga has one gate row, which serves as its lock. The row's phase is the empty string, and it stores the
 highest epoch seen so far. Every call locks the gate row first, so the calls of a saga run one after the
 other. The call then inserts the row `<step>/<phase>`, whose primary key detects duplicates. A compensation
-also inserts the row of the phase that it reverses (`do` or `try`), marked `!compensated`. Without that marker, a
-delayed `do` could take effect after its `compensate` had found nothing to compensate.
+also inserts the row of the phase that it reverses (`do` or `try`), marked `!compensated`. Without that
+marker, a delayed `do` could take effect after its `compensate` had found nothing to compensate.
 """
 
 from __future__ import annotations
@@ -58,7 +58,8 @@ class StepCall:
 class StepContext(StepCall):
     """The context that a step's callback receives.
 
-    In the phases `compensate`, `confirm` and `cancel`, `forward` holds the result of the earlier `do` or `try`.
+    In the phases `compensate`, `confirm` and `cancel`, `forward` holds the result of the earlier `do` or
+    `try`.
     """
 
     forward: Any = None
