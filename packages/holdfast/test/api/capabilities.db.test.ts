@@ -3,7 +3,15 @@ import { holdfast, type OwnTransaction, resolveCommit, sql } from 'holdfast'
 import { checkUpgrade, createDeadLetterAdmin, createSagaAdmin, createStudio } from 'holdfast/admin'
 import { toEtag } from 'holdfast/http'
 import { createIdGenerator, feistel, memoryCounter } from 'holdfast/id'
-import { createLocks, defineLeader, fence, lockRows, mergeVersioned, readVersioned, updateVersioned } from 'holdfast/lock'
+import {
+  createLocks,
+  defineLeader,
+  fence,
+  lockRows,
+  mergeVersioned,
+  readVersioned,
+  updateVersioned,
+} from 'holdfast/lock'
 import { createMetrics } from 'holdfast/prometheus'
 import { createReplica, defineCollection } from 'holdfast/replica'
 import { createTwoPhase } from 'holdfast/two-phase'
@@ -15,16 +23,25 @@ let main: FreshHoldfast
 let other: FreshHoldfast
 let file: FreshHoldfast
 beforeAll(async () => {
-  ;[main, other, file] = await Promise.all([freshHoldfast('postgres'), freshHoldfast('postgres'), freshHoldfast('sqlite')])
+  ;[main, other, file] = await Promise.all([
+    freshHoldfast('postgres'),
+    freshHoldfast('postgres'),
+    freshHoldfast('sqlite'),
+  ])
   return async () => {
     for (const db of [main, other, file]) await db[Symbol.asyncDispose]()
   }
 })
 
 describe('holdfast(url)', () => {
-  it.each([[undefined], [''], ['mysql://me:secret@host/db'], [{ query() {} }]])('refuses %j without repeating it', (url) => {
-    expect(() => holdfast(url as never)).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID', message: expect.not.stringContaining('secret') }))
-  })
+  it.each([[undefined], [''], ['mysql://me:secret@host/db'], [{ query() {} }]])(
+    'refuses %j without repeating it',
+    (url) => {
+      expect(() => holdfast(url as never)).toThrow(
+        expect.objectContaining({ code: 'CONFIG_INVALID', message: expect.not.stringContaining('secret') }),
+      )
+    },
+  )
 
   it('can be closed twice', async () => {
     const hf = holdfast(main.url)
@@ -52,7 +69,9 @@ describe('locks', () => {
 
   it('refuses the transaction of another database', async () => {
     const lock = { resource: 'r', token: 1n, holder: 'h' }
-    await expect(other.hf.transaction((tx) => fence(main.hf, tx, lock))).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+    await expect(other.hf.transaction((tx) => fence(main.hf, tx, lock))).rejects.toMatchObject({
+      code: 'CONFIG_INVALID',
+    })
   })
 
   it('runs a leader in one of two workers, and then in the other', async () => {
@@ -75,10 +94,13 @@ describe('locks', () => {
 describe('rows', () => {
   beforeAll(async () => {
     await main.query('create domain settings as jsonb')
-    await main.query(`create table event (id int primary key, tags jsonb, extra settings, seats int[], name text, likes int default 0, version bigint default 1)`)
+    await main.query(
+      `create table event (id int primary key, tags jsonb, extra settings, seats int[], name text, likes int default 0, version bigint default 1)`,
+    )
     await main.query(`insert into event (id, tags) select n, '["jazz"]' from generate_series(1, 9) as n`)
   })
-  const save = (id: number, changes: Record<string, object>) => main.hf.transaction((tx) => updateVersioned(main.hf, tx, 'event', { id }, 1, changes))
+  const save = (id: number, changes: Record<string, object>) =>
+    main.hf.transaction((tx) => updateVersioned(main.hf, tx, 'event', { id }, 1, changes))
 
   it.each([
     [1, 'tags', [], '[]'],
@@ -88,7 +110,9 @@ describe('rows', () => {
     [5, 'seats', [1, 2], '{1,2}'],
   ])('row %i: stores in %s the value %j', async (id, column, value, stored) => {
     expect(toEtag(await save(id, { [column]: value }))).toBe(toEtag(2))
-    expect(await main.query(sql`select ${sql.ident(column)}::text as stored from event where id = ${id}`)).toEqual([{ stored }])
+    expect(
+      await main.query(sql`select ${sql.ident(column)}::text as stored from event where id = ${id}`),
+    ).toEqual([{ stored }])
   })
 
   it.each([[{ name: [] }], [{ name: { a: 1 } }], [{ seats: { a: 1 } }]])('refuses %j', async (changes) => {
@@ -112,7 +136,8 @@ describe('rows', () => {
       })
     const merged = () => mergeVersioned<Likes>(hf, 'event', { id: 8 }, ({ likes }) => ({ likes: likes + 1 }))
     await Promise.all([1, 2, 3, 4].flatMap(() => [locked(), merged()]))
-    for (const id of [7, 8]) expect((await hf.transaction((tx) => readVersioned<Likes>(hf, tx, 'event', { id })))?.row.likes).toBe(4)
+    for (const id of [7, 8])
+      expect((await hf.transaction((tx) => readVersioned<Likes>(hf, tx, 'event', { id })))?.row.likes).toBe(4)
   })
 })
 
@@ -140,15 +165,44 @@ it('commits in all selected databases or in none', async () => {
   })
   await expect(failing).rejects.toThrow('no')
   await all.transaction((tx) => Promise.all([add(tx.log), add(tx.bank)]), { only: ['log', 'bank'] })
-  expect(await Promise.all(dbs.map(async (db) => (await db.query('select what from entry')).length))).toEqual([1, 0, 1])
+  expect(await Promise.all(dbs.map(async (db) => (await db.query('select what from entry')).length))).toEqual(
+    [1, 0, 1],
+  )
   const worker = file.hf.worker([all.recovery])
   await worker.start()
   await worker.stop()
 })
 
+it('runs and compensates a step of a saga in several databases', async () => {
+  for (const db of [main, other]) await db.query('create table moved (what text)')
+  const all = createTwoPhase(main.hf, { shop: main.hf, bank: other.hf }, { name: 'steps' })
+  const add = (tx: Record<'shop' | 'bank', OwnTransaction>, what: string) =>
+    Promise.all([tx.shop, tx.bank].map((one) => one.execute(sql`insert into moved values (${what})`)))
+  const move = main.hf.saga('move', async (s) => {
+    await s.twoPhase('move', all, (tx) => add(tx, 'do').then(() => 7n), {
+      compensate: (tx, { result }) => add(tx, `reverse ${result}`),
+    })
+    throw new Error('no')
+  })
+  const handle = await move.start(main.hf, undefined)
+  await main.hf.worker([move]).drain()
+  expect(await handle.state()).toBe('failed')
+  for (const db of [main, other])
+    expect(await db.query('select what from moved order by what')).toEqual([
+      { what: 'do' },
+      { what: 'reverse 7' },
+    ])
+})
+
 it('replicates a record from one database to another', async () => {
-  const options = { members: ['a', 'b'], collections: { cart: defineCollection<string[]>({ merge: 'multi-value' }) } }
-  const [a, b] = [createReplica(main.hf, { id: 'a', ...options }), createReplica(file.hf, { id: 'b', ...options })]
+  const options = {
+    members: ['a', 'b'],
+    collections: { cart: defineCollection<string[]>({ merge: 'multi-value' }) },
+  }
+  const [a, b] = [
+    createReplica(main.hf, { id: 'a', ...options }),
+    createReplica(file.hf, { id: 'b', ...options }),
+  ]
   const replication = b.replication({ peers: { a: { ask: (request) => a.answer(request) } } })
   const worker = file.hf.worker([replication])
   await main.hf.transaction((tx) => a.put(tx, 'cart', 'ada', ['soup']))
@@ -156,7 +210,9 @@ it('replicates a record from one database to another', async () => {
   await replication.pull('a')
   await worker.stop()
   expect((await b.get('cart', 'ada')).value).toEqual(['soup'])
-  expect(await b.handleRecordRequest('cart', { method: 'GET', key: 'ada', header: () => undefined })).toMatchObject({ status: 200, body: '["soup"]' })
+  expect(
+    await b.handleRecordRequest('cart', { method: 'GET', key: 'ada', header: () => undefined }),
+  ).toMatchObject({ status: 200, body: '["soup"]' })
 })
 
 it('shows a waiting saga to operators', async () => {

@@ -43,7 +43,7 @@ it('stores the results of pg, Knex and Kysely', async () => {
 })
 
 it('stores the results of postgres.js with their count', async () => {
-  const sql = load('postgres')(database.url)
+  const sql = load('postgres').default(database.url)
   onTestFinished(() => sql.end())
   expect([...stored(await sql.unsafe(SELECT))]).toEqual([row])
   expect({ ...stored(await sql.unsafe(UPDATE)) }).toEqual({ count: 1, command: 'UPDATE' })
