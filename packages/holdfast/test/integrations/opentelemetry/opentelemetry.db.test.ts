@@ -19,6 +19,7 @@ import { INTERNALS, type Internals } from '../../../src/api/internals.ts'
 import { createLocks, election } from '../../../src/concurrency/lock/index.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 import { after } from '../../../src/core/time/timer.ts'
+import type { ContextCarrier } from '../../../src/index.ts'
 import { directBroker } from '../../../src/messaging/broker/index.ts'
 import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
 import { createInbox } from '../../../src/messaging/inbox/index.ts'
@@ -29,6 +30,7 @@ import { postgres } from '../../../src/store/postgres/index.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { saga, sagaRunner } from '../../../src/workflows/saga/index.ts'
 import { createTwoPhase } from '../../../src/workflows/two-phase/index.ts'
+import { freshShop } from '../../api/messages/shop.ts'
 
 class Reader extends MetricReader {
   protected async onShutdown() {}
@@ -233,4 +235,20 @@ it('does not fire a long alarm in the context of a request', async () => {
     return new Promise((resolve) => after(store.clock, 1_000, () => resolve(api.trace.getActiveSpan())))
   })
   expect(active).toBeUndefined()
+})
+
+it('continues the trace of a request in the steps of a saga, if the context carries it', async () => {
+  const context: ContextCarrier<object> = {
+    capture() {
+      const headers = {}
+      api.propagation.inject(api.context.active(), headers)
+      return headers
+    },
+    restore: (headers, run) => api.context.with(api.propagation.extract(api.ROOT_CONTEXT, headers), run),
+  }
+  const { hf } = await freshShop('sqlite', { context })
+  const trip = hf.saga('trip', (s) => s.step('book', () => {}))
+  await inSpan('request', () => trip.start(hf, undefined))
+  await hf.worker([trip]).drain()
+  expect(await pathTo('saga trip do')).toBe('request > saga trip do')
 })

@@ -73,7 +73,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     },
   },
   {
-    name: 'leaves no effect if do and compensate run concurrently',
+    name: 'leaves no effect if a step and its compensation run concurrently',
     async run(client) {
       for (let i = 0; i < 5; i++) {
         const step = `s${i}`

@@ -220,7 +220,7 @@ describe('an HTTP step that gets no response', () => {
     const { store } = journal
     await using service = await serveAccounts('fastify', accounts)
     const url = `${service.url}/step`
-    // The participant handles both attempts and the first compensate, but these three responses are lost.
+    // The participant handles both attempts and the first compensation, but these three responses are lost.
     const { sent, send } = network({ answers: 3 })
     const job = pay('gone', url, {
       fetch: send,
