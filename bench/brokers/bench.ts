@@ -1,12 +1,14 @@
 import { randomUUID } from 'node:crypto'
-import type { Broker, Store } from 'holdfast/legacy'
-import { allTables, createOutbox, migrate, postgres, storeQueue } from 'holdfast/legacy'
+import { type Broker, databaseBroker } from 'holdfast'
+import { holdfast } from 'holdfast/pg'
+import type { Pool } from 'pg'
 import { openRunFolder } from '../../test/support/run-folder.ts'
 import { stopSharedServers } from '../../test/support/servers.ts'
 import { until } from '../../test/support/wait.ts'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
+import { benchTopic } from '../lib/topic.ts'
 import { type OpenPipe, SERVER_BROKERS, type System } from './systems.ts'
 
 const BATCH = 100
@@ -20,10 +22,7 @@ export const bench: Bench = {
   async run(options) {
     const samples: Sample[] = []
     const isWanted = (name: string) => name.includes(options.only ?? '')
-    if (isWanted('store queue'))
-      samples.push(
-        ...(await compare('store queue', async (store) => ({ broker: storeQueue(store) }), options)),
-      )
+    if (isWanted('store queue')) samples.push(...(await compare('store queue', openQueue, options)))
     for (const [name, { start, open }] of Object.entries(SERVER_BROKERS)) {
       if (!isWanted(name)) continue
       const folder = openRunFolder()
@@ -40,19 +39,25 @@ export const bench: Bench = {
   },
 }
 
+async function openQueue(pool: Pool): Promise<System> {
+  const shared = holdfast(pool, { schema: 'queue' })
+  await shared.migrate()
+  return { broker: databaseBroker(shared) }
+}
+
 function compare(
   metric: string,
-  open: (store: Store) => Promise<System>,
+  open: (pool: Pool) => Promise<System>,
   { serverUrl, rounds, scale, progress }: BenchOptions,
 ): Promise<Sample[]> {
   return withDatabase(serverUrl, async (url) => {
     const pool = openPool(url, 20)
-    const store = postgres(pool)
-    await migrate(store, allTables)
-    const { broker, bare, close } = await open(store)
+    const { broker, bare, close } = await open(pool)
+    const hf = holdfast(pool, { broker: () => broker })
+    await hf.migrate()
     const variants = {
       adapter: overAdapter(broker),
-      outbox: overOutbox(broker, store),
+      outbox: overOutbox(broker, hf),
       ...(bare && { 'bare client': bare }),
     }
     const samples: Sample[] = []
@@ -67,9 +72,8 @@ function compare(
         })
       }
     }
-    await broker.close()
+    await hf.close()
     await close?.()
-    await store.close()
     await pool.end()
     return samples
   })
@@ -119,18 +123,19 @@ function overAdapter(broker: Broker): OpenPipe {
   }
 }
 
-function overOutbox(broker: Broker, store: Store): OpenPipe {
+function overOutbox(broker: Broker, hf: ReturnType<typeof holdfast>): OpenPipe {
   return async (topic, receive) => {
     const { close } = await overAdapter(broker)(topic, receive)
-    const outbox = createOutbox(store)
-    const relay = outbox.relay({ broker })
+    const events = benchTopic(hf, topic)
+    const worker = hf.worker([])
+    await worker.start()
     return {
       send: (items) =>
-        store.transaction(async (tx) => {
+        hf.transaction(async (tx) => {
           for (const { key, payload } of items)
-            await outbox.publish(tx, { topic, key, payload: JSON.parse(payload) })
+            await events.publish(tx, 'sent', { key, value: JSON.parse(payload) })
         }),
-      close: () => relay.stop().then(close),
+      close: () => worker.stop().then(close),
     }
   }
 }

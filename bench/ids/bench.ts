@@ -1,4 +1,4 @@
-import { feistel, memoryCounter, multiplicative, type Permutation, permutedIds } from 'holdfast/legacy'
+import { createIdGenerator, feistel, memoryCounter, multiplicative, type Permutation } from 'holdfast/id'
 import { nanoid } from 'nanoid'
 import Sqids from 'sqids'
 import { ulid } from 'ulid'
@@ -131,7 +131,7 @@ function text(make: (n: number) => string, count: number): number {
 }
 
 function generator(permutation: Permutation) {
-  return permutedIds({ instance: 1, source: memoryCounter(), permutation, blockSize: 65_536 })
+  return createIdGenerator(memoryCounter(), { instance: 1, permutation, blockSize: 65_536 })
 }
 
 let kept: unknown

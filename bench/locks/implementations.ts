@@ -1,7 +1,9 @@
 import { randomUUID } from 'node:crypto'
 import { Etcd3 } from 'etcd3'
+import { holdfast } from 'holdfast'
 import { etcdLocks } from 'holdfast/etcd'
-import { createLocks, type LockEngine, lockTables, migrate, postgres } from 'holdfast/legacy'
+import { createLocks, type Locks } from 'holdfast/lock'
+import { holdfast as connect } from 'holdfast/pg'
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import type pg from 'pg'
@@ -19,8 +21,7 @@ export interface Implementation {
 const TTL_MS = 30_000
 const WAIT_MS = 60_000
 
-function ours(system: string, engine: LockEngine, close: () => Promise<void>): Implementation {
-  const locks = createLocks(engine)
+function ours(system: string, locks: Locks, close: () => Promise<void>): Implementation {
   return {
     system,
     waits: true,
@@ -36,6 +37,9 @@ function ours(system: string, engine: LockEngine, close: () => Promise<void>): I
   }
 }
 
+/** Locks in another engine never connect to this database. */
+const unused = holdfast('postgres://localhost/unused')
+
 const RELEASE = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0"
 
 export function redisImplementations(url: string): Implementation[] {
@@ -45,7 +49,7 @@ export function redisImplementations(url: string): Implementation[] {
   const redlock = new Redlock([other], { retryCount: -1 })
   redlock.on('error', () => {})
   return [
-    ours('holdfast', redisLocks(mine), quit(mine)),
+    ours('holdfast', createLocks(unused, { engine: redisLocks(mine) }), quit(mine)),
     {
       system: 'SET NX, Lua release',
       waits: false,
@@ -74,8 +78,8 @@ export function redisImplementations(url: string): Implementation[] {
 }
 
 export async function postgresImplementations(pool: pg.Pool): Promise<Implementation[]> {
-  const store = postgres(pool)
-  await migrate(store, [lockTables])
+  const hf = connect(pool)
+  await hf.migrate()
   await pool.query(
     'create table bare_lease (name text primary key, epoch bigint not null, until_ms bigint not null) with (fillfactor = 50)',
   )
@@ -87,7 +91,7 @@ export async function postgresImplementations(pool: pg.Pool): Promise<Implementa
   }
   const give = { name: 'give', text: 'update bare_lease set until_ms = 0 where name = $1 and epoch = $2' }
   return [
-    ours('holdfast', createLocks(store).engine, async () => {}),
+    ours('holdfast', createLocks(hf), hf.close),
     {
       system: 'two UPDATEs by hand',
       waits: false,
@@ -117,7 +121,7 @@ export async function postgresImplementations(pool: pg.Pool): Promise<Implementa
 export function etcdImplementations(url: string): Implementation[] {
   const [mine, other] = [new Etcd3({ hosts: url }), new Etcd3({ hosts: url })]
   return [
-    ours('holdfast', etcdLocks(mine), async () => mine.close()),
+    ours('holdfast', createLocks(unused, { engine: etcdLocks(mine) }), async () => mine.close()),
     {
       system: 'etcd3 lock()',
       waits: false,

@@ -1,14 +1,8 @@
-import {
-  createOutbox,
-  deadLetterTables,
-  directBroker,
-  leaseTables,
-  migrate,
-  outboxTables,
-  postgres,
-} from 'holdfast/legacy'
+import { directBroker } from 'holdfast'
+import { holdfast as connect } from 'holdfast/pg'
 import pg from 'pg'
 import { openPool } from '../lib/server.ts'
+import { benchTopic, readValue } from '../lib/topic.ts'
 import type { BenchPayload, OutboxSystem } from './system.ts'
 
 /** Holdfast with default options. `notify` enables LISTEN/NOTIFY. */
@@ -17,8 +11,12 @@ const system = (name: string, notify: boolean): OutboxSystem => ({
   ordered: true,
   async open(url) {
     const pool = openPool(url, 20)
-    const store = postgres(pool)
-    const outbox = createOutbox(store, { notify })
+    let handle: (payload: BenchPayload) => void
+    const hf = connect(pool, {
+      notify,
+      broker: () => directBroker({ handle: ({ payload }) => handle(readValue(payload) as BenchPayload) }),
+    })
+    const topic = benchTopic(hf, 'bench')
     const listen = async (): Promise<pg.Client> => {
       const client = new pg.Client({ connectionString: url })
       client.on('error', () => {})
@@ -26,29 +24,21 @@ const system = (name: string, notify: boolean): OutboxSystem => ({
       return client
     }
     return {
-      async setup() {
-        await migrate(store, [leaseTables, outboxTables, deadLetterTables])
-      },
+      setup: () => hf.migrate(),
       publish: (messages) =>
-        store.transaction(async (tx) => {
-          for (const { key, payload } of messages) {
-            await outbox.publish(tx, { topic: 'bench', ...(key === '' ? {} : { key }), payload })
-          }
+        hf.transaction(async (tx) => {
+          // An event always has a key. A key of its own leaves it unordered.
+          for (const { key, payload } of messages)
+            await topic.publish(tx, 'sent', { key: key || String(payload.n), value: payload })
         }),
       async consume(handler) {
-        const relay = outbox.relay({
-          broker: directBroker({
-            handle: (message) => handler(JSON.parse(message.payload) as BenchPayload),
-          }),
-          ...(notify && { listen }),
-        })
-        relay.done.catch((error) => {
-          throw error
-        })
-        return { stop: () => relay.stop() }
+        handle = handler
+        const worker = hf.worker([], notify ? { relay: { listen } } : {})
+        await worker.start()
+        return worker
       },
       async close() {
-        await store.close()
+        await hf.close()
         await pool.end()
       },
     }

@@ -1,28 +1,24 @@
 /** Measures whether messages that cannot be delivered increase the latency of messages with other keys. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import {
-  allTables,
-  createInbox,
-  createOutbox,
-  directBroker,
-  migrate,
-  type OutboundMessage,
-  postgres,
-  silentLog,
-  storeQueue,
-} from 'holdfast/legacy'
+import { directBroker, silentLog } from 'holdfast'
+import { holdfast } from 'holdfast/pg'
 import type { Pool } from 'pg'
 import type { BenchOptions } from '../lib/bench.ts'
 import { until } from '../lib/clients.ts'
 import { atMost, pairedRatio, quantile, type Sample } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
+import { benchTopic } from '../lib/topic.ts'
 
 interface Scenario {
   readonly name: string
   /** The point at which latency is measured: the relay's broker, or the handler of a consumer. */
   readonly end: 'relay' | 'consumer'
   readonly count: number
-  readonly message?: (n: number) => Partial<OutboundMessage>
+  readonly message?: (n: number) => {
+    readonly key: string
+    readonly topic?: 'new'
+    readonly delayMs?: number
+  }
 }
 
 const HOUR_MS = 3_600_000
@@ -71,34 +67,26 @@ function metricOf({ end }: Scenario): string {
  */
 async function measure(url: string, { end, count, message }: Scenario, scale: number): Promise<number> {
   const pool = openPool(url, 20)
-  const store = postgres(pool)
-  await migrate(store, allTables)
-  const outbox = createOutbox(store)
   const handledAt = new Map<string, number>()
   const handle = ({ id, key }: { id: string; key: string | null }): void => {
     if (key?.startsWith('bad')) throw new Error('refused')
     if (key?.startsWith('good')) handledAt.set(id, performance.now())
   }
-  const log = silentLog
-  const broker = end === 'relay' ? directBroker({ handle }) : storeQueue(store)
-  const relay = outbox.relay({ broker, log })
-  const consumer =
-    end === 'consumer'
-      ? createInbox(store).consumer({
-          broker,
-          log,
-          topic: 't',
-          group: 'g',
-          handler: async (_, m) => handle(m),
-        })
-      : undefined
+  const hf = holdfast(pool, {
+    log: silentLog,
+    ...(end === 'relay' && { broker: () => directBroker({ handle }) }),
+  })
+  await hf.migrate()
+  const topics = { t: benchTopic(hf, 't'), new: benchTopic(hf, 'new') }
+  const consumer = topics.t.consumer('g', { sent: (_tx, _data, event) => handle(event) })
+  await hf.worker(end === 'consumer' ? [consumer] : []).start()
 
   async function sendHealthy(total: number): Promise<number[]> {
     handledAt.clear()
     const sentAt: Promise<[string, number]>[] = []
     for (let n = 0; n < total; n++) {
       const atMs = performance.now()
-      const sent = store.transaction((tx) => outbox.publish(tx, { topic: 't', key: `good${n}`, payload: n }))
+      const sent = hf.transaction((tx) => topics.t.publish(tx, 'sent', { key: `good${n}`, value: n }))
       sentAt.push(sent.then(({ id }) => [id, atMs]))
       await sleep(5)
     }
@@ -108,19 +96,18 @@ async function measure(url: string, { end, count, message }: Scenario, scale: nu
 
   try {
     for (let first = 0; first < count * scale; first += 1_000)
-      await store.transaction(async (tx) => {
-        for (let n = first; n < first + 1_000; n++)
-          await outbox.publish(tx, { topic: 't', payload: n, ...message?.(n) })
+      await hf.transaction(async (tx) => {
+        for (let n = first; n < first + 1_000; n++) {
+          const { topic = 't', key = '', delayMs } = message?.(n) ?? {}
+          await topics[topic].publish(tx, 'sent', { key, value: n }, { delayMs })
+        }
       })
     // Warm up until the relay has read past the blocked messages in every partition.
     await sendHealthy(200)
     await makeDue(pool)
     return quantile(await sendHealthy(Math.round(1_000 * scale)), 0.99)
   } finally {
-    await consumer?.stop()
-    await relay.stop()
-    await broker.close()
-    await store.close()
+    await hf.close()
     await pool.end()
   }
 }
@@ -131,8 +118,8 @@ async function measure(url: string, { end, count, message }: Scenario, scale: nu
  */
 async function makeDue(pool: Pool): Promise<void> {
   const dueAtMs = Date.now() + 15_000
-  const { rowCount } = await pool.query('update holdfast_outbox_later set due_at_ms = $1', [dueAtMs])
-  await pool.query('vacuum holdfast_outbox_later')
+  const { rowCount } = await pool.query('update holdfast.holdfast_outbox_later set due_at_ms = $1', [dueAtMs])
+  await pool.query('vacuum holdfast.holdfast_outbox_later')
   // Filling the tables has left dirty pages and used up the spare WAL files. Without a checkpoint, flushing
   // those pages or creating a WAL file would stall every COMMIT for about 100 ms during the measurement.
   await pool.query('checkpoint')

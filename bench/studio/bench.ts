@@ -1,11 +1,16 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Store } from 'holdfast/legacy'
-import { allTables, createOutbox, migrate, postgres, storeQueue, studio } from 'holdfast/legacy'
+import { databaseBroker } from 'holdfast'
+import { createStudio } from 'holdfast/admin'
+import { holdfast } from 'holdfast/pg'
+import type { Pool } from 'pg'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { until } from '../lib/clients.ts'
 import { atMost, pairedRatio, quantile, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
+import { benchTopic, readValue } from '../lib/topic.ts'
 import { FILTERED, fill, type Read, SEARCHES, VIEWS } from './fill.ts'
+
+type Hf = ReturnType<typeof holdfast>
 
 const REQUESTS = 21
 const POLL_MS = 3_000
@@ -20,12 +25,12 @@ export const bench: Bench = {
     withDatabase(options.serverUrl, async (url) => {
       const pool = openPool(url, 10)
       try {
-        const store = postgres(pool)
-        await migrate(store, allTables)
+        const hf = holdfast(pool)
+        await hf.migrate()
         options.progress('filling the tables')
         await fill(pool, Math.ceil(options.scale * 1_000) * 1_000)
-        const reads = toRows(await measureReads(store, options))
-        const outbox = LATENCY.includes(options.only ?? '') ? await measureOutbox(store, options) : []
+        const reads = toRows(await measureReads(hf, options))
+        const outbox = LATENCY.includes(options.only ?? '') ? await measureOutbox(pool, options) : []
         const targets = [
           atMost('studio.slowestReadMs', Math.max(...reads.map(({ median }) => median)), 100),
           atMost('studio.outboxP99', pairedRatio(outbox, LATENCY, 'ten pages', 'no page'), 1.1),
@@ -41,8 +46,8 @@ export const bench: Bench = {
     }),
 }
 
-function openStudio(store: Store, redact?: (value: unknown) => unknown): (read: Read) => Promise<void> {
-  const handler = studio<Request>(store, { authorize: () => 'bench', redact })
+function openStudio(hf: Hf, redact?: (value: unknown) => unknown): (read: Read) => Promise<void> {
+  const handler = createStudio<Request>(hf, { authorize: () => 'bench', redact })
   return async ([read, input]) => {
     const query = new URLSearchParams({ read, ...(input !== undefined && { input: JSON.stringify(input) }) })
     const response: Response = await handler(new Request(`http://localhost/?${query}`))
@@ -52,7 +57,7 @@ function openStudio(store: Store, redact?: (value: unknown) => unknown): (read: 
 }
 
 /** Creates a new studio for each request, so that no response comes from the cache. */
-async function measureReads(store: Store, { rounds, only = '' }: BenchOptions): Promise<Sample[]> {
+async function measureReads(hf: Hf, { rounds, only = '' }: BenchOptions): Promise<Sample[]> {
   const samples: Sample[] = []
   for (let round = 0; round < rounds; round++)
     for (const [system, reads, redact] of [
@@ -65,7 +70,7 @@ async function measureReads(store: Store, { rounds, only = '' }: BenchOptions): 
         const times: number[] = []
         for (let i = 0; i < REQUESTS; i++) {
           const startMs = performance.now()
-          await openStudio(store, redact)(read)
+          await openStudio(hf, redact)(read)
           times.push(performance.now() - startMs)
         }
         samples.push({ system, metric, unit: 'ms', value: quantile(times, 0.95) })
@@ -73,23 +78,26 @@ async function measureReads(store: Store, { rounds, only = '' }: BenchOptions): 
   return samples
 }
 
-async function measureOutbox(store: Store, { rounds, progress }: BenchOptions): Promise<Sample[]> {
-  const outbox = createOutbox(store)
-  const broker = storeQueue(store)
+async function measureOutbox(pool: Pool, { rounds, progress }: BenchOptions): Promise<Sample[]> {
+  const shared = holdfast(pool, { schema: 'queue' })
+  await shared.migrate()
+  const broker = databaseBroker(shared)
   const publish = broker.publish.bind(broker)
   const arrived: number[] = []
   broker.publish = async (batch, options) => {
     const results = await publish(batch, options)
-    for (const { payload } of batch) arrived.push(performance.now() - Number(payload))
+    for (const { payload } of batch) arrived.push(performance.now() - Number(readValue(payload)))
     return results
   }
-  const relay = outbox.relay({ broker })
+  const hf = holdfast(pool, { broker: () => broker })
+  const topic = benchTopic(hf, 'live')
+  await hf.worker([]).start()
 
   /**
    * Publishes messages while each page polls once, and returns their latencies. Latency starts at the planned
    * publish time, so it includes the time during which the event loop was blocked.
    */
-  async function turn(pages: readonly Read[], get = openStudio(store)): Promise<number[]> {
+  async function turn(pages: readonly Read[], get = openStudio(hf)): Promise<number[]> {
     const work: Promise<unknown>[] = pages.map((read, i) =>
       sleep((i * POLL_MS) / pages.length).then(() => get(read)),
     )
@@ -98,9 +106,7 @@ async function measureOutbox(store: Store, { rounds, progress }: BenchOptions): 
     for (let i = 0; i < count; i++) {
       const dueMs = startMs + (i * POLL_MS) / count
       if (dueMs > performance.now()) await sleep(dueMs - performance.now())
-      work.push(
-        store.transaction((tx) => outbox.publish(tx, { topic: 'live', key: `k${i}`, payload: dueMs })),
-      )
+      work.push(hf.transaction((tx) => topic.publish(tx, 'sent', { key: `k${i}`, value: dueMs })))
     }
     await Promise.all(work)
     await until('the relay', () => arrived.length >= count, 30_000)
@@ -118,7 +124,7 @@ async function measureOutbox(store: Store, { rounds, progress }: BenchOptions): 
     await turn(views)
     for (let round = 1; round <= rounds; round++) {
       for (const [system, pages] of Object.entries(variants)) {
-        const get = openStudio(store)
+        const get = openStudio(hf)
         const times: number[] = []
         for (let i = 0; i < POLLS; i++) times.push(...(await turn(pages, get)))
         samples.push({ system, metric: LATENCY, unit: 'ms', value: quantile(times, 0.99) })
@@ -127,7 +133,6 @@ async function measureOutbox(store: Store, { rounds, progress }: BenchOptions): 
     }
     return samples
   } finally {
-    await relay.stop()
-    await broker.close()
+    await hf.close()
   }
 }

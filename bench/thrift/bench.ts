@@ -1,28 +1,24 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import {
-  allTables,
-  createLocks,
-  createParticipant,
-  expressStep,
-  migrate,
-  postgres,
-  type StepPhase,
-  type Store,
-  saga,
-  sagaRunner,
-  serveThrift,
-} from 'holdfast/legacy'
+import { sagaStep, toNodeHandler } from 'holdfast/http'
+import { createLocks } from 'holdfast/lock'
+import { holdfast } from 'holdfast/pg'
+import { serveThrift } from 'holdfast/thrift'
+import { barrierOf } from '../../packages/holdfast/src/api/barriers.ts'
+import { internalsOf } from '../../packages/holdfast/src/api/internals.ts'
 import { handler } from '../../packages/holdfast/src/integrations/thrift-server/handler.ts'
 import { listenOnSocket } from '../../packages/holdfast/src/integrations/thrift-server/listener.ts'
 import { resolveSettings } from '../../packages/holdfast/src/integrations/thrift-server/options.ts'
 import { acquireLock, holdfastStep, releaseLock } from '../../packages/holdfast/src/primitives/thrift/idl.ts'
 import { returnConnection, takeConnection } from '../../packages/holdfast/src/primitives/thrift/pool.ts'
+import type { StepPhase } from '../../packages/holdfast/src/workflows/participant/index.ts'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { perSecond, sampleOneAndMany } from '../lib/clients.ts'
 import { atLeast, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
+
+type Hf = ReturnType<typeof holdfast>
 
 /**
  * Measures the overhead of the Thrift transport. Client and server run in this process and connect over
@@ -34,9 +30,10 @@ export const bench: Bench = {
     for (let round = 1; round <= options.rounds; round++) {
       await withDatabase(options.serverUrl, async (url) => {
         const pool = openPool(url, 24)
-        const store = postgres(pool)
-        await migrate(store, allTables)
-        samples.push(...(await measureLocks(store, options)), ...(await measureSagas(store, options)))
+        const hf = holdfast(pool)
+        await hf.migrate()
+        samples.push(...(await measureLocks(hf, options)), ...(await measureSagas(hf, options)))
+        await hf.close()
         await pool.end()
       })
     }
@@ -57,9 +54,9 @@ export const bench: Bench = {
 }
 
 /** One cycle is two calls: it acquires and releases a free lock. */
-async function measureLocks(store: Store, options: BenchOptions): Promise<Sample[]> {
-  const locks = createLocks(store)
-  const server = await serveThrift(store, { port: 0 })
+async function measureLocks(hf: Hf, options: BenchOptions): Promise<Sample[]> {
+  const locks = createLocks(hf)
+  const server = await serveThrift(hf, { port: 0 })
   let n = 0
   const name = (): string => `lock ${n++ % 1_000}`
   const samples = await measure('lock', 'acquire+release/s', options, {
@@ -77,28 +74,26 @@ async function measureLocks(store: Store, options: BenchOptions): Promise<Sample
   return samples
 }
 
-async function measureSagas(store: Store, options: BenchOptions): Promise<Sample[]> {
-  const services = await Promise.all(
-    ['accounts', 'stock', 'shipping'].map((name) => startService(store, name)),
-  )
+async function measureSagas(hf: Hf, options: BenchOptions): Promise<Sample[]> {
+  const services = await Promise.all(['accounts', 'stock', 'shipping'].map((name) => startService(hf, name)))
   const sagas = (['http', 'thrift'] as const).map((way) =>
-    saga(way, async (s) => {
+    hf.saga(way, async (s) => {
       for (const service of services) await s[way](service.name, { url: service[way], input: { amount: 1 } })
     }),
   )
-  const runner = sagaRunner(store, { sagas })
-  await runner.ready
-  const ways = Object.fromEntries(sagas.map((one) => [one.name, () => one.run(store, undefined)]))
+  const worker = hf.worker(sagas)
+  await worker.start()
+  const ways = Object.fromEntries(sagas.map((one) => [one.name, () => one.run(undefined)]))
   const samples = await measure('saga', 'sagas/s', options, ways)
-  await runner.stop()
+  await worker.stop()
   await Promise.all(services.map((service) => service.close()))
   return samples
 }
 
 /** A participant that stores its input as its result, on both transports. */
-async function startService(store: Store, name: string) {
-  const participant = createParticipant(store, { name })
-  const http = createServer(expressStep(participant, { do: async (_, input) => input }))
+async function startService(hf: Hf, name: string) {
+  const participant = barrierOf(internalsOf('bench', hf), 'http')
+  const http = createServer(toNodeHandler(sagaStep(hf, { do: async (_, input) => input })))
   await once(http.listen(0, '127.0.0.1'), 'listening')
   const thrift = await listenOnSocket(resolveSettings({ port: 0 }), [
     handler(holdfastStep, async ({ call: { saga, step, phase, epoch, inputJson } }) => {

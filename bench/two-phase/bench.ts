@@ -1,9 +1,12 @@
-import { createTwoPhase, migrate, postgres, sql, twoPhaseTables } from 'holdfast/legacy'
+import { holdfast as connect } from 'holdfast/pg'
+import { createTwoPhase } from 'holdfast/two-phase'
 import type pg from 'pg'
 import type { Bench } from '../lib/bench.ts'
 import { sampleOneAndMany } from '../lib/clients.ts'
 import { atLeast, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
+
+const MOVED = 'insert into moved (id, v) values ($1, $2)'
 
 /**
  * Measures a two-phase commit that inserts one row into each of two databases on one server. Holdfast runs
@@ -21,24 +24,21 @@ export const bench: Bench = {
 
     async function measure(a: string, b: string, c: string, round: number): Promise<void> {
       const pools = [a, b, c].map((url) => openPool(url, 17)) as [pg.Pool, pg.Pool, pg.Pool]
-      const [orders, payments, log] = pools.map((pool) => postgres(pool)) as [
-        ReturnType<typeof postgres>,
-        ReturnType<typeof postgres>,
-        ReturnType<typeof postgres>,
-      ]
+      const [orders, payments, log] = [connect(pools[0]), connect(pools[1]), connect(pools[2])]
       for (const pool of pools.slice(0, 2))
         await pool.query('create table moved (id text primary key, v text)')
-      await migrate(log, [twoPhaseTables])
-      await migrate(orders, [twoPhaseTables])
+      await log.migrate()
+      await orders.migrate()
+      await payments.migrate()
       await pools[2].query('create table decision (id text primary key, decision text not null)')
-      const apart = createTwoPhase(log, { participants: { orders, payments } })
-      const inside = createTwoPhase(orders, { participants: { orders, payments } })
+      const apart = createTwoPhase(log, { orders, payments })
+      const inside = createTwoPhase(orders, { orders, payments })
       let n = 0
-      const insert = (id: string) => sql`insert into moved (id, v) values (${id}, 'x')`
+      const insert = (id: string) => ({ name: 'moved', text: MOVED, values: [id, 'x'] })
       const holdfast = (twoPhase: typeof apart) => () => {
         const id = `${round}-${n++}`
-        return twoPhase([orders, payments], ([o, p]) =>
-          Promise.all([o.execute(insert(id)), p.execute(insert(id))]),
+        return twoPhase.transaction((tx) =>
+          Promise.all([tx.orders.query(insert(id)), tx.payments.query(insert(id))]),
         )
       }
       const ways: Record<string, () => Promise<unknown>> = {
@@ -51,8 +51,7 @@ export const bench: Bench = {
       samples.push(
         ...(await sampleOneAndMany(ways, measured, { turns: 6, durationMs: 4_000 * scale }, report)),
       )
-      await apart.close()
-      await inside.close()
+      for (const hf of [log, orders, payments]) await hf.close()
       await Promise.all(pools.map((pool) => pool.end()))
     }
 
@@ -85,7 +84,7 @@ function byHand(
         await client.query('begin')
         await client.query({
           name: 'moved',
-          text: 'insert into moved (id, v) values ($1, $2)',
+          text: MOVED,
           values: [id, 'x'],
         })
         await client.query(`prepare transaction 'hand:${id}:${i}'`)
