@@ -15,7 +15,7 @@ const LAYERS = {
     ['api'],
     ['integrations'],
     ['cli'],
-    ['index.ts', 'internal.ts', 'legacy.ts'],
+    ['index.ts', 'internal.ts'],
   ],
   devtools: [['sql', 'html'], ['race', 'check'], ['hunt'], ['index.ts', 'cli']],
 }
@@ -83,7 +83,7 @@ function layerViolation({ path, specifier, target }) {
   const [adapter] = ADAPTER.exec(to.inner) ?? []
   if (
     adapter !== undefined &&
-    !['cli', 'api', 'legacy.ts'].includes(from.folder) &&
+    !['cli', 'api'].includes(from.folder) &&
     !from.inner.startsWith('integrations/libraries/') &&
     !from.inner.startsWith(adapter)
   ) {

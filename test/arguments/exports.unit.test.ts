@@ -4,16 +4,8 @@
  */
 import { readFileSync } from 'node:fs'
 import * as openTelemetry from '@opentelemetry/api'
-import {
-  createLocks,
-  createOutbox,
-  createParticipant,
-  createReplica,
-  gCounter,
-  memoryCounter,
-  outboxTables,
-  saga,
-} from 'holdfast/legacy'
+import { HoldfastError } from 'holdfast'
+import { createReplica, gCounter } from 'holdfast/replica'
 import { defineRace } from 'holdfast-devtools'
 import { pairOperations } from 'holdfast-devtools/check'
 import { describe, expect, it } from 'vitest'
@@ -30,15 +22,14 @@ import {
   type Row,
   required,
 } from './rows.ts'
-import { broker, driver, store, tx } from './stubs.ts'
+import { broker, driver, hf, tx } from './stubs.ts'
 
 const fn = must(() => {}, 'a function')
 const text = (right: string): Argument => must(right, 'a text')
-const STORE = must(store)
+const HF = must(hf)
 const TX = must(tx)
 const STAMP = { wallMs: 1, logical: 0, replica: 'a' }
 const VECTOR = new Map([['a', 1]])
-const LEASE = { scope: 's', name: 'n', owner: 'o', epoch: 1n }
 const EVENTS = [
   { process: 0, type: 'invoke', f: 'read', value: null },
   { process: 0, type: 'ok', f: 'read', value: 1 },
@@ -51,53 +42,149 @@ const RACE = defineRace('r', {
   tasks: { a: async () => {}, b: async () => {} },
 } as never)
 const CALL = { saga: 's', step: 'a', phase: 'do', epoch: 1n }
-const PARTICIPANT = createParticipant(store)
-const OUTBOX = createOutbox(store)
-const SAGA = saga('s', async () => {})
-const REPLICA = createReplica(store, {
+const REPLICA = {
   id: 'a',
   members: ['a', 'b'],
   collections: { notes: { merge: 'last-writer-wins' } },
-})
+} as const
+/** The contract suite passes real libraries. The options are the same for all, and `fromAdapter` covers them. */
+const LIBRARY = [must(driver)]
 const LOCK = { mode: 'exclusive', name: 'n', token: 1n, holder: 'h' }
 const KIT = { describe: () => {}, it: () => {} }
 const SUITE = [must(KIT), text('suite'), must(async () => {}, 'a function')]
 const JSON_TEXT = '{"type":"ok"}'
-const HEADERS = { 'holdfast-saga': 's', 'holdfast-step': 'a' }
 
 const TYPE_GUARD = new Exempt('a predicate that accepts any value')
 const A_MODEL = new Exempt('only the checker calls a model, with validated operations')
-const A_DIALECT = new Exempt('only Holdfast calls the methods of a dialect')
 
 /** Keyed by entry point, then by export name. Methods of exported objects are written as `object.method`. */
 const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   holdfast: {
+    holdfast: [must('postgres://localhost/none', 'left out'), options({}, 'synchronous', 'busyTimeoutMs')],
+    databaseBroker: [HF, options()],
+    defineSagaReplies: [HF, must('replies')],
+    directBroker: [required({ handle: () => {} })],
     isHoldfastError: TYPE_GUARD,
-    backgroundGroup: [must({ part: { start() {}, stop() {}, health() {} } })],
-    defineTopics: [must({ t: {} }, 'an empty object', 'a bare object')],
-    managedOutbox: [STORE, options()],
-    migrate: [STORE, must([outboxTables], 'an array'), options()],
+    replyToSaga: [HF, TX, may('address'), anything()],
+    resolveCommit: [HF, must(new HoldfastError('COMMIT_UNKNOWN', {} as never))],
+    sagaHandler: [HF, fn],
     sql: [must(Object.assign(['select 1'], { raw: ['select 1'] }), 'an array'), anything()],
     'sql.ident': [text('t')],
     'sql.names': [must(['a'], 'an array')],
     'sql.raw': [text('select 1')],
     'sql.join': [must([], 'an array'), may(', ', 'a text')],
-    Sql: [must([], 'an array')],
-    'systemClock.now': NOTHING,
-    'systemClock.monotonic': NOTHING,
-    'systemClock.random': NOTHING,
-    'systemClock.sleep': new Exempt('callers validate their durations'),
     'silentLog.debug': NOTHING,
     'silentLog.info': NOTHING,
     'silentLog.warn': NOTHING,
     'silentLog.error': NOTHING,
   },
-  'holdfast/broker': {
-    directBroker: [required({ handle: () => {} })],
-    partitionOf: [text('k'), must(8)],
-    partitionOfMessage: [must({ id: 'i', key: null }), must(8)],
+  'holdfast-devtools': {
+    'hunt.operation': [text('settle'), fn],
+    accessOf: [must(STEP)],
+    assertSerializable: [must(RACE), options()],
+    decodeSchedule: [must('r1:a'), must(2)],
+    diagnose: [must([], 'an array'), may([], 'an array')],
+    encodeSchedule: [must([0], 'an array')],
+    explore: [must(RACE), options()],
+    defineRace: [must('r'), required({ tasks: { a: () => {}, b: () => {} } }, 'store')],
+    raceHtml: [must([], 'an array'), required({ title: 't' })],
+    renderReport: [must(REPORT), options({ width: 100 })],
+    yieldPoint: [text('file')],
+    'raceMatchers.toBeSerializable': [must(RACE), options()],
   },
-  'holdfast/causality': {
+  'holdfast-devtools/check': {
+    TransactionHistoryBuilder: NOTHING,
+    checkDelivery: [must([], 'an array'), options()],
+    checkHistory: [must({ events: EVENTS }), required({ model: 'register' }, 'initial')],
+    checkLinearizable: [
+      must(pairOperations(EVENTS as never), 'an array'),
+      required({ model: 'register' }, 'initial'),
+    ],
+    checkTransactions: [must(EVENTS, 'an array'), required({ model: 'rw-register' })],
+    drawAnomaly: [must({ type: 'lost', explanation: '', operations: [] })],
+    htmlReport: [must(VERDICT), required({ title: 't' })],
+    pairOperations: [must(EVENTS, 'an array'), options()],
+    parseEdnHistory: [text('')],
+    parseJsonLines: [text(JSON_TEXT)],
+    parsePorcupine: [text('')],
+    parseText: [text('')],
+    record: [must(driver), required({ versions: { account: 'version' } })],
+    transactionsFromJsonLines: [must([], 'an array'), must('list-append')],
+    transactionsFromOperations: [must(EVENTS, 'an array'), must('rw-register')],
+    counter: A_MODEL,
+    fencedLock: A_MODEL,
+    lock: A_MODEL,
+    mutex: A_MODEL,
+    queue: A_MODEL,
+    unorderedQueue: A_MODEL,
+    set: A_MODEL,
+    stack: A_MODEL,
+    register: [anything()],
+    casRegister: [anything()],
+    kv: [anything()],
+  },
+  'holdfast/adapter': {
+    fromAdapter: [
+      must({ name: 'mine', database: 'postgres', transaction() {}, query() {}, isTransaction() {} }),
+      options(),
+    ],
+  },
+  'holdfast/admin': {
+    checkUpgrade: [HF, must([], 'an array')],
+    createDeadLetterAdmin: [HF],
+    createSagaAdmin: [HF],
+    createStudio: [HF, required({ authorize: () => false })],
+    migrationSql: [HF, options()],
+  },
+  'holdfast/http': {
+    fencingHeader: [must(LOCK)],
+    fulfilsIfMatch: [must({ kind: 'any' }), may(1n, 'a text')],
+    idempotent: [HF, required({ scope: () => 's' }), fn],
+    parseIfMatch: [may('"1"', 'null')],
+    readFencingHeader: [must('1; name="n"; holder="h"')],
+    sagaStep: [HF, required({ do: () => {} })],
+    toEtag: [must(1n, 'a text')],
+    toNodeHandler: [fn],
+  },
+  'holdfast/id': {
+    createIdGenerator: [HF, options()],
+    bigintsAsText: new Exempt('a replacer, which JSON.stringify calls with any key and value'),
+    feistel: [may({ key: 1n })],
+    fileCounter: [must('/tmp/ids')],
+    defineIdType: [must('ORD'), options()],
+    inspectFileCounter: [must('/tmp/no/such/ids')],
+    memoryCounter: NOTHING,
+    multiplicative: [may({ multiplier: 3n, offset: 0n })],
+    readId: [must('1'), may('decimal')],
+    'decimal.encode': [must(1n)],
+    'decimal.encodeChecked': [must(1n)],
+    'decimal.decode': [must('1')],
+    'decimal.decodeChecked': [must('1')],
+    'base62.encode': [must(1n)],
+    'base62.encodeChecked': [must(1n)],
+    'base62.decode': [must('00000000001')],
+    'base62.decodeChecked': [must('000000000012')],
+    'crockford32.encode': [must(1n)],
+    'crockford32.encodeChecked': [must(1n)],
+    'crockford32.decode': [must('0000000000001')],
+    'crockford32.decodeChecked': [must('00000000000011')],
+  },
+  'holdfast/lock': {
+    createLocks: [HF, options()],
+    defineLeader: [HF, must('leader'), fn, options()],
+    fence: [HF, TX, must(LOCK, 'an array')],
+    fenceSql: [HF],
+    lockRows: [HF, TX],
+    mergeFields: [must({ base: {}, mine: {}, theirs: {} }), options()],
+    mergeVersioned: [HF, must('t'), must({ id: 1 }), fn, options()],
+    readVersioned: [HF, TX, must('t'), must({ id: 1 }), options()],
+    updateVersioned: [HF, TX, must('t'), must({ id: 1 }), must(1n), must({ a: 1 }), options()],
+  },
+  'holdfast/replica': {
+    createReplica: [HF, required(REPLICA)],
+    defineCollection: new Exempt('only infers types; createReplica validates the argument'),
+    handlePeerRequest: [must(createReplica(hf, REPLICA)), text('{}')],
+    httpPeer: [required({ url: 'http://localhost/peer' })],
     incrementVector: [must(VECTOR), text('a')],
     compareHlcTimestamps: [must(STAMP), must(STAMP)],
     compareVectors: [must(VECTOR), must(VECTOR)],
@@ -134,93 +221,35 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     'pnCounter.add': [must({ ups: VECTOR, downs: VECTOR }), text('a'), must(1)],
     'pnCounter.total': [must({ ups: VECTOR, downs: VECTOR })],
   },
-  'holdfast/effects': {
-    once: [TX, required({ scope: 's', id: 'i' }), fn],
-    pruneEffects: [STORE, required({ scope: 's', olderThanMs: 1 })],
-    recordEffect: [TX, required({ scope: 's', id: 'i' })],
-    recordEffects: [TX, required({ scope: 's', ids: ['i'] })],
-    storeEffectResult: [TX, must({ scope: 's', id: 'i' }), must('{}', 'a text', 'null')],
+  'holdfast/testing': {
+    advance: [must(hf.worker([])), must(1, 'a number')],
+    describeParticipantConformance: [...SUITE, options()],
+    faultyBroker: [must(broker), options()],
+    memoryBroker: [options()],
   },
+  'holdfast/thrift': {
+    callThriftStep: [must('thrift://localhost:1/step'), required(CALL, 'input')],
+    serveThrift: [HF, required({ port: 0 })],
+  },
+  'holdfast/two-phase': { createTwoPhase: [HF, must({ a: hf }), options()] },
+  'holdfast/drizzle': { holdfast: LIBRARY },
+  'holdfast/knex': { holdfast: LIBRARY },
+  'holdfast/kysely': { holdfast: LIBRARY },
+  'holdfast/mikro-orm': { holdfast: LIBRARY },
+  'holdfast/pg': { holdfast: LIBRARY },
+  'holdfast/pglite': { holdfast: LIBRARY },
+  'holdfast/postgres-js': { holdfast: LIBRARY },
+  'holdfast/prisma': { holdfast: LIBRARY },
+  'holdfast/sequelize': { holdfast: LIBRARY },
+  'holdfast/sqlite': { holdfast: LIBRARY },
+  'holdfast/typeorm': { holdfast: LIBRARY },
+  'holdfast/kafka': { kafkaBroker: [must(driver), required({ bootstrapBrokers: ['localhost:9092'] })] },
+  'holdfast/nats': { natsBroker: [must({ jetstream: driver, headers: () => {} }), options()] },
+  'holdfast/rabbitmq': { rabbitmqBroker: [must(driver), options()] },
+  'holdfast/prometheus': { createMetrics: [HF, options()] },
   'holdfast/etcd': { etcdLocks: [must(driver), options()] },
-  'holdfast/fence': {
-    fence: [TX, must(LOCK, 'an array')],
-    fenceSql: [STORE],
-    fencingHeader: [must(LOCK)],
-    fencingMiddleware: [options()],
-    readFencingHeader: [must('1; name="n"; holder="h"')],
-  },
-  'holdfast-devtools/check': {
-    TransactionHistoryBuilder: NOTHING,
-    checkDelivery: [must([], 'an array'), options()],
-    checkHistory: [must({ events: EVENTS }), required({ model: 'register' }, 'initial')],
-    checkLinearizable: [
-      must(pairOperations(EVENTS as never), 'an array'),
-      required({ model: 'register' }, 'initial'),
-    ],
-    checkTransactions: [must(EVENTS, 'an array'), required({ model: 'rw-register' })],
-    drawAnomaly: [must({ type: 'lost', explanation: '', operations: [] })],
-    htmlReport: [must(VERDICT), required({ title: 't' })],
-    pairOperations: [must(EVENTS, 'an array'), options()],
-    parseEdnHistory: [text('')],
-    parseJsonLines: [text(JSON_TEXT)],
-    parsePorcupine: [text('')],
-    parseText: [text('')],
-    record: [must(driver), required({ versions: { account: 'version' } })],
-    transactionsFromJsonLines: [must([], 'an array'), must('list-append')],
-    transactionsFromOperations: [must(EVENTS, 'an array'), must('rw-register')],
-    counter: A_MODEL,
-    fencedLock: A_MODEL,
-    lock: A_MODEL,
-    mutex: A_MODEL,
-    queue: A_MODEL,
-    unorderedQueue: A_MODEL,
-    set: A_MODEL,
-    stack: A_MODEL,
-    register: [anything()],
-    casRegister: [anything()],
-    kv: [anything()],
-  },
-  'holdfast/id': {
-    bigintsAsText: new Exempt('a replacer, which JSON.stringify calls with any key and value'),
-    feistel: [may({ key: 1n })],
-    fileCounter: [must('/tmp/ids')],
-    defineIdType: [must('ORD'), options()],
-    inspectFileCounter: [must('/tmp/no/such/ids')],
-    leasedInstance: [STORE, options()],
-    memoryCounter: NOTHING,
-    multiplicative: [may({ multiplier: 3n, offset: 0n })],
-    permutedIds: [required({ instance: 0, source: memoryCounter() })],
-    readId: [must('1'), may('decimal')],
-    storeCounter: [STORE, options()],
-    'decimal.encode': [must(1n)],
-    'decimal.encodeChecked': [must(1n)],
-    'decimal.decode': [must('1')],
-    'decimal.decodeChecked': [must('1')],
-    'base62.encode': [must(1n)],
-    'base62.encodeChecked': [must(1n)],
-    'base62.decode': [must('00000000001')],
-    'base62.decodeChecked': [must('000000000012')],
-    'crockford32.encode': [must(1n)],
-    'crockford32.encodeChecked': [must(1n)],
-    'crockford32.decode': [must('0000000000001')],
-    'crockford32.decodeChecked': [must('00000000000011')],
-  },
-  'holdfast/inbox': { createInbox: [STORE, options()] },
-  'holdfast/lease': {
-    acquireLease: [STORE, required({ scope: 's', name: 'n', owner: 'o', ttlMs: 1_000 })],
-    keepLeases: [STORE, required({ scope: 's', names: ['n'], onGained: () => {} })],
-    listLeases: [STORE, options()],
-    releaseLease: [STORE, must(LEASE), options()],
-    renewLeases: [STORE, required({ scope: 's', owner: 'o', ttlMs: 1_000 })],
-  },
-  'holdfast/lock': {
-    createLocks: [STORE, options()],
-    election: [must(createLocks(store)), must('leader'), options()],
-    storeLocks: [STORE, options()],
-  },
-  'holdfast/metrics': { createMetrics: [STORE, options()] },
-  'holdfast/kafka': { kafka: [must(driver), required({ bootstrapBrokers: ['localhost:9092'] })] },
-  'holdfast/nats': { nats: [must({ jetstream: driver, headers: () => {} }), options()] },
+  'holdfast/redis': { redisGuard: [must(driver), options()], redisLocks: [must(driver), options()] },
+  'holdfast/zookeeper': { zookeeperLocks: [fn, options()] },
   'holdfast/opentelemetry': { instrument: [must(openTelemetry), options()] },
   'holdfast/nestjs': {
     Consume: [text('billing'), must({ topic: 't' }, 'an empty object', 'a bare object')],
@@ -229,120 +258,13 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     HoldfastOutbox: NOTHING,
     HoldfastStore: NOTHING,
   },
-  'holdfast/outbox': {
-    createOutbox: [STORE, options()],
-    deadLetters: [STORE],
-  },
-  'holdfast/participant': {
-    ConformanceClient: [must('http://localhost', 'a text'), must(1_000, 'a number')],
-    callStep: [must('http://localhost/step'), required(CALL, 'input')],
-    callThriftStep: [must('thrift://localhost:1/step'), required(CALL, 'input')],
-    checkParticipant: [must('http://localhost'), options()],
-    createParticipant: [STORE, options()],
-    expressStep: [must(PARTICIPANT), required({ do: () => {} })],
-    fastifyStep: [must(PARTICIPANT), must('/charge', 'a text'), required({ do: () => {} })],
-    honoStep: [must(PARTICIPANT), required({ do: () => {} })],
-    stepHeaders: [must(CALL)],
-  },
-  'holdfast/postgres': {
-    postgres: [must(driver), options()],
-    postgresDialect: A_DIALECT,
-  },
-  'holdfast-devtools': {
-    'hunt.operation': [text('settle'), fn],
-    accessOf: [must(STEP)],
-    assertSerializable: [must(RACE), options()],
-    decodeSchedule: [must('r1:a'), must(2)],
-    diagnose: [must([], 'an array'), may([], 'an array')],
-    encodeSchedule: [must([0], 'an array')],
-    explore: [must(RACE), options()],
-    race: [must('r'), required({ tasks: { a: () => {}, b: () => {} } }, 'store')],
-    raceHtml: [must([], 'an array'), required({ title: 't' })],
-    renderReport: [must(REPORT), options({ width: 100 })],
-    yieldPoint: [text('file')],
-    'raceMatchers.toBeSerializable': [must(RACE), options()],
-  },
-  'holdfast/rabbitmq': { rabbitmq: [must(driver), options()] },
-  'holdfast/redis': { redisGuard: [must(driver), options()], redisLocks: [must(driver), options()] },
-  'holdfast/replica': {
-    handlePeerRequest: [must(REPLICA), text('{}')],
-    handleRecordRequest: [
-      must({ replica: REPLICA, store, collection: 'notes' }),
-      must({ method: 'GET', key: 'k', header: () => undefined }),
-    ],
-    collection: new Exempt('only infers types; createReplica validates the argument'),
-    createReplica: [
-      STORE,
-      required({ id: 'a', members: ['a', 'b'], collections: { notes: { merge: 'last-writer-wins' } } }),
-    ],
-    etagOf: [must({ context: 'c' })],
-    httpPeer: [required({ url: 'http://localhost/peer' })],
-    listConflicts: [STORE, options()],
-    readIfMatch: [may('"c"', 'null')],
-    readReplicaStatus: [STORE, may('default')],
-    showConflict: [STORE, text('i')],
-  },
-  'holdfast/saga': {
-    checkUpgrade: [STORE, must([SAGA], 'an array')],
-    deliverReply: [TX, must({ id: 'i', headers: HEADERS, payload: 1 })],
-    replyToSaga: [
-      TX,
-      must(OUTBOX),
-      must({ headers: HEADERS }),
-      required({ topic: 't', payload: 1 }, 'payload'),
-    ],
-    saga: [must('s'), fn, options()],
-    sagaHandle: [STORE, must('i')],
-    sagaOperations: [STORE],
-    sagaRunner: [STORE, required({ sagas: [SAGA] })],
-  },
-  'holdfast/server': { serveThrift: [STORE, required({ port: 0 })] },
-  'holdfast/sqlite': { sqlite: [required({ open: () => driver })], sqliteDialect: A_DIALECT },
-  'holdfast/store': {
-    compileSql: [must(store.table('outbox')), must(store.dialect)],
-    createStore: [
-      must({ dialect: store.dialect, begin: () => {}, adopt: () => {}, close: () => {} }),
-      must({}, 'an empty object', 'a bare object'),
-    ],
-    diffMigrations: [STORE, must([outboxTables], 'an array')],
-    printMigrations: [STORE, must([outboxTables], 'an array')],
-    pruneCommitMarkers: [STORE, required({ olderThanMs: 1 })],
-  },
-  'holdfast/store-queue': { storeQueue: [STORE, options()] },
-  'holdfast/studio': { studio: [STORE, required({ authorize: () => false })] },
-  'holdfast/tables': { tablesFor: [must(['outbox'], 'an array')] },
-  'holdfast/testing': {
-    armFailpointsFromEnv: [may('')],
-    describeParticipantConformance: [...SUITE, options()],
-    failpoint: new Exempt('runs on hot paths, so it does not validate its argument'),
-    faultyBroker: [must(broker), options()],
-    manualClock: [options()],
-    memoryBroker: [options()],
-    seededRandom: [must(1)],
-    testMessage: [may({}, 'an empty object', 'a bare object')],
-    'failpoints.arm': [must('outbox.publish.flushed', 'a text'), must('throw', 'a function'), options()],
-    'failpoints.hits': NOTHING,
-    'failpoints.record': NOTHING,
-    'failpoints.reset': NOTHING,
-  },
-  'holdfast/two-phase': { createTwoPhase: [STORE, required({ participants: { a: store } })] },
-  'holdfast/version': {
-    fulfilsIfMatch: [must({ kind: 'any' }), may(1n, 'a text')],
-    mergeFields: [must({ base: {}, mine: {}, theirs: {} }), options()],
-    mergeVersioned: [STORE, must('t'), must({ id: 1 }), fn, options()],
-    parseIfMatch: [may('"1"', 'null')],
-    readVersioned: [TX, must('t'), must({ id: 1 }), options()],
-    toEtag: [must(1n, 'a text')],
-    updateVersioned: [TX, must('t'), must({ id: 1 }), must(1n), must({ a: 1 }), options()],
-  },
-  'holdfast/zookeeper': { zookeeperLocks: [fn, options()] },
 }
 
 /** The source file of each entry point. The private entry points trust their callers. */
 const sources: Record<string, [string]> = JSON.parse(
   readFileSync(new URL('../../tsconfig.json', import.meta.url), 'utf8'),
 ).compilerOptions.paths
-const PRIVATE = ['holdfast/internal', 'holdfast/internal/cli', 'holdfast-devtools/cli']
+const PRIVATE = /^holdfast\/internal|^holdfast-devtools\/cli$/
 
 interface Exported {
   readonly name: string
@@ -383,7 +305,7 @@ function isOwnError(value: unknown): boolean {
 }
 
 const entries = Object.entries(sources)
-  .filter(([entry]) => !PRIVATE.includes(entry))
+  .filter(([entry]) => !PRIVATE.test(entry))
   .map(([entry, [source]]) => ({ entry, source: `../../${source}` }))
 // Import the entry points one at a time. If two of them export the same function, `ROWS` lists it under the
 // first entry point.
@@ -413,4 +335,28 @@ describe.each(entries)('$entry', ({ entry }) => {
     it.each(called)('$name rejects invalid arguments', async ({ call, row }) => {
       expect(await findValidationGaps(call, row)).toEqual([])
     })
+})
+
+describe('the list of public names', () => {
+  const page = readFileSync(new URL('../../docs/reference/entry-points.md', import.meta.url), 'utf8')
+  const [own = [], products = []] = page
+    .split('\n## ')
+    .slice(1)
+    .map((section) =>
+      [...section.matchAll(/^\| `(holdfast[^`]*)` \|.*\| (.*) \|$/gm)].map(
+        ([, entry = '', names = '']) => [entry, names.replaceAll('`', '').split(', ')] as const,
+      ),
+    )
+
+  it('names every exported value', async () => {
+    const exported = entries
+      .filter(({ entry }) => !entry.startsWith('holdfast-devtools'))
+      .map(async ({ entry, source }) => [entry, Object.keys(await import(/* @vite-ignore */ source)).sort()])
+    expect(Object.fromEntries([...own, ...products])).toEqual(Object.fromEntries(await Promise.all(exported)))
+  })
+
+  it('has at most 10 entry points besides those for other products, and at most 120 values', () => {
+    expect(own.length).toBeLessThanOrEqual(10)
+    expect([...own, ...products].flatMap(([, names]) => names).length).toBeLessThanOrEqual(120)
+  })
 })

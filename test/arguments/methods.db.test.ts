@@ -60,7 +60,7 @@ import {
   type Row,
   required,
 } from './rows.ts'
-import { broker, driver, tx } from './stubs.ts'
+import { broker, driver, hf, tx } from './stubs.ts'
 
 const opened = await freshStore('sqlite')
 const { store } = opened
@@ -106,7 +106,45 @@ const BROKER_ROWS = { publish: BROKER_CALLS, subscribe: BROKER_CALLS, close: NOT
 
 const BACKGROUND = { start: NOTHING, health: NOTHING, stop: [STOP] }
 
+const SCHEMA = {
+  '~standard': { version: 1, vendor: 'none', validate: (value: unknown) => ({ value }) },
+} as const
+const TOPIC = { events: { paid: SCHEMA }, key: () => 'k' }
+
 const SUBJECTS: readonly Subject[] = [
+  {
+    name: 'hf',
+    open: () => hf,
+    rows: {
+      topic: [must('t'), required(TOPIC)],
+      saga: [must('s'), FN, options()],
+      cron: [must('c'), must('@daily'), FN, options()],
+      transaction: [FN, options()],
+      once: [required({ scope: 's', key: 'k' }, 'input'), FN, options()],
+      worker: [must([], 'an array'), options()],
+      migrate: NOTHING,
+      close: NOTHING,
+    },
+  },
+  {
+    name: 'topic',
+    open: () => hf.topic('t', TOPIC),
+    rows: {
+      publish: [
+        TX,
+        must('paid'),
+        must({}, 'an empty object', 'a bare object', 'an array', 'a number', 'a text', 'null'),
+        options(),
+      ],
+      consumer: [must('c'), must({ paid() {} }), options()],
+      batchConsumer: [must('c'), FN, options()],
+    },
+  },
+  {
+    name: 'worker',
+    open: () => hf.worker([]),
+    rows: { ...BACKGROUND, drain: [options()] },
+  },
   {
     name: 'store',
     open: () => store,
@@ -189,7 +227,7 @@ const SUBJECTS: readonly Subject[] = [
       declare: [required({ topic: 't', group: 'g' })],
       removeGroup: [required({ topic: 't', group: 'g' })],
       sweep: NOTHING,
-      figures: NOTHING,
+      stats: NOTHING,
     },
   },
   {
@@ -205,13 +243,13 @@ const SUBJECTS: readonly Subject[] = [
       publish: [OWN_TX, must({ topic: 't', payload: 1 })],
       check: [must(store), must({ topic: 't', payload: 1 })],
       relay: [required({ broker, manual: true })],
-      figures: NOTHING,
+      stats: NOTHING,
     },
   },
   {
     name: 'relay',
     open: () => createOutbox(store).relay({ broker: memoryBroker(), manual: true }),
-    rows: { drainOnce: [options()], figures: NOTHING, health: NOTHING, start: NOTHING, stop: [STOP] },
+    rows: { drainOnce: [options()], stats: NOTHING, health: NOTHING, start: NOTHING, stop: [STOP] },
   },
   {
     name: 'dead letters',
@@ -240,7 +278,7 @@ const SUBJECTS: readonly Subject[] = [
         group: 'g',
         handler: async () => {},
       }),
-    rows: { ...BACKGROUND, drainUntilIdle: [options()], figures: NOTHING },
+    rows: { ...BACKGROUND, drainUntilIdle: [options()], stats: NOTHING },
   },
   {
     name: 'lease keeper',
@@ -377,7 +415,7 @@ const SUBJECTS: readonly Subject[] = [
   {
     name: 'running replica',
     open: () => replica().start({ broker: memoryBroker() }),
-    rows: { ...BACKGROUND, pull: [must('b')], figures: NOTHING },
+    rows: { ...BACKGROUND, pull: [must('b')], stats: NOTHING },
   },
   {
     name: 'saga',
@@ -409,7 +447,7 @@ const SUBJECTS: readonly Subject[] = [
       list: [options(), options()],
       count: [options()],
       get: [must('i')],
-      figures: NOTHING,
+      stats: NOTHING,
       retry: [must('i')],
       skipStep: [must('i'), options({}, 'result')],
       forceCompensate: [must('i')],
@@ -423,7 +461,7 @@ const SUBJECTS: readonly Subject[] = [
     open: () => sagaRunner(store, { sagas: [saga('s', async () => {})] }),
     rows: {
       ...BACKGROUND,
-      figures: NOTHING,
+      stats: NOTHING,
       ...Object.fromEntries(
         ['ended', 'holds', 'offer', 'wake', 'room', 'startSaga'].map((name) => [name, INSIDE]),
       ),

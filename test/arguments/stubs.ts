@@ -1,6 +1,8 @@
 /** Stubs that throw when they are used. A call with invalid arguments must fail before it reaches them. */
 
-import { createStore, type Transaction } from '../../packages/holdfast/src/store/index.ts'
+import { assembleHoldfast } from '../../packages/holdfast/src/api/holdfast.ts'
+import { INTERNALS } from '../../packages/holdfast/src/api/internals.ts'
+import type { Transaction } from '../../packages/holdfast/src/store/index.ts'
 import { sqliteDialect } from '../../packages/holdfast/src/store/sqlite/index.ts'
 
 function reached(): never {
@@ -9,7 +11,7 @@ function reached(): never {
 
 const rejects = async (): Promise<never> => reached()
 
-export const store = createStore(
+export const hf = assembleHoldfast<Transaction>(
   {
     dialect: sqliteDialect,
     begin: rejects,
@@ -19,6 +21,8 @@ export const store = createStore(
   } as never,
   {},
 )
+
+export const { store } = hf[INTERNALS]
 
 export const tx = {
   store,

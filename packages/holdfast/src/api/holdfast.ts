@@ -1,11 +1,19 @@
 /** The front door: one object that connects Holdfast to the application's database library. */
 
+import * as v from 'valibot'
 import { allTables } from '../admin/tables/index.ts'
 import type { ContextCarrier } from '../core/context/carrier.ts'
 import { type Logger, toLog } from '../core/diagnostics/log.ts'
-import { checkArguments, isFunction, isName, isObject } from '../core/validation/arguments.ts'
+import { checkArguments, isFunction, isObject } from '../core/validation/arguments.ts'
 import type { Stored } from '../core/validation/codec.ts'
-import { resolveOptions } from '../core/validation/option-schemas.ts'
+import {
+  type EntriesOf,
+  flag,
+  log as logOption,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/validation/option-schemas.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
 import { createOutbox } from '../messaging/outbox/outbox.ts'
 import { createStore } from '../store/create-store.ts'
@@ -158,36 +166,54 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * @throws SCHEMA_REVISION if the tables are too new for this version
    */
   migrate(): Promise<void>
+  /**
+   * Stops this object's workers and servers, and closes the broker and the connections that Holdfast opened.
+   * Your library and its pool stay open. Work in flight gets the `drainTimeoutMs` of `worker.stop`.
+   *
+   * @example
+   * ```ts
+   * process.once('SIGTERM', () => hf.close())
+   * ```
+   */
   close(): Promise<void>
 }
 
 /** The type of `tx`, for functions that take it as a parameter: `(tx: TxOf<typeof hf>) => …`. */
 export type TxOf<H> = H extends Holdfast<infer Tx> ? Tx : never
 
+const Options = v.object({
+  schema: v.optional(storedName(63)),
+  once: v.optional(OnceOptions, {}),
+  broker: v.optional(
+    valueThat<NonNullable<HoldfastOptions['broker']>>(
+      'a function that returns the broker, such as () => kafkaBroker(…)',
+      (broker) => typeof broker === 'function',
+    ),
+  ),
+  notify: v.optional(flag),
+  prepare: v.optional(flag),
+  log: logOption,
+  context: v.optional(v.any()), // `createStore` checks it
+} satisfies EntriesOf<HoldfastOptions>)
+
 /** `onClose` ends the connections that the caller opened for this object. */
 export function assembleHoldfast<Tx>(
   engine: Engine,
-  options: HoldfastOptions,
+  given: HoldfastOptions,
   onClose?: () => Promise<void>,
 ): Holdfast<Tx> {
+  const options = resolveOptions('holdfast', Options, given)
   const log = toLog(options.log)
   const hasSchemas = engine.dialect.name === 'postgres'
   const { schema = hasSchemas ? DEFAULT_SCHEMA : undefined } = options
-  checkArguments(
-    'holdfast',
-    schema === undefined ||
-      (hasSchemas ? isName('schema', schema, 63) : 'the option schema needs PostgreSQL'),
-    options.broker === undefined ||
-      typeof options.broker === 'function' ||
-      'broker must be a function that returns the broker, such as () => kafkaBroker(…)',
-  )
+  checkArguments('holdfast', schema === undefined || hasSchemas || 'the option schema needs PostgreSQL')
   const store = createStore(engine, { schema, log, context: options.context })
   const internals: Internals = {
     store,
     outbox: createOutbox(store, { log, notify: options.notify }),
     log,
     openBroker: options.broker,
-    onceRetentionMs: resolveOptions('holdfast: once', OnceOptions, options.once ?? {}).retentionMs,
+    onceRetentionMs: options.once.retentionMs,
     closers: new Set(),
     requireBackground() {},
   }

@@ -49,9 +49,9 @@ it.each(['module', 'commonjs'])('reads the sagas of a TypeScript module of a "%s
   writeFileSync(join(cwd, 'package.json'), JSON.stringify({ type }))
   writeFileSync(
     join(cwd, 'sagas.ts'),
-    `import { saga } from 'holdfast/legacy'
+    `import { holdfast } from 'holdfast'
      enum Step { charge = 'charge' }
-     export const order = saga('order', async (s, n: number): Promise<void> => { await s.step(Step.charge, n, () => n) })`,
+     export const order = holdfast('sqlite::memory:').saga('order', async (s, n: number): Promise<void> => { await s.step(Step.charge, n, () => n) })`,
   )
   const { code, out, err } = await run(
     ['sagas', 'check-upgrade', '--module', 'sagas.ts', '--store', store, '--json'],
