@@ -242,6 +242,7 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       publish: [OWN_TX, must({ topic: 't', payload: 1 })],
       check: [must(store), must({ topic: 't', payload: 1 })],
+      publishFrom: INSIDE,
       relay: [required({ broker, manual: true })],
       stats: NOTHING,
     },

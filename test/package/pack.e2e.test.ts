@@ -17,19 +17,17 @@ import { until } from '../support/wait.ts'
 const { version, exports } = JSON.parse(readFileSync(join(root, 'packages/holdfast/package.json'), 'utf8'))
 
 /**
- * Returns a script that publishes in two transactions, rolls one of them back, and relays the outbox.
+ * Returns a script that publishes in two transactions, rolls one of them back, and handles the events.
  * `load` is `await import` or `require`, so the script works with both module systems.
  */
 const script = (load: string) => `
 async function main() {
-  const { directBroker, holdfast, sql } = ${load}('holdfast')
-  const received = []
-  const broker = () => directBroker({ handle: (m) => void received.push(m.payload) })
-  const hf = holdfast('sqlite:' + process.argv[2], { broker })
+  const { holdfast, sql } = ${load}('holdfast')
+  const { z } = ${load}('zod')
+  const hf = holdfast('sqlite:' + process.argv[2])
+  const topic = hf.topic('orders', { events: { placed: z.object({ id: z.number() }) }, key: ({ id }) => String(id) })
   await hf.migrate()
   await hf.transaction((tx) => tx.execute('create table orders (id integer primary key)'))
-  const placed = { '~standard': { version: 1, vendor: 'test', validate: (value) => ({ value }) } }
-  const topic = hf.topic('orders', { events: { placed }, key: ({ id }) => String(id) })
   const order = (id, fail) =>
     hf.transaction(async (tx) => {
       await tx.execute(sql\`insert into orders (id) values (\${id})\`)
@@ -38,14 +36,15 @@ async function main() {
     })
   await order(1)
   await order(2, true).catch(() => {})
-  await hf.worker([]).drain({ idleMs: 0 })
+  const received = []
+  await hf.worker([topic.consumer('test', { placed: (_, data) => void received.push(data) })]).drain()
   const orders = await hf.transaction((tx) => tx.query('select id from orders'))
   await hf.close()
   process.stdout.write(JSON.stringify({ node: process.versions.node, orders, received }))
 }
 `
 const scripts = {
-  'esm.mjs': `import { createRequire } from 'node:module'\nconst require = createRequire(import.meta.url)\n${script('await import')}await main()`,
+  'esm.mjs': `${script('await import')}await main()`,
   'cjs.cjs': `${script('require')}main()`,
 }
 
@@ -78,7 +77,11 @@ beforeAll(() => {
   const [production = ''] = blockOf('sh install').split('\n')
   run('bash', ['-ec', production], application.path)
   installedPackages = readdirSync(application.file('node_modules')).filter((name) => !name.startsWith('.'))
-  run('npm', ['install', '--no-audit', '--no-fund', 'typescript@5.9', 'libsql@0.5'], application.path)
+  run(
+    'npm',
+    ['install', '--no-audit', '--no-fund', 'typescript@5.9', 'libsql@0.5', 'zod@4'],
+    application.path,
+  )
   for (const [name, text] of Object.entries(scripts)) writeFileSync(application.file(name), text)
 }, INSTALL_MS)
 
@@ -114,11 +117,11 @@ describe.each(['20', '22', '24'])('on Node %s', (major) => {
     node = nodeBinary(major)
   }, INSTALL_MS)
 
-  it.each(Object.keys(scripts))('%s publishes and relays', (name) => {
+  it.each(Object.keys(scripts))('%s publishes and handles', (name) => {
     const result = JSON.parse(run(node, [name, application.file(`${name}-${major}.db`)], application.path))
     expect(result.node.split('.')[0]).toBe(major)
     expect(result.orders).toEqual([{ id: 1 }])
-    expect(result.received).toEqual(['{"type":"placed","data":{"id":1}}'])
+    expect(result.received).toEqual([{ id: 1 }])
   })
 
   it('runs the demo from the checkout', () => {
@@ -167,6 +170,48 @@ const wrong: string = m0.sql\`select 1\`
     run(process.execPath, ['-p', `require(${JSON.stringify(compiled)}).count`], application.path).trim(),
   ).toBe(`${entries.length}`)
 })
+
+it(
+  "loads every entry point in Jest's default mode, and runs a worker",
+  () => {
+    run('npm', ['install', '--no-audit', '--no-fund', 'jest@30'], application.path)
+    const entries = Object.keys(exports).filter((entry) => !/package.json|nestjs|internal\/cli/.test(entry))
+    writeFileSync(
+      application.file('shop.test.js'),
+      `const { holdfast, sql } = require('holdfast')
+    const { advance } = require('holdfast/testing')
+    const { z } = require('zod')
+
+    test.each(${JSON.stringify(entries)})('loads %s', (entry) => {
+      expect(Object.keys(require('holdfast' + entry.slice(1)))).not.toEqual([])
+    })
+
+    test('handles the event of a saga that sleeps', async () => {
+      const hf = holdfast('sqlite:jest.db')
+      const orders = hf.topic('orders', { events: { paid: z.object({ id: z.string() }) }, key: ({ id }) => id })
+      const paid = jest.fn()
+      const checkout = hf.saga('checkout', async (s, order) => {
+        const at = await s.step('charge', () => new Date(0))
+        await s.sleep('cool off', 900000)
+        await s.transaction('confirm', (tx) => orders.publish(tx, 'paid', order))
+        return at
+      })
+      const worker = hf.worker([checkout, orders.consumer('tickets', { paid })])
+      await hf.migrate()
+      await hf.once({ key: 'k' }, async (tx) => void (await checkout.start(tx, { id: 'o-1' }, { id: 'c' })))
+      await worker.drain()
+      expect(paid).toHaveBeenCalledTimes(0)
+      await advance(worker, 900000)
+      expect(paid).toHaveBeenCalledTimes(1)
+      expect(await checkout.get('c').result()).toEqual(new Date(0))
+      await hf.close()
+    })`,
+    )
+    const report = JSON.parse(run('npx', ['jest', '--json'], application.path))
+    expect(report).toMatchObject({ success: true, numPassedTests: entries.length + 1 })
+  },
+  INSTALL_MS,
+)
 
 it('prints the install line for a tool', () => {
   expect(() => run('npx', ['holdfast', 'hunt', '--', 'npm', 'test'], application.path)).toThrow(

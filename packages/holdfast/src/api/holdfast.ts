@@ -3,13 +3,14 @@
 import * as v from 'valibot'
 import { allTables } from '../admin/tables/index.ts'
 import type { ContextCarrier } from '../core/context/carrier.ts'
-import { type Logger, toLog } from '../core/diagnostics/log.ts'
-import { checkArguments, isFunction, isObject } from '../core/validation/arguments.ts'
+import type { Logger } from '../core/diagnostics/log.ts'
+import { checkArguments, isFunction, isOptions } from '../core/validation/arguments.ts'
 import type { Stored } from '../core/validation/codec.ts'
 import {
   type EntriesOf,
   flag,
   log as logOption,
+  objectWith,
   resolveOptions,
   storedName,
   valueThat,
@@ -193,7 +194,7 @@ const Options = v.object({
   notify: v.optional(flag),
   prepare: v.optional(flag),
   log: logOption,
-  context: v.optional(v.any()), // `createStore` checks it
+  context: v.optional(objectWith<ContextCarrier>('an object with capture and restore', 'capture', 'restore')),
 } satisfies EntriesOf<HoldfastOptions>)
 
 /** `onClose` ends the connections that the caller opened for this object. */
@@ -203,7 +204,7 @@ export function assembleHoldfast<Tx>(
   onClose?: () => Promise<void>,
 ): Holdfast<Tx> {
   const options = resolveOptions('holdfast', Options, given)
-  const log = toLog(options.log)
+  const log = options.log
   const hasSchemas = engine.dialect.name === 'postgres'
   const { schema = hasSchemas ? DEFAULT_SCHEMA : undefined } = options
   checkArguments('holdfast', schema === undefined || hasSchemas || 'the option schema needs PostgreSQL')
@@ -223,12 +224,12 @@ export function assembleHoldfast<Tx>(
     saga: (name, code, given) => defineSaga(internals, name, code, given),
     cron: (name, schedule, work, given) => defineCron(internals, name, schedule, work, given),
     async transaction(work, given = {}) {
-      checkArguments('transaction', isFunction('the work', work), isObject('options', given))
+      checkArguments('transaction', isFunction('the work', work), isOptions('options', given, 'application'))
       refuseNesting('transaction', store)
       return store.transaction(async (open) => work(applicationTx<Tx>(open)), { ...given, application: true })
     },
     async once(request, work, given = {}) {
-      checkArguments('once', isObject('options', given))
+      checkArguments('once', isOptions('options', given, 'application'))
       return (await runOnce(internals, request, work, { ...given, ifRunning: 'wait' })).result as never
     },
     worker: (definitions, given) => createWorker(internals, definitions, given),

@@ -1,4 +1,4 @@
-import { checkArguments, isObject } from '../core/validation/arguments.ts'
+import { checkArguments, isObject, isOptions } from '../core/validation/arguments.ts'
 import { type LeasedInstanceOptions, leasedInstance } from '../id/leased-instance.ts'
 import { type PermutedIds, type PermutedIdsOptions, permutedIds } from '../id/permuted-ids.ts'
 import type { SequenceSource } from '../id/source.ts'
@@ -36,7 +36,7 @@ export function createIdGenerator(
   options: IdGeneratorOptions = {},
 ): PermutedIds {
   const subject = 'createIdGenerator'
-  checkArguments(subject, isObject('the first argument', source), isObject('options', options))
+  checkArguments(subject, isObject('the first argument', source), isOptions('options', options, 'source'))
   const { instance, counter, ...rest } = options
   if (!(INTERNALS in source)) {
     checkArguments(

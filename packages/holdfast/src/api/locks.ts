@@ -9,7 +9,7 @@ import {
 import type { LockEngine } from '../concurrency/lock/engine.ts'
 import { createLocks as createLocksOn, type Locks, type LocksOptions } from '../concurrency/lock/locks.ts'
 import { type StoreLocksOptions, storeLocks } from '../concurrency/lock/store/store-engine.ts'
-import { checkArguments, isFunction, isObject } from '../core/validation/arguments.ts'
+import { checkArguments, isFunction, isObject, isOptions } from '../core/validation/arguments.ts'
 import { type FencedLock, type FenceOptions, fence as fenceIn } from '../primitives/fence/fence.ts'
 import { fenceSql as fenceSqlOf } from '../primitives/fence/sql.ts'
 import type { Holdfast } from './holdfast.ts'
@@ -91,7 +91,7 @@ export function defineLeader(
   options: LeaderOptions = {},
 ): LeaderDefinition {
   const owner = internalsOf('defineLeader', hf)
-  checkArguments('defineLeader', isFunction('the work', work), isObject('options', options))
+  checkArguments('defineLeader', isFunction('the work', work), isOptions('options', options, 'log'))
   const { locks = createLocks(hf), campaignDelayMs, ...rest } = options
   const { run, leader, observe, handOver } = election(locks, name, { ...rest, log: owner.log })
   let candidate: Candidate | undefined

@@ -1,4 +1,4 @@
-import { checkArguments, isFunction, isObject } from '../core/validation/arguments.ts'
+import { checkArguments, isFunction, isObject, isOptions } from '../core/validation/arguments.ts'
 import { applicationTx } from '../store/orm/application-tx.ts'
 import type { OwnTransaction, Store } from '../store/store.ts'
 import type { RecoveryOptions, RunOptions, TwoPhaseOptions } from '../workflows/two-phase/options.ts'
@@ -75,7 +75,11 @@ export function createTwoPhase<const P extends TwoPhaseParticipants>(
 ): TwoPhaseCoordinator<P> {
   const subject = 'createTwoPhase'
   const owner = internalsOf(subject, hf)
-  checkArguments(subject, isObject('participants', participants), isObject('options', options))
+  checkArguments(
+    subject,
+    isObject('participants', participants),
+    isOptions('options', options, 'participants', 'log'),
+  )
   const stores = new Map(
     Object.entries(participants).map(([name, one]) => [name, internalsOf(subject, one).store]),
   )

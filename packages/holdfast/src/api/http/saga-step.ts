@@ -1,4 +1,4 @@
-import { checkArguments, isObject } from '../../core/validation/arguments.ts'
+import { checkArguments, isOptions } from '../../core/validation/arguments.ts'
 import { type HttpStep, stepRoute } from '../../workflows/participant/http/answer-step.ts'
 import { barrierOf } from '../barriers.ts'
 import type { Holdfast } from '../holdfast.ts'
@@ -31,6 +31,6 @@ export function sagaStep<Tx, Input = unknown, Result = unknown>(
   step: Omit<HttpStep<Input, NoInfer<Tx>, Result>, 'log'>,
 ): (request: Request) => Promise<Response> {
   const owner = internalsOf('sagaStep', hf)
-  checkArguments('sagaStep', isObject('step', step))
+  checkArguments('sagaStep', isOptions('step', step, 'log'))
   return stepRoute(barrierOf(owner, 'http'), { ...step, log: owner.log })
 }

@@ -28,7 +28,7 @@
 import * as v from 'valibot'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import { checkArguments, isFunction, isObject } from '../../core/validation/arguments.ts'
+import { checkArguments, isFunction, isObject, isOptions } from '../../core/validation/arguments.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
 import {
   abortSignal,
@@ -227,7 +227,12 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
     work: (tx: OwnTransaction, context: StepContext) => Promise<Result>,
     given: Omit<TransactionOptions, 'readOnly'> = {},
   ): Promise<StepOutcome<Result>> {
-    checkArguments('participant.transaction', isObject('call', call), isFunction('the work', work))
+    checkArguments(
+      'participant.transaction',
+      isObject('call', call),
+      isFunction('the work', work),
+      isOptions('options', given, 'application'),
+    )
     try {
       return await store.transaction(
         (tx) =>
