@@ -101,6 +101,7 @@ it('README.md states the correct number of tables', () => {
     'ten eleven twelve thirteen fourteen fifteen sixteen seventeen eighteen nineteen twenty'.split(' '),
     ones.map((one) => `twenty-${one}`),
     'thirty',
+    ones.map((one) => `thirty-${one}`),
   ].flat()
   const readme = readFileSync(join(root, 'README.md'), 'utf8')
   expect(readme.toLowerCase()).toContain(`${words[tables.length - 10]} tables`)

@@ -3,6 +3,8 @@
  * removes the safeguard from the SQL, and the explorer must find and classify the resulting race.
  */
 
+import { holdfast } from 'holdfast/pg'
+import * as v from 'valibot'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { type Alteration, AlteredPool } from '../../../../test/support/altered-pool.ts'
 import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
@@ -305,6 +307,30 @@ it('does not time out a COMMIT that waits for an unawaited publish', async () =>
   )
   expect(report.finding && renderReport(report)).toBeUndefined()
   expect(report.coverage.exhaustive).toBe(true)
+})
+
+it('restores the tables in the schema holdfast between schedules', async () => {
+  await using own = await freshPool()
+  const hf = holdfast(own.pool)
+  await hf.migrate()
+  const paid = hf.topic('paid', { events: { paid: v.string() }, key: (id) => id })
+  // If the key were left from the first schedule, all later calls would be replays.
+  let runs = 0
+  const pay = () =>
+    hf.once({ scope: 'ann', key: 'k' }, async (tx) => {
+      runs += 1
+      await paid.publish(tx, 'paid', 'a')
+    })
+  const invariant = hasOneRow('select from holdfast.holdfast_outbox')
+  const definition = defineRace('once', {
+    store: own.pool,
+    tasks: { ann: pay, ben: pay },
+    invariant,
+  })
+  const report = await explore(definition, { remedies: false })
+  expect(report.finding && renderReport(report)).toBeUndefined()
+  expect([report.coverage.exhaustive, runs > 1]).toEqual([true, true])
+  await hf.close()
 })
 
 it.each([1, 2])('explores urgent statements while transactions fill a pool of %i', async (max) => {

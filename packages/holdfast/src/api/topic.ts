@@ -186,6 +186,13 @@ export function defineTopic<Tx, E extends Events>(
       isSchema(`events.${type}`, schema),
     ]),
   )
+  const formats = new Map(
+    [...schemas].map(([type, schema]) => {
+      const head = `{"type":${JSON.stringify(type)},"data":`
+      const maxDataBytes = maxPayloadBytes - Buffer.byteLength(head) - 1
+      return [type, { schema, subject: `event "${type}" of "${topic}"`, head, maxDataBytes }]
+    }),
+  )
   const undeclared = (type: unknown) =>
     `topic "${topic}" has no event ${show(type)} (declared: ${[...schemas.keys()].join(', ')})`
 
@@ -194,14 +201,13 @@ export function defineTopic<Tx, E extends Events>(
     data: unknown,
     options: PublishOptions | undefined,
   ): Steps<OutboundMessage> {
-    const schema = schemas.get(type)
-    if (schema === undefined)
+    const format = formats.get(type)
+    if (format === undefined)
       throw new HoldfastError('CONFIG_INVALID', { subject: 'topic.publish', problems: [undeclared(type)] })
     if (options !== undefined) checkPublishOptions(options)
-    const subject = `event "${type}" of "${topic}"`
-    const head = `{"type":${JSON.stringify(type)},"data":`
+    const { schema, subject, head, maxDataBytes } = format
     // Encode the input, not the schema's output. The consumer applies the schema again.
-    const json = encodeJson(subject, data, maxPayloadBytes - Buffer.byteLength(head) - 1)
+    const json = encodeJson(subject, data, maxDataBytes)
     const key = keyOf(yield* wait(checkSchema(subject, schema, JSON.parse(json))))
     checkArguments('topic.publish', isName('the result of key()', key))
     return {

@@ -39,14 +39,14 @@ export function judgeProxy({ announced, first, second }: ProxyFacts): DoctorFind
     return warning(
       'proxy',
       'the connection goes through a proxy with transaction pooling',
-      'prepared statements may fail: open the store with postgres(pool, { prepare: false }), and set timeouts on the role rather than on the connection',
+      'prepared statements may fail: use holdfast(db, { prepare: false }), and set timeouts on the role rather than on the connection',
     )
   }
   if (announced !== undefined && announced !== first) {
     return note(
       'proxy',
       'the connection goes through a proxy; transaction pooling was not detected',
-      'if the proxy uses transaction pooling, open the store with postgres(pool, { prepare: false })',
+      'if the proxy uses transaction pooling, use holdfast(db, { prepare: false })',
     )
   }
   return ok('proxy', 'the connection goes straight to the server')

@@ -115,7 +115,7 @@ export async function migrate(
 }
 
 /** Returns the sets and their dependencies, without duplicates. */
-export function withNeeded(sets: readonly TableSet[]): TableSet[] {
+function withNeeded(sets: readonly TableSet[]): TableSet[] {
   return [...new Set([...sets, ...sets.flatMap((set) => set.needs ?? [])])]
 }
 
