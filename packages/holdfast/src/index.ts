@@ -21,6 +21,7 @@ export type {
 } from './api/topic.ts'
 export type { Worker, WorkerDrainOptions, WorkerOptions } from './api/worker.ts'
 export type { ContextCarrier } from './core/context/carrier.ts'
+export type { ChannelCalls, ContextChange, TracedMessage } from './core/diagnostics/channel-calls.ts'
 export { type Log, type Logger, silentLog } from './core/diagnostics/log.ts'
 export type { Outcome, PayloadIssue } from './core/errors/error-table.ts'
 export { HoldfastError, isHoldfastError } from './core/errors/errors.ts'
