@@ -137,6 +137,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     migrationSql: [HF, options()],
   },
   'holdfast/http': {
+    callStep: [must('http://localhost/step'), required(CALL, 'input')],
     fencingHeader: [must(LOCK)],
     fulfilsIfMatch: [must({ kind: 'any' }), may(1n, 'a text')],
     idempotent: [HF, required({ scope: () => 's' }), fn],

@@ -32,6 +32,5 @@ export {
   text,
   valueThat,
 } from './core/validation/option-schemas.ts'
-export { poolOfStore } from './store/pool-of.ts'
 export { PIPELINED_CONTROL, type PipelinedControl } from './store/sql/pipelined-control.ts'
 export type { Store } from './store/store.ts'

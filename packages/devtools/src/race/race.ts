@@ -9,7 +9,6 @@ import {
   isName,
   isObject,
   resolveOptions,
-  type Store,
   show,
   TIMER_MAX_MS,
   text,
@@ -28,10 +27,10 @@ export interface RaceDatabase {
 
 export interface RaceDefinition {
   /**
-   * The PostgreSQL database that the tasks use: a `pg.Pool` or `postgres(pool)`. Other pools of the same
+   * The PostgreSQL database that the tasks use: a `pg.Pool`. Other pools of the same
    * driver are intercepted too.
    */
-  readonly store: Store | object
+  readonly store: object
   /**
    * Resets the tables before every schedule. It runs often, so prefer DELETE and INSERT to recreating tables.
    * Without `setup`, the search restores the rows and sequences that existed when it started.
@@ -109,7 +108,7 @@ const RaceDefinitionSchema = v.object({
     // This message omits the value, because a database URL may contain a password.
     v.check(
       (store) => ['object', 'function'].includes(typeof store),
-      'must be a pg.Pool or postgres(pool): the search needs PostgreSQL',
+      'must be a pg.Pool: the search needs PostgreSQL',
     ),
   ),
   setup: v.optional(functionOf()),

@@ -285,7 +285,7 @@ it('treats a failed statement with a pipelined BEGIN as refused, not as blocked'
   const open = () =>
     store.transaction(async (tx) => void (await tx.execute(sql`insert into account values (${'b'}, 0, 1)`)))
   const report = await explore(
-    defineRace('open', { store, setup: (on) => on.query(SETUP), tasks: { ann: open, ben: open } }),
+    defineRace('open', { store: db.pool, setup: (on) => on.query(SETUP), tasks: { ann: open, ben: open } }),
   )
   expect(report.finding?.explanation).toBeUndefined()
   expect(report.coverage.exhaustive).toBe(true)

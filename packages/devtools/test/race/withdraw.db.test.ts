@@ -1,6 +1,9 @@
 /** Tests the explorer with plain `pg`, on a withdrawal and other classic races. */
+
 import { once } from 'node:events'
 import { connect } from 'node:net'
+import { lockRows } from 'holdfast/lock'
+import { holdfast } from 'holdfast/pg'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import {
@@ -8,8 +11,6 @@ import {
   freshPool,
   inTransaction as inTransactionOn,
 } from '../../../../test/support/postgres.ts'
-import { sql } from '../../../holdfast/src/index.ts'
-import { postgres } from '../../../holdfast/src/store/postgres/index.ts'
 import {
   assertSerializable,
   defineRace,
@@ -80,16 +81,16 @@ describe('withdraw', () => {
   })
 
   it('is clean with the row lock, in every schedule', async () => {
-    const store = postgres(pool)
+    const hf = holdfast(pool)
     const locked = (amount: number) => () =>
-      store.transaction(async (tx) => {
-        const [row] = await tx.lockRows<{ balance: number }>('account', { id: 'a' })
+      hf.transaction(async (tx) => {
+        const [row] = await lockRows<{ balance: number }>(hf, tx, 'account', { id: 'a' })
         const left = (row?.balance ?? 0) - amount
         if (left < 0) throw new Error('not enough money')
-        await tx.execute(sql`update account set balance = ${left} where id = ${'a'}`)
+        await tx.query("update account set balance = $1 where id = 'a'", [left])
       })
     const report = await explore(
-      defineRace('locked', { store, setup, tasks: { alice: locked(80), bob: locked(50) } }),
+      defineRace('locked', { store: pool, setup, tasks: { alice: locked(80), bob: locked(50) } }),
     )
     expect(report.finding).toBeUndefined()
     expect(report.coverage.exhaustive).toBe(true)

@@ -1,4 +1,3 @@
-import { poolOfStore, type Store } from 'holdfast/internal'
 import type { Race } from '../../race/index.ts'
 
 interface RaceClient {
@@ -19,8 +18,8 @@ export interface RacePool {
   readonly _clients?: readonly RaceClient[]
 }
 
-/** Returns the test's pg Pool, if it has one. Also finds a pool that is wrapped in `postgres(pool)`. */
+/** Returns the test's pg Pool, if it has one. */
 export function findRacePool({ definition: { store } }: Race): RacePool | undefined {
-  const pool = (poolOfStore.get(store as Store) ?? store) as Partial<RacePool> | undefined
+  const pool = store as Partial<RacePool> | undefined
   return typeof pool?.Client === 'function' && pool.options !== undefined ? (pool as RacePool) : undefined
 }

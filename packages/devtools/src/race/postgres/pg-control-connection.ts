@@ -1,4 +1,4 @@
-import { HoldfastError, poolOfStore, type Store } from 'holdfast/internal'
+import { HoldfastError } from 'holdfast/internal'
 import { RACE_STALL_MS, type Race } from '../race.ts'
 import type { PoolLike, RawClient } from './intercept-pg.ts'
 
@@ -7,12 +7,12 @@ import type { PoolLike, RawClient } from './intercept-pg.ts'
  * @throws CONFIG_INVALID if the store is not supported
  */
 export function poolOf({ name, definition: { store } }: Race): PoolLike & { readonly options: object } {
-  const pool = (poolOfStore.get(store as Store) ?? store) as Partial<PoolLike>
+  const pool = store as Partial<PoolLike>
   if (typeof pool?.Client !== 'function' || pool.options === undefined) {
     throw new HoldfastError('CONFIG_INVALID', {
       subject: `race "${name}"`,
       problems: [
-        'store must be a pg.Pool or postgres(pool): the search needs PostgreSQL, and does not support SQLite or other stores',
+        'store must be a pg.Pool: the search needs PostgreSQL, and does not support SQLite or other stores',
       ],
     })
   }

@@ -2,6 +2,7 @@
 
 export { fulfilsIfMatch, type IfMatch, parseIfMatch, toEtag } from '../../concurrency/optimistic/etag.ts'
 export { fencingHeader, readFencingHeader } from '../../primitives/fence/http.ts'
+export { type CallStepOptions, callStep } from '../../workflows/participant/http/call-step.ts'
 export type { HttpStep, StepContext } from '../../workflows/participant/index.ts'
 export { type IdempotentOptions, idempotent } from '../http/idempotent.ts'
 export { sagaStep } from '../http/saga-step.ts'
