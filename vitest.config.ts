@@ -36,7 +36,7 @@ class LongestFirst extends BaseSequencer {
 const TESTS = '{test,packages/*/test}/**'
 const SERVERS = 'test/support/global-setup.ts'
 const KAFKA = 'packages/holdfast/test/messaging/broker/kafka'
-const LIBRARIES = 'packages/holdfast/test/store/orm/libraries'
+const LIBRARIES = 'packages/holdfast/test/integrations/libraries'
 const exclude = [...defaultExclude, 'test/python/**', `${KAFKA}/**`]
 
 /** Declares a project whose tests use databases, brokers and processes. */

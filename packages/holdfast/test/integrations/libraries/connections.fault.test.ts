@@ -1,0 +1,144 @@
+/** The faults of a server and a pool, for every adapter that has them. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { createLocks } from 'holdfast/lock'
+import { createTwoPhase } from 'holdfast/two-phase'
+import pg from 'pg'
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { z } from 'zod'
+import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
+import type { Foreign } from '../../../src/store/orm/watch.ts'
+import { type Connected, connect, createTables, freshPlace, hasServer, setups } from './setups.ts'
+
+const FAST = { initialDelayMs: 5, maxDelayMs: 50 }
+
+describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => {
+  let place: Awaited<ReturnType<typeof freshPlace>>
+  let observer: pg.Client
+  let runs = 0
+  const marks = async () =>
+    (await observer.query('select name from marks order by name')).rows.map((row) => row.name)
+  const others = 'from pg_stat_activity where datname = current_database() and pid <> pg_backend_pid()'
+
+  beforeAll(async () => {
+    place = await freshPlace(setup)
+    await using on = await connect(setup, place.at, 2)
+    await createTables(on)
+    observer = new pg.Client({ connectionString: place.at })
+    await observer.connect()
+  })
+  afterAll(async () => {
+    await observer.end()
+    await place[Symbol.asyncDispose]()
+  })
+  beforeEach(() => observer.query('delete from marks'))
+
+  /** Starts `count` sagas, each of which writes a row and publishes an event whose handler writes another. */
+  async function startShop({ hf, mark }: Connected, count: number, inCallback = async (_name: string) => {}) {
+    const id = ++runs
+    const write = async (tx: Foreign, name: string) => {
+      await mark(tx, name)
+      await inCallback(name)
+    }
+    const topic = hf.topic(`t${id}`, { events: { done: z.number() }, key: String })
+    // A lost connection does not count as an attempt of a handler, so one attempt is enough.
+    const consumer = topic.consumer(
+      'c',
+      { done: (tx, n) => write(tx, `handler ${n}`) },
+      { retry: { ...FAST, maxAttempts: 1 } },
+    )
+    const saga = hf.saga(`s${id}`, async (s, n: number) => {
+      const work = (tx: Foreign) => write(tx, `step ${n}`).then(() => topic.publish(tx, 'done', n))
+      await s.transaction('a', work, { retry: { ...FAST, maxAttempts: 50 } })
+    })
+    const numbers = Array.from({ length: count }, (_, n) => n)
+    await hf.transaction(async (tx) => {
+      for (const n of numbers) await saga.start(tx, n)
+    })
+    await hf.worker([saga, consumer]).start()
+    return numbers.flatMap((n) => [`handler ${n}`, `step ${n}`]).sort()
+  }
+  const allWritten = (expected: string[]) =>
+    expect.poll(async () => (await marks()).sort(), { timeout: 40_000 }).toEqual(expected)
+
+  it('applies each step and handler once although the server ends all connections', async () => {
+    await using on = await connect(setup, place.at, 10)
+    const cutsIn = new Set(['step 3', 'step 15', 'handler 5', 'handler 12'])
+    let cutting: Promise<unknown> = Promise.resolve()
+    const expected = await startShop(on, 20, async (name) => {
+      if (!cutsIn.delete(name)) return
+      cutting = cutting.then(() =>
+        observer.query(`select pg_terminate_backend(pid, 1000) ${others} and state <> 'idle'`),
+      )
+      await cutting
+    })
+    await allWritten(expected)
+    expect(cutsIn.size).toBe(0)
+  })
+
+  it('runs sagas and handlers on a pool of two', async () => {
+    await using on = await connect(setup, place.at, 2)
+    await allWritten(await startShop(on, 30))
+  })
+
+  it('keeps a lock while the application uses every connection', async () => {
+    await using on = await connect(setup, place.at, 4)
+    await using locks = createLocks(on.hf)
+    await using lock = await locks.acquire('x', { ttlMs: 1_500 })
+    await Promise.all([1, 2, 3, 4].map(() => on.db.transaction(() => sleep(2_000))))
+    expect(lock.signal.aborted).toBe(false)
+  })
+
+  it('reports a lost reply to COMMIT as unknown, and replays the result on the next call', async () => {
+    const url = new URL(place.at)
+    let isArmed = false
+    await using proxy = await tcpProxy({
+      target: { host: url.hostname, port: Number(url.port) },
+      onChunk(chunk, direction) {
+        if (!isArmed || direction === 'up' || !chunk.includes('COMMIT\0')) return undefined
+        isArmed = false
+        return 'cut'
+      },
+    })
+    url.port = String(proxy.port)
+    await using on = await connect(setup, url.href, 4)
+    const order = () =>
+      on.hf.once({ key: 'lost' }, async (tx) => {
+        await on.mark(tx, 'order')
+        isArmed = true
+        return 7
+      })
+    await expect(order()).rejects.toMatchObject({ code: 'COMMIT_UNKNOWN' })
+    expect([await order(), await marks()]).toEqual([7, ['order']])
+  })
+
+  it('cancels a statement that is blocked at the time limit', async () => {
+    await using on = await connect(setup, place.at, 2)
+    await on.hf.transaction(() => {})
+    await observer.query('begin; lock table item')
+    const blocked = on.hf.transaction((tx) => on.db.insert(tx, 1), { timeoutMs: 300 })
+    await expect(blocked).rejects.toMatchObject({ code: 'TRANSACTION_TIMEOUT' })
+    const waiting = await observer.query(
+      'select from pg_locks where relation = $1::regclass and not granted and database = (select oid from pg_database where datname = current_database())',
+      ['item'],
+    )
+    await observer.query('commit')
+    expect(waiting.rowCount).toBe(0)
+  })
+
+  it('commits and rolls back as a branch of a two-phase commit', async () => {
+    await using elsewhere = await freshPlace(setup)
+    await using a = await connect(setup, place.at, 4)
+    await using b = await connect(setup, elsewhere.at, 4)
+    await createTables(b)
+    const twoPhase = createTwoPhase(a.hf, { a: a.hf, b: b.hf })
+    const transfer = (name: string) =>
+      twoPhase.transaction(async (tx) => {
+        await a.mark(tx.a, name)
+        await b.mark(tx.b, name)
+        if (name === 'undone') throw new Error(name)
+      })
+    await expect(transfer('undone')).rejects.toThrow('undone')
+    await transfer('kept')
+    expect([await a.marks(), await b.marks()]).toEqual([['kept'], ['kept']])
+  })
+})

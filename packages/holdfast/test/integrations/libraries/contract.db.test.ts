@@ -1,0 +1,488 @@
+/** The contract of every adapter. `connections.fault.test.ts` adds the faults of a server. */
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { type Holdfast, silentLog } from 'holdfast'
+import { idempotent, sagaStep } from 'holdfast/http'
+import { createLocks, fence, lockRows, mergeVersioned, readVersioned, updateVersioned } from 'holdfast/lock'
+import { advance } from 'holdfast/testing'
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { z } from 'zod'
+import { internalsOf } from '../../../src/api/internals.ts'
+import { deferred } from '../../../src/core/time/deferred.ts'
+import { addRelay } from '../../../src/messaging/local-relays.ts'
+import type { Foreign } from '../../../src/store/orm/watch.ts'
+import { stepHeaders } from '../../../src/workflows/participant/http/wire.ts'
+import type { Library, Work } from './libraries.ts'
+import { type Connected, connect, createTables, freshPlace, hasServer, needsPool, setups } from './setups.ts'
+
+const undo = new Error('undo')
+const fail = (): never => {
+  throw undo
+}
+const NO_RETRY = { retry: { maxAttempts: 1 } }
+const token = (token: bigint) => ({ resource: 'r', token, holder: 'h' })
+/** Calls in a library's transaction may throw synchronously. */
+const outcome = async (call: () => unknown) => call()
+const REFUSED = { code: expect.stringMatching(/^(CONFIG_INVALID|TRANSACTION_STATE)$/) }
+
+describe.each(setups)('$version $name on $driver', (setup) => {
+  const { name, driver } = setup
+  const isSqlite = driver === 'sqlite'
+  /** The transactions that the application opens cannot await. */
+  const isSync = isSqlite && /^(sqlite|drizzle)/.test(name)
+  let place: Awaited<ReturnType<typeof freshPlace>>
+  let on: Connected
+  let db: Library
+  let hf: Holdfast<Foreign>
+  let defined: ReturnType<typeof define>
+  /** Validation of the event `slow` awaits this function. */
+  let pause: () => Promise<unknown>
+
+  function define(hf: Holdfast<Foreign>) {
+    const validate = (value: unknown) =>
+      pause().then(() => (value === 'bad' ? { issues: [{ message: 'bad' }] } : { value }))
+    const slow = { '~standard': { version: 1, vendor: 'test', validate } } as const
+    return {
+      topic: hf.topic('t', { events: { plain: z.string(), slow }, key: String, order: 'commit' }),
+      trip: hf.saga('trip', async () => {}),
+    }
+  }
+  const publish = (tx: Foreign, text = 'k') => defined.topic.publish(tx, 'plain', text)
+  const slowly = (tx: Foreign, text = 'good') => defined.topic.publish(tx, 'slow', text as never)
+  const table = (short: string) =>
+    short === 'item' || short === 'marks' ? short : `${isSqlite ? '' : 'holdfast.'}holdfast_${short}`
+  const count = async (short: string) => (await on.read(`select 1 as one from ${table(short)}`)).length
+  const counts = async (tables: readonly string[]) => Promise.all(tables.map(count))
+  const stored = () => counts(['item', 'outbox'])
+  const TABLES = ['item', 'outbox', 'outbox_later', 'saga', 'fence']
+
+  beforeAll(async () => {
+    place = await freshPlace(setup)
+    on = await connect(setup, place.at, 2)
+    ;({ db, hf } = on)
+    defined = define(hf)
+    await createTables(on)
+  })
+  afterAll(async () => {
+    await on[Symbol.asyncDispose]()
+    await place[Symbol.asyncDispose]()
+  })
+  beforeEach(() =>
+    internalsOf('test', hf).store.transaction(async (tx) => {
+      pause = nextTurn
+      for (const short of [...TABLES, 'marks']) await tx.execute(`delete from ${table(short)}`)
+    }),
+  )
+
+  describe.each(isSync ? ['Holdfast'] : ['Holdfast', 'the application'])(
+    'in a transaction of %s',
+    (opener) => {
+      const isOwn = opener !== 'Holdfast'
+      const open = (work: Work) => outcome(() => (isOwn ? db.transaction(work) : hf.transaction(work)))
+      const withItem = (work: Work) =>
+        open(async (tx) => {
+          await db.insert(tx, 1)
+          await work(tx)
+        })
+
+      it('rolls back and commits every function together with the rows of the application', async () => {
+        async function everything(tx: Foreign): Promise<void> {
+          await publish(tx)
+          await defined.topic.publish(tx, 'plain', 'k', { delayMs: 5 })
+          const started = await defined.trip.start(tx, undefined)
+          expect(await started.signal('go', 1, { tx })).toBe(true)
+          expect(await started.cancel({ tx })).toBe(true)
+          await fence(hf, tx, token(2n))
+          await expect(outcome(() => fence(hf, tx, token(1n)))).rejects.toMatchObject({ code: 'STALE_FENCE' })
+          expect(await lockRows(hf, tx, 'item', { id: 1 })).toMatchObject([{ id: 1 }])
+          expect(await updateVersioned(hf, tx, 'item', { id: 1 }, 1n, { note: 'a' })).toBe(2n)
+          await expect(
+            outcome(() => updateVersioned(hf, tx, 'item', { id: 1 }, 1n, { note: 'b' })),
+          ).rejects.toMatchObject({ code: 'VERSION_CONFLICT' })
+          await mergeVersioned(hf, 'item', { id: 1 }, () => ({ note: 'c' }), { tx })
+          expect(await readVersioned(hf, tx, 'item', { id: 1 })).toMatchObject({
+            version: 3n,
+            row: { note: 'c' },
+          })
+        }
+        await expect(withItem((tx) => everything(tx).then(fail))).rejects.toBe(undo)
+        expect(await counts(TABLES)).toEqual([0, 0, 0, 0, 0])
+        await withItem(everything)
+        expect(await counts(TABLES)).toEqual([1, 1, 1, 1, 1])
+      })
+
+      it('follows nested transactions, and wakes the relay after the outermost COMMIT', async () => {
+        await nextTurn()
+        let wakes = 0
+        const remove = addRelay(internalsOf('test', hf).store, 'default', {
+          expect() {},
+          wake: () => ++wakes > 0,
+        })
+        await withItem(async (tx) => {
+          await db.nested(tx, (inner) => (isSync ? void publish(inner) : publish(inner)))
+          const undone = db.nested(tx, (inner) =>
+            isSync ? [publish(inner), fail()] : slowly(inner).then(fail),
+          )
+          await expect(undone).rejects.toBe(undo)
+          await nextTurn()
+          if (name !== 'custom') expect(wakes).toBe(0)
+        })
+        await expect.poll(() => wakes).toBeGreaterThan(0)
+        remove()
+        expect(await stored()).toEqual([1, 1])
+      })
+
+      it('refuses the root object and a finished transaction', async () => {
+        const refuses = (tx: Foreign) => expect(outcome(() => publish(tx))).rejects.toMatchObject(REFUSED)
+        let finished: unknown
+        await withItem((tx) => {
+          finished = tx
+        })
+        for (const tx of [db.root, finished, undefined, {}, 'tx']) await refuses(tx)
+        // These use one object for successive transactions.
+        const isReused =
+          name === 'mikro-orm' || (isOwn && (name === 'pg' || (name === 'typeorm' && isSqlite)))
+        if (!isReused) await open(() => refuses(finished))
+        expect(await stored()).toEqual([1, 0])
+      })
+
+      // An adapter with only the public interface cannot delay the COMMIT of the application.
+      if (isOwn && name === 'custom') return
+
+      it('does not commit a refused versioned update, even if the error is caught', async () => {
+        await db.raw(db.root, "insert into item (id, note) values (2, 'same'), (3, 'same')")
+        let error: unknown
+        await Promise.allSettled([
+          open(async (tx) => {
+            error = await outcome(() =>
+              updateVersioned(hf, tx, 'item', { note: 'same' }, 1n, { note: 'new' }),
+            ).catch((caught) => caught)
+          }),
+        ])
+        expect(error).toMatchObject({ code: 'CONFIG_INVALID' })
+        expect(await on.read('select distinct note from item')).toEqual([{ note: 'same' }])
+      })
+
+      it('commits calls that were not awaited', async () => {
+        await withItem((tx) => {
+          void slowly(tx).then(() => publish(tx))
+          void defined.trip.start(tx, undefined)
+        })
+        expect(await counts(['item', 'outbox', 'saga'])).toEqual([1, 2, 1])
+      })
+
+      it('commits a call that was not awaited and waits behind a statement', async () => {
+        await withItem((tx) => {
+          outcome(() => db.raw(tx, 'update item set note = null')).catch(() => {})
+          void publish(tx)
+        })
+        expect(await stored()).toEqual([1, 1])
+      })
+
+      it.each<[string, Work]>([
+        ['plain', (tx) => publish(tx, 1n as never)],
+        ['slow', (tx) => slowly(tx, 'bad')],
+        ['input', (tx) => defined.trip.start(tx, fail as never)],
+        ['version', (tx) => updateVersioned(hf, tx, 'item', { id: 1 }, 7n, { note: 'a' })],
+        ['token', (tx) => [fence(hf, tx, token(2n)), fence(hf, tx, token(1n))]],
+      ])('rolls back if a call that was not awaited fails: %s', async (text, call) => {
+        await expect(withItem((tx) => void call(tx))).rejects.toThrow(text)
+        await open(() => {})
+        expect(await stored()).toEqual([0, 0])
+      })
+
+      it('keeps a call that outlives its transaction out of the next one', async () => {
+        const resumed = deferred<void>()
+        let late: unknown
+        pause = () => resumed.promise
+        const first = withItem((tx) => {
+          late = slowly(tx)
+          throw undo
+        })
+        await expect(first).rejects.toBe(undo)
+        await withItem(async () => {
+          resumed.resolve()
+          await expect(late).rejects.toMatchObject({ code: 'TRANSACTION_STATE' })
+        })
+        expect(await stored()).toEqual([1, 0])
+      })
+    },
+  )
+
+  if (isSync) {
+    describe('in a synchronous transaction of the application', () => {
+      const withItem = (work: Work) => db.transaction((tx) => void [db.insert(tx, 1), work(tx)])
+
+      it('finishes or throws before each call returns', async () => {
+        const everything = (expected: bigint) => (tx: Foreign) => {
+          void publish(tx)
+          void defined.trip.start(tx, undefined)
+          void fence(hf, tx, token(1n))
+          void updateVersioned(hf, tx, 'item', { id: 1 }, expected, { note: 'a' })
+        }
+        await expect(withItem(everything(7n))).rejects.toThrow(/version/)
+        expect(await counts(TABLES)).toEqual([0, 0, 0, 0, 0])
+        await withItem(everything(1n))
+        expect(await counts(TABLES)).toEqual([1, 1, 0, 1, 1])
+      })
+
+      it('blocks COMMIT during an asynchronous call, and keeps the call out of the next transaction', async () => {
+        let late: unknown
+        const ended = withItem((tx) => {
+          late = slowly(tx)
+        })
+        await expect(ended).rejects.toThrow(/FOREIGN KEY/)
+        await db.raw(db.root, 'begin')
+        await expect(late).rejects.toMatchObject({ code: 'TRANSACTION_STATE' })
+        await db.raw(db.root, 'commit')
+        expect(await stored()).toEqual([0, 0])
+      })
+    })
+  }
+
+  it('applies each handler and step once, and compensates only steps that have committed', async () => {
+    const topic = hf.topic('marks', { events: { mark: z.string(), other: z.string() }, key: String })
+    const consumer = topic.consumer(
+      'c',
+      {
+        async mark(tx, text, { attempt }) {
+          await on.mark(tx, text)
+          if (attempt > 1) return
+          if (text === 'swallowed' && !isSqlite)
+            await outcome(() => db.raw(tx, 'select 1 / 0')).catch(() => {})
+          else fail()
+        },
+      },
+      { retry: { initialDelayMs: 1, maxDelayMs: 1 } },
+    )
+    const saga = hf.saga('s', async (s, kind: string) => {
+      const work = async (tx: Foreign) => {
+        await on.mark(tx, `${kind} do`)
+        if (kind === 'rolled') fail()
+        return db.insert(tx, kind.length) // the result of each library must be storable
+      }
+      await s.transaction('a', work, { ...NO_RETRY, compensate: (tx) => on.mark(tx, `${kind} undo`) })
+      if (kind === 'later') await s.step('b', fail, NO_RETRY)
+    })
+    await hf.transaction(async (tx) => {
+      for (const text of ['flaky', 'swallowed']) await topic.publish(tx, 'mark', text)
+      await topic.publish(tx, 'other', 'other')
+      for (const kind of ['rolled', 'later', 'fine']) await saga.start(tx, kind)
+    })
+    const worker = hf.worker([consumer, saga])
+    const expected = ['fine do', 'flaky', 'later do', 'later undo', 'swallowed']
+    await expect.poll(async () => (await worker.drain()) && on.marks()).toEqual(expected)
+    if (isSqlite) return
+    const together = await on.read(
+      `select name from marks where xmin::text in (select xmin::text from ${table('idempotency_record')} union select xmin::text from ${table('saga_call')}) order by name`,
+    )
+    // The row of the compensation has replaced that of "later do".
+    expect(together.map((row) => row.name)).toEqual(
+      expect.arrayContaining(expected.filter((text) => text !== 'later do')),
+    )
+  })
+
+  it('answers duplicates of an Idempotency-Key once, and refuses another body', async () => {
+    const route = idempotent(hf, { scope: () => 'ada' }, async (tx) => {
+      await on.mark(tx, 'route')
+      return Response.json({ id: Math.random() }, { status: 201 })
+    })
+    const post = (body: string) =>
+      route(new Request('http://shop/orders', { method: 'POST', body, headers: { 'idempotency-key': 'k' } }))
+    expect(await (await post('a')).text()).toBe(await (await post('a')).text())
+    expect((await post('b')).status).toBe(422)
+    const work = async (tx: Foreign) => [await on.mark(tx, 'once'), Math.random()][1]
+    const results = await Promise.all([1, 2, 3, 4, 5].map(() => hf.once({ key: 'k' }, work)))
+    expect([new Set(results).size, await on.marks()]).toEqual([1, ['once', 'route']])
+  })
+
+  it('applies the step of a participant once, and not after its compensation', async () => {
+    const step = sagaStep(hf, {
+      schema: z.string(),
+      do: async (tx, input) => void (await on.mark(tx, input)),
+      compensate: async (tx) => void (await on.mark(tx, 'undo')),
+    })
+    async function call(saga: string, phase: 'do' | 'compensate'): Promise<boolean> {
+      const headers = {
+        ...stepHeaders({ saga, step: 'x', phase, epoch: 1n }),
+        'content-type': 'application/json',
+      }
+      return (await step(new Request('http://shop/step', { method: 'POST', body: `"${saga}"`, headers }))).ok
+    }
+    const answers = [
+      await call('a', 'do'),
+      await call('a', 'do'),
+      await call('b', 'compensate'),
+      await call('b', 'do'),
+    ]
+    expect([answers, await on.marks()]).toEqual([[true, true, true, false], ['a']])
+  })
+
+  it('fences the former holder of a lock', async () => {
+    await using locks = createLocks(hf)
+    const first = await locks.acquire('x')
+    await first.release()
+    await using second = await locks.acquire('x')
+    await hf.transaction((tx) => fence(hf, tx, second))
+    await expect(hf.transaction((tx) => fence(hf, tx, first))).rejects.toMatchObject({
+      outcome: 'not-applied',
+    })
+  })
+
+  it('refuses a second transaction inside a callback', async () => {
+    const inner = (tx: Foreign) => on.mark(tx, 'inner')
+    for (const nest of [() => hf.once({ key: 'inner' }, inner), () => hf.transaction(inner)])
+      await expect(hf.transaction(() => nextTurn().then(nest))).rejects.toThrow('already open')
+    expect(await on.marks()).toEqual([])
+  })
+
+  it('stores no write of a callback that continues after its time limit', async () => {
+    const [resumed, written] = [deferred<void>(), deferred<unknown>()]
+    const late = hf.transaction(
+      async (tx) => {
+        await resumed.promise
+        await outcome(() => db.insert(tx, 2)).then(written.resolve, written.resolve)
+      },
+      { timeoutMs: 300 },
+    )
+    await expect(late).rejects.toMatchObject({ code: 'TRANSACTION_TIMEOUT' })
+    await hf.transaction((tx) => db.insert(tx, 1))
+    resumed.resolve()
+    await written.promise
+    expect(await on.read('select id from item')).toEqual([{ id: 1 }])
+    await Promise.all(Array.from({ length: 12 }, () => hf.transaction((tx) => on.mark(tx, 'after'))))
+    expect(await count('marks')).toBe(12)
+  })
+
+  it('refuses writes in a read-only transaction', async () => {
+    await expect(hf.transaction((tx) => db.insert(tx, 1), { readOnly: true })).rejects.toThrow()
+    await hf.transaction((tx) => db.insert(tx, 2))
+    expect(await count('item')).toBe(1)
+  })
+
+  if (!isSqlite) {
+    it('does not report a commit after the callback has caught an SQL error', async () => {
+      const ended = hf.transaction(async (tx) => {
+        await db.insert(tx, 1)
+        await outcome(() => db.raw(tx, 'select 1 / 0')).catch(() => {})
+      })
+      await expect(ended).rejects.toMatchObject({ code: 'TRANSACTION_ABORTED' })
+      expect(await count('item')).toBe(0)
+    })
+
+    it('sets the isolation level, and retries a serialization failure in a statement or at COMMIT', async () => {
+      const raise = "raise sqlstate '40001'"
+      await db.raw(
+        db.root,
+        `create function refuse() returns trigger language plpgsql as $$ begin if new.name <> '3 serializable' then ${raise}; end if; return null; end $$`,
+      )
+      await db.raw(
+        db.root,
+        'create constraint trigger refuse after insert on marks initially deferred for each row execute function refuse()',
+      )
+      let attempts = 0
+      const work = async (tx: Foreign) => {
+        await db.raw(
+          tx,
+          `insert into marks values ('${++attempts} ' || current_setting('transaction_isolation'))`,
+        )
+        if (attempts === 1) await db.raw(tx, `do $$ begin ${raise}; end $$`)
+      }
+      await hf
+        .transaction(work, { isolation: 'serializable' })
+        .finally(() => db.raw(db.root, 'drop function refuse cascade'))
+      expect(await on.marks()).toEqual(['3 serializable'])
+    })
+  }
+
+  it('works with a second holdfast() after a hot reload, and refuses the tx of the first', async () => {
+    const reloaded = db.connect(on.options)
+    const { trip } = define(reloaded)
+    await db.transaction((tx) => (isSync ? void trip.start(tx, undefined) : trip.start(tx, undefined)))
+    await expect(hf.transaction((tx) => trip.start(tx, undefined))).rejects.toThrow('another holdfast()')
+    await reloaded.close()
+    expect(await count('saga')).toBe(1)
+  })
+
+  // Starting a second PGlite takes seconds.
+  if (driver !== 'pglite') {
+    it('refuses a transaction of another database', async () => {
+      await using elsewhere = await freshPlace(setup)
+      await using other = await connect(setup, elsewhere.at, 1)
+      for (const open of [other.db.transaction, other.hf.transaction])
+        await expect(open((tx) => publish(tx))).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+      if (!needsPool(setup)) return
+      const mixed = db.connect(other.options)
+      await expect(mixed.transaction(() => {})).rejects.toThrow('connected to another database')
+      await mixed.close()
+    })
+  }
+
+  if (needsPool(setup)) {
+    it('serves requests without the option pool, but refuses workers and locks', async () => {
+      const web = db.connect({ log: silentLog })
+      const { topic, trip } = define(web)
+      await web.migrate()
+      await web.once({ key: 'web' }, (tx) => topic.publish(tx, 'plain', 'k'))
+      expect(await (await trip.start(web, undefined)).state()).toBeTypeOf('string')
+      expect(await counts(['outbox', 'saga'])).toEqual([1, 1])
+      const worker = web.worker([trip])
+      for (const start of [() => worker.start(), () => worker.drain(), () => createLocks(web).acquire('x')])
+        await expect(outcome(start)).rejects.toThrow(/need the option pool.*\n.*\n.*\{ pool \}/)
+      await web.close()
+    })
+  }
+
+  if (hasServer(setup)) {
+    it('opens the transactions of callbacks with the option transaction', async () => {
+      const opened: unknown[] = []
+      const custom = db.connect({
+        ...on.options,
+        transaction: (work) => db.transaction((tx) => work(opened[opened.push(tx) - 1])),
+      })
+      const { topic } = define(custom)
+      await custom.transaction(async (tx) => {
+        expect(tx === opened[0]).toBe(true)
+        await topic.publish(tx, 'plain', 'k')
+      })
+      await expect(custom.transaction((tx) => topic.publish(tx, 'plain', 'k').then(fail))).rejects.toBe(undo)
+      const onRoot = db.connect({ ...on.options, transaction: (work) => work(db.root) })
+      await expect(onRoot.transaction((tx) => db.insert(tx, 1))).rejects.toMatchObject({
+        code: 'CONFIG_INVALID',
+      })
+      await Promise.all([custom.close(), onRoot.close()])
+      expect(await stored()).toEqual([0, 1])
+    })
+  }
+
+  if (hasServer(setup) && /^(pg|drizzle|kysely|typeorm|knex|sequelize)/.test(name)) {
+    it('warns once, with the line, if a callback writes through the root object', async () => {
+      const warnings: unknown[] = []
+      const watched = db.connect({
+        ...on.options,
+        log: { ...silentLog, warn: (...given: unknown[]) => void warnings.push(given) },
+      })
+      await watched.transaction((tx) => db.insert(tx, 1))
+      await db.insert(db.root, 2)
+      expect(warnings).toEqual([])
+      for (const id of [3, 4]) await watched.transaction(() => db.insert(db.root, id))
+      await watched.close()
+      expect(warnings).toHaveLength(1)
+      expect(JSON.stringify(warnings)).toMatch(/outside its transaction/)
+      expect(JSON.stringify(warnings)).toMatch(/libraries\.ts:\d+/)
+    })
+  }
+
+  // This test moves the clock of `hf`, so it comes last.
+  it('ends a sleep and runs a schedule when the clock advances', async () => {
+    const hold = hf.saga('hold', async (s) => {
+      await s.sleep('hold', 900_000)
+      await s.transaction('end', async (tx) => void (await on.mark(tx, 'hold over')))
+    })
+    await hf.transaction((tx) => hold.start(tx, undefined))
+    const worker = hf.worker([hold, hf.cron('nightly', '0 3 * * *', (tx) => on.mark(tx, 'cron'))])
+    await advance(worker, 840_000)
+    expect(await on.marks('hold%')).toEqual([])
+    await advance(worker, 86_400_000 - 840_000)
+    expect(await on.marks()).toEqual(['cron', 'hold over'])
+  })
+})

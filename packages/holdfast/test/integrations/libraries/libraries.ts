@@ -1,0 +1,324 @@
+/** A common interface for all libraries, on each of their drivers. */
+import { createRequire } from 'node:module'
+import type { Holdfast } from 'holdfast'
+import { type AdapterOptions, fromAdapter } from 'holdfast/adapter'
+import { holdfast as onDrizzle } from 'holdfast/drizzle'
+import { holdfast as onKnex } from 'holdfast/knex'
+import { holdfast as onKysely } from 'holdfast/kysely'
+import { holdfast as onMikroOrm } from 'holdfast/mikro-orm'
+import { holdfast as onPg } from 'holdfast/pg'
+import { holdfast as onPglite } from 'holdfast/pglite'
+import { holdfast as onPostgresJs } from 'holdfast/postgres-js'
+import { holdfast as onPrisma } from 'holdfast/prisma'
+import { holdfast as onSequelize } from 'holdfast/sequelize'
+import { holdfast as onSqlite } from 'holdfast/sqlite'
+import { holdfast as onTypeOrm } from 'holdfast/typeorm'
+import type { Foreign } from '../../../src/store/orm/watch.ts'
+
+export type Work = (tx: Foreign) => unknown
+export type Driver = 'pg' | 'postgres.js' | 'pglite' | 'sqlite'
+
+export interface Library {
+  /** The object on which the application runs statements outside a transaction. */
+  readonly root: Foreign
+  connect(options: AdapterOptions<Foreign>): Holdfast<Foreign>
+  /** Opens a transaction as the application does, without Holdfast. */
+  transaction(work: Work): PromiseLike<unknown>
+  nested(tx: Foreign, work: Work): PromiseLike<unknown>
+  /** Writes a row of `item` in the library's usual way. */
+  insert(tx: Foreign, id: number): unknown
+  raw(tx: Foreign, text: string): unknown
+  /** The pool that the library shares with Holdfast, if it accepts one. */
+  readonly pool?: Foreign
+  close(): unknown
+}
+
+/** `at` is the URL or the file of the database. `max` is the size of the library's pool. */
+interface Place {
+  readonly load: NodeJS.Require
+  readonly driver: Driver
+  readonly at: string
+  readonly max: number
+}
+
+/**
+ * Returns a `require` function that loads the libraries from the folder `version`. The version `root` loads
+ * them from Holdfast's own development dependencies.
+ */
+export function loader(version: string): NodeJS.Require {
+  const file = version === 'root' ? '../../../../../package.json' : `${version}/package.json`
+  return createRequire(new URL(file, import.meta.url))
+}
+
+export function poolOf({ load, at, max }: Pick<Place, 'load' | 'at' | 'max'>): Foreign {
+  return new (load('pg').Pool)({ connectionString: at, max }).on('error', () => {})
+}
+
+function clientOf(place: Place): Foreign {
+  const { load, driver, at, max } = place
+  if (driver === 'pg') return poolOf(place)
+  if (driver === 'pglite') return new (load('@electric-sql/pglite').PGlite)()
+  if (driver === 'sqlite')
+    return new (load('./package.json').workspaces ? load('libsql') : load('better-sqlite3'))(at)
+  const postgres = load('postgres').default ?? load('postgres')
+  return postgres(at, { max, onnotice() {}, transform: postgres.camel })
+}
+
+const closeClient = (client: Foreign) => (client.end ? client.end() : client.close())
+
+async function between(
+  run: (text: string) => unknown,
+  [begin, commit, rollback]: readonly string[],
+  work: () => unknown,
+) {
+  await run(begin as string)
+  try {
+    await work()
+    await run(commit as string)
+  } catch (error) {
+    await run(rollback as string)
+    throw error
+  }
+}
+
+const TRANSACTION = ['begin', 'commit', 'rollback']
+
+/** For libraries without nested transactions or a query builder. */
+function inPlainSql(raw: Library['raw']): Pick<Library, 'raw' | 'nested' | 'insert'> {
+  const savepoint = ['savepoint a', 'release a', 'rollback to a']
+  return {
+    raw,
+    nested: (tx, work) =>
+      between(
+        (text) => raw(tx, text),
+        savepoint,
+        () => work(tx),
+      ),
+    insert: (tx, id) => raw(tx, `insert into item (id) values (${id})`),
+  }
+}
+
+async function pg(place: Place): Promise<Library> {
+  const root = poolOf(place)
+  return {
+    ...inPlainSql((tx, text) => tx.query(text)),
+    root,
+    connect: (options) => onPg(root, options),
+    async transaction(work) {
+      const client = await root.connect()
+      await between(
+        (text) => client.query(text),
+        TRANSACTION,
+        () => work(client),
+      ).finally(() => client.release())
+    },
+    close: () => root.end(),
+  }
+}
+
+const drizzleOf =
+  (name: string) =>
+  async (place: Place): Promise<Library> => {
+    const { load, driver } = place
+    const folder = {
+      pg: 'node-postgres',
+      'postgres.js': 'postgres-js',
+      pglite: 'pglite',
+      sqlite: 'better-sqlite3',
+    }[driver]
+    const { pgTable, sqliteTable, integer } = load(`${name}/${driver === 'sqlite' ? 'sqlite' : 'pg'}-core`)
+    const item = (pgTable ?? sqliteTable)('item', { id: integer('id') })
+    const client = clientOf(place)
+    const root = load(`${name}/${folder}`).drizzle({ client })
+    const statement = (text: string) => load(name).sql.raw(text)
+    const isSync = driver === 'sqlite'
+    return {
+      root,
+      connect: (options) => onDrizzle(root, options),
+      transaction: async (work) => root.transaction(work),
+      nested: async (tx, work) => tx.transaction(work),
+      insert: (tx, id) => tx.insert(item).values({ id })[isSync ? 'run' : 'execute'](),
+      raw: (tx, text) => (isSync ? tx.run(statement(text)) : tx.execute(statement(text)).execute()),
+      close: () => closeClient(client),
+    }
+  }
+
+export const libraries = {
+  pg,
+  drizzle: drizzleOf('drizzle-orm'),
+  'drizzle 1.0': drizzleOf('drizzle-orm-1'),
+
+  async 'postgres.js'(place) {
+    const root = clientOf(place)
+    return {
+      ...inPlainSql((tx, text) => tx.unsafe(text).execute()),
+      root,
+      connect: (options) => onPostgresJs(root, options),
+      transaction: (work) => root.begin(work),
+      nested: (tx, work) => tx.savepoint(work),
+      close: () => root.end({ timeout: 0 }),
+    }
+  },
+
+  async pglite(place) {
+    const root = clientOf(place)
+    return {
+      ...inPlainSql((tx, text) => tx.query(text)),
+      root,
+      connect: (options) => onPglite(root, options),
+      transaction: (work) => root.transaction(work),
+      close: () => root.close(),
+    }
+  },
+
+  async sqlite(place) {
+    const root = clientOf(place)
+    return {
+      ...inPlainSql((tx, text) => tx.exec(text)),
+      root,
+      connect: (options) => onSqlite(root, options),
+      transaction: async (work) => root.transaction(() => work(root))(),
+      nested: async (tx, work) => tx.transaction(() => work(tx))(),
+      close: () => root.close(),
+    }
+  },
+
+  async kysely(place) {
+    const { Kysely, PostgresDialect, SqliteDialect, CompiledQuery, CamelCasePlugin } = place.load('kysely')
+    const client = clientOf(place)
+    const pool = place.driver === 'pg' ? client : undefined
+    const dialect = pool ? new PostgresDialect({ pool }) : new SqliteDialect({ database: client })
+    const root = new Kysely({ dialect, plugins: [new CamelCasePlugin()] })
+    return {
+      ...inPlainSql((tx, text) => tx.executeQuery(CompiledQuery.raw(text))),
+      root,
+      pool,
+      connect: (options) => onKysely(root, options),
+      transaction: (work) => root.transaction().execute(async (tx: Foreign) => work(tx)),
+      insert: (tx, id) => tx.insertInto('item').values({ id }).execute(),
+      close: () => closeClient(client),
+    }
+  },
+
+  async typeorm({ load, driver, at, max }) {
+    const { DataSource, EntitySchema } = load('typeorm')
+    const item = new EntitySchema({ name: 'item', columns: { id: { type: 'int', primary: true } } })
+    const place =
+      driver === 'pg'
+        ? { type: 'postgres', url: at, poolSize: max }
+        : { type: 'better-sqlite3', database: at }
+    const source = await new DataSource({ ...place, entities: [item] }).initialize()
+    return {
+      root: source.manager,
+      connect: (options) => onTypeOrm(source, options),
+      transaction: (work) => source.transaction(work),
+      nested: (tx, work) => tx.transaction(work),
+      insert: (tx, id) => tx.getRepository(item).save({ id }),
+      raw: (tx, text) => tx.query(text),
+      close: () => source.destroy(),
+    }
+  },
+
+  async knex({ load, driver, at, max }) {
+    const place =
+      driver === 'pg'
+        ? { client: 'pg', connection: at, pool: { min: 0, max } }
+        : { client: 'better-sqlite3', connection: { filename: at }, useNullAsDefault: true }
+    const root = load('knex')({ ...place, log: { warn() {} } })
+    return {
+      root,
+      connect: (options) => onKnex(root, options),
+      transaction: (work) => root.transaction(async (tx: Foreign) => work(tx)),
+      nested: (tx, work) => tx.transaction(async (inner: Foreign) => work(inner)),
+      insert: async (tx, id) => await tx('item').insert({ id }),
+      raw: (tx, text) => tx.raw(text).then(),
+      close: () => root.destroy(),
+    }
+  },
+
+  async sequelize({ load, at, max }) {
+    const root = new (load('sequelize').Sequelize)(at, { logging: false, pool: { max } })
+    const item = root.define('item', {}, { tableName: 'item', timestamps: false })
+    const on = (tx: Foreign) => (tx === root ? {} : { transaction: tx })
+    return {
+      root,
+      connect: (options) => onSequelize(root, options),
+      transaction: (work) => root.transaction(work),
+      nested: (transaction, work) => root.transaction({ transaction }, work),
+      insert: async (tx, id) => await item.create({ id }, on(tx)),
+      raw: (tx, text) => root.query(text, on(tx)),
+      close: () => root.close(),
+    }
+  },
+
+  async 'mikro-orm'({ load, driver, at, max }) {
+    const sqlite =
+      '@mikro-orm/better-sqlite' in load('./package.json').dependencies ? 'better-sqlite' : 'sqlite'
+    const { MikroORM, EntitySchema } = load(`@mikro-orm/${driver === 'pg' ? 'postgresql' : sqlite}`)
+    const item = new EntitySchema({ name: 'item', properties: { id: { type: 'integer', primary: true } } })
+    const place = driver === 'pg' ? { clientUrl: at, pool: { min: 0, max } } : { dbName: at }
+    const orm = await MikroORM.init({ ...place, entities: [item] })
+    return {
+      root: orm.em.fork(),
+      connect: (options) => onMikroOrm(orm, options),
+      transaction: (work) => orm.em.fork().transactional(work),
+      nested: (em, work) => em.transactional(work),
+      insert: (em, id) => em.persist(em.create(item, { id })).flush(),
+      raw: (em, text) => em.execute(text, [], /^select/.test(text) ? 'all' : 'run'),
+      close: () => orm.close(),
+    }
+  },
+
+  async prisma(place) {
+    const { load, driver, at } = place
+    const pool = driver === 'pg' ? poolOf(place) : undefined
+    const { PrismaClient } = load(pool ? 'generated-postgresql' : 'generated-sqlite')
+    const adapters = load(`@prisma/adapter-${pool ? 'pg' : 'better-sqlite3'}`)
+    const adapter = pool
+      ? new adapters.PrismaPg(pool)
+      : new (adapters.PrismaBetterSqlite3 ?? adapters.PrismaBetterSQLite3)({ url: `file:${at}` })
+    const root = new PrismaClient({ adapter }).$extends({})
+    const plain = inPlainSql((tx, text) => tx.$executeRawUnsafe(text).then())
+    return {
+      ...plain,
+      root,
+      pool,
+      connect: (options) => onPrisma(root, options),
+      transaction: (work) =>
+        root.$transaction(async (tx: Foreign) => work(tx), { maxWait: 60_000, timeout: 60_000 }),
+      nested: (tx, work) =>
+        tx.$transaction?.(async (inner: Foreign) => work(inner)) ?? plain.nested(tx, work),
+      insert: (tx, id) => tx.item.create({ data: { id } }).then(),
+      close: () => root.$disconnect().then(() => pool?.end()),
+    }
+  },
+
+  /** An adapter that has only the public interface. */
+  async custom(place) {
+    const library = await pg(place)
+    const open = new WeakSet<object>()
+    const transaction = (work: Work) =>
+      library.transaction(async (client) => {
+        const query = async (...given: unknown[]) => {
+          if (!open.has(tx)) throw new Error('the transaction has ended')
+          return client.query(...given)
+        }
+        const tx = { query }
+        open.add(tx)
+        await (async () => work(tx))().finally(() => open.delete(tx))
+      })
+    const adapter = {
+      name: 'custom',
+      database: 'postgres',
+      transaction,
+      query: (tx: Foreign, { text, values }: Foreign) => tx.query(text, values),
+      isTransaction: (tx: object) => open.has(tx),
+    } as const
+    return {
+      ...library,
+      pool: library.root,
+      transaction,
+      connect: (options) => fromAdapter(adapter, options),
+    }
+  },
+} satisfies Record<string, (place: Place) => Promise<Library>>
