@@ -1,5 +1,3 @@
-export { Consume, type ConsumeDecorator, type ConsumeOptions, type MessageOf } from './consume.ts'
 export { HoldfastHealthIndicator, type IndicatorResult } from './health-indicator.ts'
-export { HoldfastModule } from './module.ts'
-export type { HoldfastModuleAsyncOptions, HoldfastModuleOptions } from './module-options.ts'
-export { HoldfastOutbox, HoldfastStore } from './tokens.ts'
+export { HoldfastModule, type HoldfastModuleAsyncOptions, type HoldfastModuleOptions } from './module.ts'
+export { HOLDFAST, HOLDFAST_WORKER } from './tokens.ts'

@@ -1,84 +1,155 @@
 /**
- * Handlers use the application's providers, so they must start after all providers and stop before them.
+ * Callbacks use the application's providers, so the worker must start after all providers and stop before
+ * them.
  *
- * - `onModuleInit` adds the consumers. Invalid options make the startup fail here.
- * - `onApplicationBootstrap` starts the outbox without waiting for it. Requests can publish even while the
+ * - `onModuleInit` collects the definitions. Invalid options make the startup fail here.
+ * - `onApplicationBootstrap` starts the worker without waiting for it. Requests can publish even while the
  *   broker is down.
- * - `onModuleDestroy` stops the outbox. It is the first shutdown phase, when many providers disconnect.
- * - `onApplicationShutdown` calls `onShutdown`. Until then, requests in flight need the store to publish.
+ * - `onModuleDestroy` stops the worker. It is the first shutdown phase, when many providers disconnect.
+ * - `onApplicationShutdown` closes `hf`. Until then, requests in flight need it to publish.
  *
  * Within a phase, NestJS orders modules by their distance from the root module. A global module would start
  * first and stop last, so this module overrides its distance.
  */
-import { type DynamicModule, Logger } from '@nestjs/common'
+import type { DynamicModule, FactoryProvider, ModuleMetadata } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
-import { checkArguments } from '../../core/validation/arguments.ts'
-import { resolveOptions } from '../../core/validation/option-schemas.ts'
-import { managedOutbox } from '../../messaging/managed-outbox.ts'
-import { addConsumers } from './add-consumers.ts'
+import * as v from 'valibot'
+import type { Holdfast } from '../../api/holdfast.ts'
+import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from '../../api/internals.ts'
+import type { Worker, WorkerOptions } from '../../api/worker.ts'
+import { checkArguments, isObject } from '../../core/validation/arguments.ts'
+import { durationMs, type EntriesOf, flag, functionOf, resolveOptions, valueThat } from '../../core/validation/option-schemas.ts'
 import { HoldfastHealthIndicator } from './health-indicator.ts'
-import {
-  AsyncOptions,
-  type HoldfastModuleAsyncOptions,
-  type HoldfastModuleOptions,
-  ModuleOptions,
-} from './module-options.ts'
-import { HoldfastOutbox, HoldfastStore } from './tokens.ts'
+import { HOLDFAST, HOLDFAST_WORKER } from './tokens.ts'
 
-const OPTIONS = Symbol('HoldfastModuleOptions')
+interface WorkerSettings {
+  /** If false, this process only publishes and starts sagas, until you start the worker. Default true. */
+  readonly autostart?: boolean | undefined
+  /** How long the shutdown waits for running callbacks. Default 5,000. */
+  readonly drainTimeoutMs?: number | undefined
+  /** The options of `hf.worker`. */
+  readonly worker?: WorkerOptions | undefined
+}
+
+export interface HoldfastModuleOptions extends WorkerSettings {
+  /** The result of `holdfast(db)`. The module closes it at shutdown. */
+  readonly hf: AnyHoldfast
+}
+
+export interface HoldfastModuleAsyncOptions extends WorkerSettings {
+  readonly imports?: ModuleMetadata['imports']
+  readonly inject?: FactoryProvider['inject']
+  /** Returns the result of `holdfast(db)`. The module closes it at shutdown. */
+  readonly useFactory: FactoryProvider<AnyHoldfast>['useFactory']
+}
+
+const Options = v.object({
+  imports: v.optional(valueThat<NonNullable<ModuleMetadata['imports']>>('an array', Array.isArray), []),
+  inject: v.optional(valueThat<NonNullable<FactoryProvider['inject']>>('an array', Array.isArray), []),
+  useFactory: functionOf<HoldfastModuleAsyncOptions['useFactory']>(),
+  autostart: v.optional(flag, true),
+  drainTimeoutMs: v.optional(durationMs({ min: 0 }), 5_000),
+  worker: v.optional(valueThat<WorkerOptions>('an object', (value) => isObject('worker', value) === true)),
+} satisfies EntriesOf<HoldfastModuleAsyncOptions>)
+
 const LIFECYCLE = Symbol('HoldfastLifecycle')
 
-/** Provides `HoldfastOutbox`, `HoldfastStore` and `HoldfastHealthIndicator` globally. Import it once. */
+/**
+ * Provides `HOLDFAST`, `HOLDFAST_WORKER` and `HoldfastHealthIndicator` globally, and runs one worker. Import
+ * it once.
+ *
+ * The worker runs every consumer, saga, schedule and leader that is a provider, or a field of a singleton
+ * provider or controller. It cannot see `#private` fields.
+ *
+ * @example
+ * ```ts
+ * HoldfastModule.forRootAsync({ inject: [DataSource], useFactory: (source: DataSource) => holdfast(source) })
+ * ```
+ */
 // biome-ignore lint/complexity/noStaticOnlyClass: a module of NestJS is a class
 export class HoldfastModule {
+  /** @throws CONFIG_INVALID */
   static forRoot(options: HoldfastModuleOptions): DynamicModule {
-    return HoldfastModule.forRootAsync({ useFactory: () => options })
+    checkArguments('HoldfastModule.forRoot', isObject('options', options))
+    const { hf, ...settings } = options
+    internalsOf('HoldfastModule.forRoot', hf)
+    return HoldfastModule.forRootAsync({ ...settings, useFactory: () => hf })
   }
 
+  /** @throws CONFIG_INVALID */
   static forRootAsync(options: HoldfastModuleAsyncOptions): DynamicModule {
-    const { imports, inject, useFactory } = resolveOptions(
-      'HoldfastModule.forRootAsync',
-      AsyncOptions,
-      options,
-    )
+    const { imports, inject, useFactory, ...settings } = resolveOptions('HoldfastModule', Options, options)
     return {
       module: HoldfastModule,
       global: true,
       imports,
       providers: [
-        { provide: OPTIONS, inject, useFactory },
-        { provide: LIFECYCLE, inject: [OPTIONS, ModulesContainer], useFactory: createLifecycle },
-        { provide: HoldfastStore, inject: [LIFECYCLE], useFactory: ({ store }: Lifecycle) => store },
-        { provide: HoldfastOutbox, inject: [LIFECYCLE], useFactory: ({ outbox }: Lifecycle) => outbox },
+        { provide: HOLDFAST, inject, useFactory },
+        {
+          provide: LIFECYCLE,
+          inject: [HOLDFAST, ModulesContainer],
+          useFactory: (hf, modules) => createLifecycle(hf, modules, settings),
+        },
+        { provide: HOLDFAST_WORKER, inject: [LIFECYCLE], useFactory: ({ worker }) => worker },
         {
           provide: HoldfastHealthIndicator,
-          inject: [LIFECYCLE],
-          useFactory: ({ outbox }: Lifecycle) => new HoldfastHealthIndicator(outbox),
+          inject: [HOLDFAST_WORKER],
+          useFactory: (worker) => new HoldfastHealthIndicator(worker),
         },
       ],
-      exports: [HoldfastStore, HoldfastOutbox, HoldfastHealthIndicator],
+      exports: [HOLDFAST, HOLDFAST_WORKER, HoldfastHealthIndicator],
     }
   }
 }
 
-type Lifecycle = ReturnType<typeof createLifecycle>
-
-function createLifecycle(given: HoldfastModuleOptions, modules: ModulesContainer) {
-  const resolved = resolveOptions('HoldfastModule', ModuleOptions, given)
+function createLifecycle(
+  hf: Holdfast<unknown>,
+  modules: ModulesContainer,
+  { autostart, drainTimeoutMs, worker: options }: WorkerSettings & { readonly drainTimeoutMs: number },
+) {
+  const internals = internalsOf('HoldfastModule', hf)
   const own = [...modules.values()].filter(({ metatype }) => metatype === HoldfastModule)
   checkArguments('HoldfastModule', own.length === 1 || 'import it once, in the root module')
   for (const module of own) module.distance = -1
 
-  const { store, consumers, onShutdown, autostart: _autostart, drainTimeoutMs: _drainMs, ...ofOutbox } = given
-  const outbox = managedOutbox(store, { ...ofOutbox, log: given.log ?? new Logger('Holdfast') })
-  return {
-    store,
-    outbox,
-    onModuleInit: () => addConsumers(outbox, modules, consumers),
-    onApplicationBootstrap(): void {
-      if (resolved.autostart) void outbox.start()
-    },
-    onModuleDestroy: () => outbox.stop({ drainTimeoutMs: resolved.drainTimeoutMs }),
-    onApplicationShutdown: () => onShutdown?.(),
+  // Providers can inject the worker before their own fields exist, so it is created on first use.
+  let created: Worker | undefined
+  const real = (): Worker => {
+    created ??= hf.worker(definitionsIn(modules), options)
+    return created
   }
+  const worker: Worker = {
+    [INTERNALS]: internals,
+    start: async () => real().start(),
+    stop: async (limits) => created?.stop(limits),
+    drain: async (limits) => real().drain(limits),
+    health: () => (created ?? hf.worker([])).health(),
+  }
+  return {
+    worker,
+    onModuleInit(): void {
+      real()
+      if (autostart) internals.requireBackground('HoldfastModule')
+    },
+    onApplicationBootstrap(): void {
+      if (!autostart) return
+      worker.start().catch((error: unknown) => internals.log.error('the worker did not start', { error }))
+    },
+    onModuleDestroy: () => worker.stop({ drainTimeoutMs }),
+    onApplicationShutdown: () => hf.close(),
+  }
+}
+
+/** Reads descriptors, so that no getter runs. A provider may be a proxy that answers every name. */
+function definitionsIn(modules: ModulesContainer): WorkDefinition[] {
+  const isObjectLike = (value: unknown): value is object => Object(value) === value
+  const candidates = [...modules.values()]
+    .flatMap(({ providers, controllers }) => [...providers.values(), ...controllers.values()])
+    .map(({ instance }): unknown => instance)
+    .filter(isObjectLike)
+    .flatMap((instance) => [
+      instance,
+      ...Object.values(Object.getOwnPropertyDescriptors(instance)).map(({ value }): unknown => value),
+    ])
+  return [...new Set(candidates)].filter((one): one is WorkDefinition => isObjectLike(one) && Object.hasOwn(one, WORK))
 }

@@ -1,14 +1,5 @@
-// biome-ignore-all lint/suspicious/noUnsafeDeclarationMerging: NestJS injects by class
+/** Injects the result of `holdfast(db)`: `constructor(@Inject(HOLDFAST) private readonly hf: Hf)`. */
+export const HOLDFAST: unique symbol = Symbol.for('holdfast.nestjs.hf')
 
-import type { ManagedOutbox } from '../../messaging/managed-outbox.ts'
-import type { Topics } from '../../messaging/topics.ts'
-import type { Store } from '../../store/index.ts'
-
-/** Injects the outbox: `constructor(private readonly outbox: HoldfastOutbox<typeof topics>)`. */
-// biome-ignore lint/correctness/noUnusedVariables: the interface uses T
-export abstract class HoldfastOutbox<T extends Topics = Topics> {}
-export interface HoldfastOutbox<T extends Topics = Topics> extends ManagedOutbox<T> {}
-
-/** Injects the store. */
-export abstract class HoldfastStore {}
-export interface HoldfastStore extends Store {}
+/** Injects the module's `Worker`, for `drain` and `advance` in tests. It works after the initialization. */
+export const HOLDFAST_WORKER: unique symbol = Symbol.for('holdfast.nestjs.worker')

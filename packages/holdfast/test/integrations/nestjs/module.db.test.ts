@@ -1,39 +1,26 @@
-/** These tests call decorators as plain functions. examples/apps/nestjs-typeorm covers the `@` syntax. */
-import { type DynamicModule, type Provider, Scope } from '@nestjs/common'
+/** These tests use factories instead of decorators. examples/apps/nestjs-prisma covers the `@` syntax. */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import type { DynamicModule, Provider } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
-import {
-  Consume,
-  type ConsumeDecorator,
-  HoldfastHealthIndicator,
-  HoldfastModule,
-  type HoldfastModuleOptions,
-  HoldfastOutbox,
-  HoldfastStore,
-  type MessageOf,
-} from 'holdfast/nestjs'
+import { type Holdfast, silentLog, type Worker } from 'holdfast'
+import { holdfast as onKysely } from 'holdfast/kysely'
+import { HOLDFAST, HOLDFAST_WORKER, HoldfastHealthIndicator, HoldfastModule, type HoldfastModuleOptions } from 'holdfast/nestjs'
+import { holdfast } from 'holdfast/pg'
+import { Kysely, PostgresDialect, type Transaction } from 'kysely'
+import type pg from 'pg'
 import { expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
-import { freshStore } from '../../../../../test/support/stores.ts'
+import { freshPool } from '../../../../../test/support/postgres.ts'
+import { internalsOf } from '../../../src/api/internals.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
-import { defineTopics } from '../../../src/messaging/topics.ts'
-import type { Transaction } from '../../../src/store/store.ts'
 
-const topics = defineTopics({ placed: { schema: z.object({ id: z.number() }) } })
-type Placed = MessageOf<typeof topics, 'placed'>
+type Hf = Holdfast<pg.PoolClient>
 
-function handlerClass(
-  work: (tx: Transaction, input: never) => unknown = () => {},
-  options: Parameters<typeof Consume>[1] = { topic: 'placed' },
-) {
-  class Billing {
-    readonly #work = work
-    async handle(tx: Transaction, input: never) {
-      await this.#work(tx, input)
-    }
-  }
-  Consume('billing', options)(Billing.prototype, 'handle', { value: Billing.prototype.handle })
-  return Billing
-}
+const ordersOf = <Tx>(hf: Holdfast<Tx>) => hf.topic('orders', { events: { placed: z.number() }, key: String })
+const bill = (tx: pg.PoolClient, id: number): unknown => tx.query('insert into invoice values ($1)', [id])
+const billing = (hf: Hf, placed = bill) => ordersOf(hf).consumer('billing', { placed })
+const provider = (provide: string, useFactory: (hf: Hf) => unknown): Provider => ({ provide, inject: [HOLDFAST], useFactory })
+const Billing = provider('billing', (hf) => ({ consumer: billing(hf) }))
 
 async function create(providers: Provider[], ...imports: DynamicModule[]) {
   const app = await NestFactory.createApplicationContext(
@@ -44,148 +31,117 @@ async function create(providers: Provider[], ...imports: DynamicModule[]) {
   return app
 }
 
-async function open(options?: Parameters<typeof freshStore>[1]) {
-  const opened = await freshStore('postgres', options)
-  onTestFinished(async () => await opened[Symbol.asyncDispose]())
-  return opened.store
+async function open() {
+  const { pool, drop } = await freshPool()
+  onTestFinished(drop)
+  await pool.query('create table invoice (id integer)')
+  const invoices = async () => (await pool.query('select id from invoice order by id')).rows.map(({ id }) => id)
+  return { pool, invoices, hf: holdfast(pool, { log: silentLog }) }
 }
 
 async function start(providers: Provider[], options: Partial<HoldfastModuleOptions> = {}) {
-  const store = options.store ?? (await open())
-  await store.execute('create table invoice (id integer)')
-  const app = await create(providers, HoldfastModule.forRoot({ store, topics, ...options }))
-  const outbox = app.get<HoldfastOutbox<typeof topics>>(HoldfastOutbox)
-  return {
-    app,
-    outbox,
-    health: app.get(HoldfastHealthIndicator),
-    publish: (id: number) =>
-      store.transaction((tx) => outbox.publish(tx, { topic: 'placed', payload: { id } })),
-    invoices: () => store.read('select id from invoice'),
-  }
+  const { hf, ...database } = await open()
+  await hf.migrate()
+  const app = await create(providers, HoldfastModule.forRoot({ hf, ...options }))
+  return { ...database, hf, app, publish: (id: number) => hf.transaction((tx) => ordersOf(hf).publish(tx, 'placed', id)) }
 }
 
-const bill = (tx: Transaction, { payload }: Placed) =>
-  tx.execute('insert into invoice values ($1)', [payload.id])
-const Billing = handlerClass(bill)
-
-it.each<[string, Provider[]]>([
-  ['a class', [Billing]],
-  ['a subclass', [class extends Billing {}]],
-  ['a factory', [{ provide: 'billing', useFactory: () => new Billing() }]],
-  ['a class with an alias', [Billing, { provide: 'alias', useExisting: Billing }]],
-  [
-    'a class with batches',
-    [handlerClass((tx, [first]: [Placed]) => bill(tx, first), { topic: 'placed', batch: {} })],
-  ],
-])('calls the handler of %s', async (_, providers) => {
-  const { publish, invoices } = await start([...providers, { provide: 'nothing', useValue: null }])
+it('runs each definition once, whether it is a field or a provider, and calls no getter', async () => {
+  const audit = provider('audit', (hf) => ordersOf(hf).consumer('audit', { placed: (tx, id) => bill(tx, -id) }))
+  const odd = provider('odd', () => Object.defineProperty({}, 'broken', { get: () => expect.unreachable() }))
+  const others = [{ provide: 'alias', useExisting: 'billing' }, { provide: 'nothing', useValue: null }]
+  const { publish, invoices } = await start([Billing, audit, odd, ...others])
   await publish(1)
-  await expect.poll(invoices).toEqual([{ id: 1 }])
+  await expect.poll(invoices).toEqual([-1, 1])
 })
 
-it.each<[string, Provider[], object]>([
-  ['is not declared', [handlerClass(bill, { topic: 'misspelled' })], {}],
-  ['a consumer named "billing" exists', [Billing, handlerClass()], {}],
-  ['must be a singleton', [{ provide: Billing, useClass: Billing, scope: Scope.REQUEST }], {}],
-  ['must be a singleton', [{ provide: Billing, useClass: Billing, scope: Scope.TRANSIENT }], {}],
-  ['unknown option "drain"', [], { drain: 1 }],
-  ['concurrency must be', [Billing], { consumers: { concurrency: 0 } }],
-])('refuses to start: %s', async (problem, providers, options) => {
-  await expect(start(providers, options)).rejects.toThrow(problem)
+it('refuses to start with two consumers of one name, a second import, an unknown option or no pool', async () => {
+  const { hf, pool } = await open()
+  const root = (options: object = {}) => HoldfastModule.forRoot({ hf, ...options })
+  await expect(create([Billing, provider('again', billing)], root())).rejects.toThrow('listed twice')
+  await expect(create([], root(), root())).rejects.toThrow('import it once')
+  expect(() => root({ drain: 1 })).toThrow('unknown option "drain"')
+  const withoutPool = onKysely(new Kysely({ dialect: new PostgresDialect({ pool }) }))
+  await expect(create([], root({ hf: withoutPool }))).rejects.toThrow('need the option pool')
 })
 
-it('refuses a second import', async () => {
-  const options = { store: await open() }
-  await expect(create([], HoldfastModule.forRoot(options), HoldfastModule.forRoot(options))).rejects.toThrow(
-    'import it once',
-  )
-})
-
-it('refuses a static method', () => {
-  expect(() => Consume('billing', { topic: 'placed' })(Billing, 'bill', { value: bill })).toThrow(
-    'instance method',
-  )
-})
-
-it('injects providers of other modules into an asynchronous factory', async () => {
-  const store = await open()
-  const database = {
-    module: class Database {},
-    providers: [{ provide: 'store', useValue: store }],
-    exports: ['store'],
+it('writes once through a service that finds its transaction in the context', async () => {
+  const { pool, invoices } = await open()
+  type Schema = { invoice: { id: number } }
+  const db = new Kysely<Schema>({ dialect: new PostgresDialect({ pool }) })
+  const context = new AsyncLocalStorage<Transaction<Schema>>()
+  const transactional = (work: (tx: Transaction<Schema>) => Promise<unknown>) => {
+    const open = context.getStore()
+    return open ? work(open) : db.transaction().execute((tx) => context.run(tx, work, tx))
   }
-  const app = await create(
-    [],
-    HoldfastModule.forRootAsync({
-      imports: [database],
-      inject: ['store'],
-      useFactory: async (store) => ({ store }),
-    }),
+  const hf = onKysely(db, { pool, log: silentLog, transaction: transactional })
+  await hf.migrate()
+  const consumer = ordersOf(hf).consumer(
+    'billing',
+    {
+      async placed(_, id, { attempt }) {
+        await transactional((tx) => tx.insertInto('invoice').values({ id }).execute())
+        if (attempt === 1) throw new Error('on purpose')
+      },
+    },
+    { retry: { initialDelayMs: 1, maxDelayMs: 1 } },
   )
-  expect(app.get(HoldfastStore)).toBe(store)
+  const database = { module: class Database {}, providers: [{ provide: 'hf', useValue: hf }], exports: ['hf'] }
+  const app = await create(
+    [{ provide: 'billing', useValue: { consumer } }],
+    HoldfastModule.forRootAsync({ imports: [database], inject: ['hf'], useFactory: async (hf) => hf }),
+  )
+  const ids = Array.from({ length: 10 }, (_, id) => id)
+  for (const id of ids) await transactional((tx) => ordersOf(hf).publish(tx, 'placed', id))
+  await expect.poll(async () => (await app.get<Worker>(HOLDFAST_WORKER).drain()) && invoices()).toEqual(ids)
 })
 
 it('starts after all providers, and finishes its handlers before a provider is destroyed', async () => {
   const events: string[] = []
   const [entered, closing] = [deferred<void>(), deferred<void>()]
-  const Slow = handlerClass(async (tx, message) => {
-    entered.resolve()
-    await closing.promise
-    await bill(tx, message)
-    events.push('handled')
-  })
-  const hooks = (outbox: HoldfastOutbox) => ({
-    // Throws if the outbox has started.
-    onApplicationBootstrap: () => void outbox.consumer('late', { topic: 'placed', handler: async () => {} }),
+  const slow = provider('slow', (hf) =>
+    billing(hf, async (tx, id) => {
+      entered.resolve()
+      await closing.promise
+      await bill(tx, id)
+      events.push('handled')
+    }),
+  )
+  const hooks = (worker: Worker) => ({
+    onApplicationBootstrap: () => events.push(worker.health().state),
     onModuleDestroy: () => events.push('provider destroyed'),
     beforeApplicationShutdown: () => publish(2), // a request in flight
-    onApplicationShutdown: () => events.push('pool closed'),
+    onApplicationShutdown: () => publish(3).catch(({ code }) => events.push(code)),
   })
-  const { app, outbox, publish, invoices } = await start(
-    [Slow, { provide: 'hooks', inject: [HoldfastOutbox], useFactory: hooks }],
-    { onShutdown: () => events.push('onShutdown') },
-  )
+  const { app, pool, publish, invoices } = await start([slow, { provide: 'hooks', inject: [HOLDFAST_WORKER], useFactory: hooks }])
   await publish(1)
   await entered.promise
   const closed = app.close()
   closing.resolve()
   await closed
-  expect(events).toEqual(['handled', 'provider destroyed', 'onShutdown', 'pool closed'])
-  expect(await invoices()).toEqual([{ id: 1 }])
-  expect(await outbox.stats()).toMatchObject({ backlog: 1 })
+  expect(events).toEqual(['stopped', 'handled', 'provider destroyed', 'STORE_CLOSED'])
+  expect(await invoices()).toEqual([1])
+  expect((await pool.query('select from holdfast.holdfast_outbox')).rowCount).toBe(1)
 })
 
-it('starts without its tables, and is live but not working', async () => {
-  const { health } = await start([Billing], { store: await open({ tables: [] }) })
+it('is live but not working until its tables exist, and not live after a part has ended', async () => {
+  const { hf } = await open()
+  const health = (await create([Billing], HoldfastModule.forRoot({ hf }))).get(HoldfastHealthIndicator)
   await expect
     .poll(() => health.isWorking().holdfast)
     .toMatchObject({ status: 'down', lastError: expect.stringContaining('SCHEMA_REVISION') })
   expect(health.isLive('events')).toMatchObject({ events: { status: 'up' } })
-})
-
-it('is not live after a part has ended', async () => {
-  const { app, outbox, health } = await start([Billing])
-  await outbox.ready
-  expect(health.isWorking().holdfast?.status).toBe('up')
-  await app.get(HoldfastStore).close()
+  await hf.migrate()
+  await expect.poll(() => health.isWorking().holdfast?.status).toBe('up')
+  await internalsOf('test', hf).store.close()
   await expect.poll(() => health.isLive().holdfast?.status).toBe('down')
 })
 
-it('waits for outbox.start() with autostart: false', async () => {
-  const { outbox, publish, invoices } = await start([], { autostart: false })
-  outbox.consumer('billing', { topic: 'placed', handler: bill })
+it('runs nothing with autostart: false, until the worker is drained', async () => {
+  const { app, publish, invoices } = await start([Billing], { autostart: false })
+  const worker = app.get<Worker>(HOLDFAST_WORKER)
   await publish(1)
-  await outbox.start()
-  await expect.poll(invoices).toEqual([{ id: 1 }])
-})
-
-it('lets the compiler check topics and payloads', () => {
-  const OnMessage: ConsumeDecorator<typeof topics> = Consume
-  const other = async (_tx: Transaction, _message: { payload: { id: string } }) => {}
-  OnMessage('billing', { topic: 'placed' })({}, 'bill', { value: bill })
-  // @ts-expect-error the topic is not declared
-  OnMessage('billing', { topic: 'misspelled' })
-  // @ts-expect-error the id is a number
-  OnMessage('billing', { topic: 'placed' })({}, 'other', { value: other })
+  expect(worker.health().state).toBe('stopped')
+  await worker.drain()
+  expect(await invoices()).toEqual([1])
 })
