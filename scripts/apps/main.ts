@@ -23,7 +23,7 @@ await install(app, await pack(folder.path))
 
 const postgres = await startPostgres()
 process.prependOnceListener('exit', postgres.killSync)
-const rabbitmq = app === 'nestjs-typeorm' ? await rabbitmqServer() : undefined
+const rabbitmq = app === 'nestjs-prisma' ? await rabbitmqServer() : undefined
 if (rabbitmq && 'missing' in rabbitmq) console.log(`Using a queue in PostgreSQL: ${rabbitmq.missing}`)
 
 // Override the inherited URLs, which may point to servers with real data.
@@ -40,8 +40,8 @@ const url = `http://${env.HOST}:${env.PORT}`
 console.log(`
 The database is ${postgres.url}. Ctrl-C deletes it. In another terminal:
 
-  curl ${url}/orders -H 'content-type: application/json' -d '{"amountCents":1200}'
-  curl ${url}/invoices
+  curl ${url}/orders -H 'idempotency-key: 1' -H 'content-type: application/json' -d '{"show":"hamlet","seats":2,"card":"visa"}'
+  curl ${url}/tickets
 `)
 const child = spawn(process.execPath, ['dist/main.js'], { cwd: folderOf(app), env, stdio: 'inherit' })
 process.prependOnceListener('exit', () => child.kill('SIGKILL'))

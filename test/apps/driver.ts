@@ -1,5 +1,7 @@
 /** Operates an example application from outside: by HTTP, by signals, and by triggers in its database. */
+
 import { spawn } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import type pg from 'pg'
 import { type App, folderOf } from '../../scripts/apps/install.ts'
@@ -35,11 +37,11 @@ export async function startService(app: App, env: NodeJS.ProcessEnv) {
     request,
     output: () => output,
     status: async (path: string) => (await request(path)).status,
-    order: (amountCents: unknown) =>
+    order: (changes: object = {}, key: string = randomUUID()) =>
       request('/orders', {
         method: 'POST',
-        headers: { 'content-type': 'application/json' },
-        body: JSON.stringify({ amountCents }),
+        headers: { 'content-type': 'application/json', 'idempotency-key': key },
+        body: JSON.stringify({ show: 'hamlet', seats: 1, card: 'visa', ...changes }),
       }),
     isListening: () => isListening(port),
     /** Returns the exit code, or the signal that has ended the process. */
@@ -50,14 +52,17 @@ export async function startService(app: App, env: NodeJS.ProcessEnv) {
   }
 }
 
-/** The COMMIT of an order with this amount fails, after the order and its message were written. */
-export const REFUSED_CENTS = 13
+/** The COMMIT of an order with this many seats fails, after the order and its saga were written. */
+export const REFUSED_SEATS = 7
 
 /**
  * The points at which a test can block the application. A request is blocked before it inserts its order. A
- * handler is blocked after it has inserted its invoice.
+ * handler is blocked after it has inserted its tickets, and a step before it reserves its seats.
  */
-const GATES = { request: 1, handler: 2 }
+const GATES = { request: 1, handler: 2, step: 3 }
+
+/** The first attempts of the handler fail after they have inserted their tickets. */
+const FAILED_ATTEMPTS = 5
 
 export async function addTriggers(pool: pg.Pool): Promise<void> {
   await pool.query(`
@@ -65,9 +70,14 @@ export async function addTriggers(pool: pg.Pool): Promise<void> {
       $$ begin perform pg_advisory_xact_lock_shared(tg_argv[0]::bigint); return new; end $$;
     create trigger request before insert on orders for each row execute function gate(${GATES.request});
     create trigger handler before update on orders for each row execute function gate(${GATES.handler});
+    create trigger step before update on shows for each row execute function gate(${GATES.step});
+    create sequence attempts;
+    create function flaky() returns trigger language plpgsql as
+      $$ begin if nextval('attempts') <= ${FAILED_ATTEMPTS} then raise 'failed by the test'; end if; return new; end $$;
+    create trigger flaky before update on orders for each row execute function flaky();
     create function refuse() returns trigger language plpgsql as $$ begin raise 'refused by the test'; end $$;
     create constraint trigger refuse after insert on orders initially deferred
-      for each row when (new.amount_cents = ${REFUSED_CENTS}) execute function refuse()`)
+      for each row when (new.seats = ${REFUSED_SEATS}) execute function refuse()`)
 }
 
 export async function closeGate(pool: pg.Pool, name: keyof typeof GATES) {

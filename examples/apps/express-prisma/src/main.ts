@@ -1,10 +1,11 @@
 import { once } from 'node:events'
-import { app, outbox } from './app.js'
+import { app } from './app.js'
 import { config } from './config.js'
 import { disconnect } from './database.js'
+import { worker } from './shop.js'
 
 // Do not await the start: the health checks must respond while the database is down or not yet migrated.
-void outbox.start()
+void worker.start()
 const server = app.listen(config.PORT, config.HOST)
 await once(server, 'listening')
 console.log(`listening on ${config.HOST}:${config.PORT}`)
@@ -13,5 +14,5 @@ const signal = await new Promise((resolve) => process.once('SIGTERM', resolve).o
 console.log(`stopping after ${signal}`)
 // Close idle keep-alive connections. Otherwise they would delay the shutdown of the server.
 setInterval(() => server.closeIdleConnections(), 100).unref()
-await Promise.all([once(server.close(), 'close'), outbox.stop({ drainTimeoutMs: 5_000 })])
+await Promise.all([once(server.close(), 'close'), worker.stop({ drainTimeoutMs: 5_000 })])
 await disconnect()

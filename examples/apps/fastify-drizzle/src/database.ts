@@ -1,13 +1,13 @@
 import { drizzle } from 'drizzle-orm/node-postgres'
-import { postgres } from 'holdfast/postgres'
+import { holdfast } from 'holdfast/drizzle'
 import pg from 'pg'
 import { config } from './config.js'
 
 const pool = new pg.Pool({ connectionString: config.DATABASE_URL, connectionTimeoutMillis: 10_000 })
 export const db = drizzle(pool)
-export const store = postgres(pool)
+export const hf = holdfast(db)
 
 export async function disconnect() {
-  await store.close()
+  await hf.close()
   await pool.end()
 }

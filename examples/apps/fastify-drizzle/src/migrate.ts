@@ -1,7 +1,8 @@
-import { migrate as migrateDrizzle } from 'drizzle-orm/node-postgres/migrator'
-import { migrate, tablesFor } from 'holdfast/tables'
-import { db, disconnect, store } from './database.js'
+import { migrate } from 'drizzle-orm/node-postgres/migrator'
+import { db, disconnect, hf } from './database.js'
+import { shows } from './schema.js'
 
-await migrateDrizzle(db, { migrationsFolder: 'migrations' })
-await migrate(store, tablesFor(['outbox', 'inbox', 'queue']))
+await migrate(db, { migrationsFolder: 'migrations' })
+await hf.migrate()
+await db.insert(shows).values({ id: 'hamlet', seats: 10_000 }).onConflictDoNothing()
 await disconnect()

@@ -1,13 +1,18 @@
-import { boolean, integer, pgTable, serial, uuid } from 'drizzle-orm/pg-core'
+import { integer, pgTable, serial, text, timestamp, uuid } from 'drizzle-orm/pg-core'
+
+export const shows = pgTable('shows', { id: text().primaryKey(), seats: integer().notNull() })
 
 export const orders = pgTable('orders', {
-  id: uuid().primaryKey(),
-  amountCents: integer('amount_cents').notNull(),
-  invoiced: boolean().notNull().default(false),
+  id: uuid().primaryKey().defaultRandom(),
+  show: text().notNull(),
+  seats: integer().notNull(),
+  state: text().notNull().default('new'),
+  placedAt: timestamp('placed_at', { withTimezone: true }).notNull().defaultNow(),
 })
 
-export const invoices = pgTable('invoices', {
-  id: serial().primaryKey(),
-  orderId: uuid('order_id').notNull(),
-  amountCents: integer('amount_cents').notNull(),
+export const tickets = pgTable('tickets', { id: serial().primaryKey(), orderId: uuid('order_id').notNull() })
+
+export const reports = pgTable('reports', {
+  day: timestamp({ withTimezone: true }).primaryKey(),
+  tickets: integer().notNull(),
 })

@@ -18,7 +18,14 @@ import type { Holdfast } from '../../api/holdfast.ts'
 import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from '../../api/internals.ts'
 import type { Worker, WorkerOptions } from '../../api/worker.ts'
 import { checkArguments, isObject } from '../../core/validation/arguments.ts'
-import { durationMs, type EntriesOf, flag, functionOf, resolveOptions, valueThat } from '../../core/validation/option-schemas.ts'
+import {
+  durationMs,
+  type EntriesOf,
+  flag,
+  functionOf,
+  resolveOptions,
+  valueThat,
+} from '../../core/validation/option-schemas.ts'
 import { HoldfastHealthIndicator } from './health-indicator.ts'
 import { HOLDFAST, HOLDFAST_WORKER } from './tokens.ts'
 
@@ -151,5 +158,7 @@ function definitionsIn(modules: ModulesContainer): WorkDefinition[] {
       instance,
       ...Object.values(Object.getOwnPropertyDescriptors(instance)).map(({ value }): unknown => value),
     ])
-  return [...new Set(candidates)].filter((one): one is WorkDefinition => isObjectLike(one) && Object.hasOwn(one, WORK))
+  return [...new Set(candidates)].filter(
+    (one): one is WorkDefinition => isObjectLike(one) && Object.hasOwn(one, WORK),
+  )
 }

@@ -1,5 +1,5 @@
 /** The checks and the types of `holdfast(db)`. No test connects to a database. */
-import type { Transaction as PgliteTransaction, PGlite } from '@electric-sql/pglite'
+import type { PGlite, Transaction as PgliteTransaction } from '@electric-sql/pglite'
 import { drizzle } from 'drizzle-orm/node-postgres'
 import type { TxOf } from 'holdfast'
 import { holdfast as onDrizzle } from 'holdfast/drizzle'
@@ -20,11 +20,25 @@ import type { Sql, TransactionSql } from 'postgres'
 import { DataSource, type EntityManager } from 'typeorm'
 import { expect, expectTypeOf, it } from 'vitest'
 
-const entries = { onDrizzle, onKnex, onKysely, onMikroOrm, onPg, onPglite, onPostgresJs, onPrisma, onSequelize, onSqlite, onTypeOrm }
+const entries = {
+  onDrizzle,
+  onKnex,
+  onKysely,
+  onMikroOrm,
+  onPg,
+  onPglite,
+  onPostgresJs,
+  onPrisma,
+  onSequelize,
+  onSqlite,
+  onTypeOrm,
+}
 
 it.each(Object.entries(entries))('%s refuses anything but its library', (_, holdfast) => {
   for (const db of [undefined, null, 'postgres://localhost', {}, new pg.Client()])
-    expect(() => (holdfast as (db: unknown) => unknown)(db)).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }))
+    expect(() => (holdfast as (db: unknown) => unknown)(db)).toThrow(
+      expect.objectContaining({ code: 'CONFIG_INVALID' }),
+    )
 })
 
 it.each<[string, () => unknown]>([
@@ -36,7 +50,9 @@ it.each<[string, () => unknown]>([
 })
 
 it('refuses a client as the option pool', () => {
-  expect(() => onKnex(knex({ client: 'pg' }), { pool: new pg.Client() as never })).toThrow('must be a pg.Pool')
+  expect(() => onKnex(knex({ client: 'pg' }), { pool: new pg.Client() as never })).toThrow(
+    'must be a pg.Pool',
+  )
 })
 
 it('accepts a DataSource before it is initialized, and says so on first use', async () => {
@@ -58,7 +74,9 @@ it('infers the type of tx', () => {
     postgresJs: () => onPostgresJs({} as Sql<{ n: bigint }>),
     typeorm: () => onTypeOrm({} as DataSource),
   }
-  expectTypeOf<Of<typeof connect.drizzle>>().toEqualTypeOf<Parameters<Parameters<typeof db.transaction>[0]>[0]>()
+  expectTypeOf<Of<typeof connect.drizzle>>().toEqualTypeOf<
+    Parameters<Parameters<typeof db.transaction>[0]>[0]
+  >()
   expectTypeOf<Of<typeof connect.kysely>>().toEqualTypeOf<Transaction<Schema>>()
   expectTypeOf<Of<typeof connect.knex>>().toEqualTypeOf<Knex.Transaction>()
   expectTypeOf<Of<typeof connect.pg>>().toEqualTypeOf<pg.PoolClient>()

@@ -4,7 +4,13 @@ import type { DynamicModule, Provider } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { type Holdfast, silentLog, type Worker } from 'holdfast'
 import { holdfast as onKysely } from 'holdfast/kysely'
-import { HOLDFAST, HOLDFAST_WORKER, HoldfastHealthIndicator, HoldfastModule, type HoldfastModuleOptions } from 'holdfast/nestjs'
+import {
+  HOLDFAST,
+  HOLDFAST_WORKER,
+  HoldfastHealthIndicator,
+  HoldfastModule,
+  type HoldfastModuleOptions,
+} from 'holdfast/nestjs'
 import { holdfast } from 'holdfast/pg'
 import { Kysely, PostgresDialect, type Transaction } from 'kysely'
 import type pg from 'pg'
@@ -19,7 +25,11 @@ type Hf = Holdfast<pg.PoolClient>
 const ordersOf = <Tx>(hf: Holdfast<Tx>) => hf.topic('orders', { events: { placed: z.number() }, key: String })
 const bill = (tx: pg.PoolClient, id: number): unknown => tx.query('insert into invoice values ($1)', [id])
 const billing = (hf: Hf, placed = bill) => ordersOf(hf).consumer('billing', { placed })
-const provider = (provide: string, useFactory: (hf: Hf) => unknown): Provider => ({ provide, inject: [HOLDFAST], useFactory })
+const provider = (provide: string, useFactory: (hf: Hf) => unknown): Provider => ({
+  provide,
+  inject: [HOLDFAST],
+  useFactory,
+})
 const Billing = provider('billing', (hf) => ({ consumer: billing(hf) }))
 
 async function create(providers: Provider[], ...imports: DynamicModule[]) {
@@ -35,7 +45,8 @@ async function open() {
   const { pool, drop } = await freshPool()
   onTestFinished(drop)
   await pool.query('create table invoice (id integer)')
-  const invoices = async () => (await pool.query('select id from invoice order by id')).rows.map(({ id }) => id)
+  const invoices = async () =>
+    (await pool.query('select id from invoice order by id')).rows.map(({ id }) => id)
   return { pool, invoices, hf: holdfast(pool, { log: silentLog }) }
 }
 
@@ -43,13 +54,23 @@ async function start(providers: Provider[], options: Partial<HoldfastModuleOptio
   const { hf, ...database } = await open()
   await hf.migrate()
   const app = await create(providers, HoldfastModule.forRoot({ hf, ...options }))
-  return { ...database, hf, app, publish: (id: number) => hf.transaction((tx) => ordersOf(hf).publish(tx, 'placed', id)) }
+  return {
+    ...database,
+    hf,
+    app,
+    publish: (id: number) => hf.transaction((tx) => ordersOf(hf).publish(tx, 'placed', id)),
+  }
 }
 
 it('runs each definition once, whether it is a field or a provider, and calls no getter', async () => {
-  const audit = provider('audit', (hf) => ordersOf(hf).consumer('audit', { placed: (tx, id) => bill(tx, -id) }))
+  const audit = provider('audit', (hf) =>
+    ordersOf(hf).consumer('audit', { placed: (tx, id) => bill(tx, -id) }),
+  )
   const odd = provider('odd', () => Object.defineProperty({}, 'broken', { get: () => expect.unreachable() }))
-  const others = [{ provide: 'alias', useExisting: 'billing' }, { provide: 'nothing', useValue: null }]
+  const others = [
+    { provide: 'alias', useExisting: 'billing' },
+    { provide: 'nothing', useValue: null },
+  ]
   const { publish, invoices } = await start([Billing, audit, odd, ...others])
   await publish(1)
   await expect.poll(invoices).toEqual([-1, 1])
@@ -86,7 +107,11 @@ it('writes once through a service that finds its transaction in the context', as
     },
     { retry: { initialDelayMs: 1, maxDelayMs: 1 } },
   )
-  const database = { module: class Database {}, providers: [{ provide: 'hf', useValue: hf }], exports: ['hf'] }
+  const database = {
+    module: class Database {},
+    providers: [{ provide: 'hf', useValue: hf }],
+    exports: ['hf'],
+  }
   const app = await create(
     [{ provide: 'billing', useValue: { consumer } }],
     HoldfastModule.forRootAsync({ imports: [database], inject: ['hf'], useFactory: async (hf) => hf }),
@@ -113,7 +138,10 @@ it('starts after all providers, and finishes its handlers before a provider is d
     beforeApplicationShutdown: () => publish(2), // a request in flight
     onApplicationShutdown: () => publish(3).catch(({ code }) => events.push(code)),
   })
-  const { app, pool, publish, invoices } = await start([slow, { provide: 'hooks', inject: [HOLDFAST_WORKER], useFactory: hooks }])
+  const { app, pool, publish, invoices } = await start([
+    slow,
+    { provide: 'hooks', inject: [HOLDFAST_WORKER], useFactory: hooks },
+  ])
   await publish(1)
   await entered.promise
   const closed = app.close()

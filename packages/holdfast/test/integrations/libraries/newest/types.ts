@@ -13,7 +13,12 @@ import { holdfast as onSequelize } from 'holdfast/sequelize'
 import { holdfast as onSqlite } from 'holdfast/sqlite'
 import type { Sequelize } from 'sequelize'
 
-export function use(prisma: PrismaClient, orm: MikroORM, sequelize: Sequelize, file: Database.Database): void {
+export function use(
+  prisma: PrismaClient,
+  orm: MikroORM,
+  sequelize: Sequelize,
+  file: Database.Database,
+): void {
   onDrizzle(drizzle('')).transaction((tx) => {
     const item = pgTable('item', { id: integer() })
     tx.insert(item).values({ id: 1 })
@@ -21,7 +26,9 @@ export function use(prisma: PrismaClient, orm: MikroORM, sequelize: Sequelize, f
     tx.insert(item).values({ id: 'one' })
   })
   onDrizzle(sqliteDrizzle(file)).transaction((tx) => {
-    tx.insert(sqliteTable('item', { note: sqliteText() })).values({ note: '' }).run()
+    tx.insert(sqliteTable('item', { note: sqliteText() }))
+      .values({ note: '' })
+      .run()
     // @ts-expect-error
     tx.missing()
   })

@@ -1,7 +1,8 @@
-import { Controller, Get, Header } from '@nestjs/common'
-import { HealthCheckService } from '@nestjs/terminus'
-import { createMetrics, type Metrics } from 'holdfast/metrics'
-import { HoldfastHealthIndicator, HoldfastStore } from 'holdfast/nestjs'
+import { Controller, Get, Header, Inject } from '@nestjs/common'
+import type { HealthCheckService } from '@nestjs/terminus'
+import { HOLDFAST, type HoldfastHealthIndicator } from 'holdfast/nestjs'
+import { createMetrics, type Metrics } from 'holdfast/prometheus'
+import type { Hf } from './holdfast'
 
 @Controller()
 export class ProbesController {
@@ -10,9 +11,9 @@ export class ProbesController {
   constructor(
     private readonly health: HealthCheckService,
     private readonly holdfast: HoldfastHealthIndicator,
-    store: HoldfastStore,
+    @Inject(HOLDFAST) hf: Hf,
   ) {
-    this.metrics = createMetrics(store)
+    this.metrics = createMetrics(hf)
   }
 
   @Get('live')

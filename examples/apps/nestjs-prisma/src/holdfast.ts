@@ -1,0 +1,27 @@
+import { Logger } from '@nestjs/common'
+import { holdfast } from 'holdfast/prisma'
+import { rabbitmqBroker } from 'holdfast/rabbitmq'
+import { Connection } from 'rabbitmq-client'
+import { config } from './config'
+import type { Host, Pool } from './database.module'
+import type { PrismaClient } from './generated/client'
+
+export type Hf = ReturnType<typeof connect>
+
+export function connect(prisma: PrismaClient, pool: Pool, host: Host) {
+  const log = new Logger('Holdfast')
+  const { AMQP_URL: url } = config
+  function broker() {
+    const connection = new Connection({ url, heartbeat: 10 })
+    connection.on('error', (error) => log.warn(`RabbitMQ: ${error.message}`))
+    return rabbitmqBroker(connection, { log })
+  }
+  return holdfast(prisma, {
+    pool,
+    log,
+    broker: url === undefined ? undefined : broker,
+    // With this line, `@Transactional()` and `host.tx` join the transaction of each callback.
+    transaction: (work, { timeoutMs }) =>
+      host.withTransaction({ timeout: timeoutMs + 5_000, maxWait: timeoutMs }, () => work(host.tx)),
+  })
+}
