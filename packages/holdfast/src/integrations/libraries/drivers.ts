@@ -1,4 +1,4 @@
-/** Runs Holdfast's statements on the drivers that Drizzle shares with their own entry points. */
+/** The code for drivers that several adapters share. */
 import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { transactionEndedError } from '../../store/orm/gate.ts'
@@ -65,4 +65,27 @@ export function reopen(db: Foreign): () => SqliteDatabaseLike {
       },
     }
   }
+}
+
+const watched = new WeakSet<object>()
+
+/**
+ * MikroORM 7 and Prisma 6 do not release a connection whose COMMIT or ROLLBACK has failed, so each lost
+ * connection would shrink their `pg.Pool` for good.
+ */
+export function releaseLostConnections(pool: Foreign): void {
+  if (typeof pool?.totalCount !== 'number' || watched.has(pool)) return
+  watched.add(pool)
+  const inUse = new WeakSet<object>()
+  pool.on('release', (_: unknown, client: object) => inUse.delete(client))
+  pool.on('acquire', (client: Foreign) => {
+    inUse.add(client)
+    if (watched.has(client)) return
+    watched.add(client)
+    client.once('end', () => {
+      if (!inUse.has(client)) return
+      client.release(true)
+      client.release = () => {} // the holder may still release it
+    })
+  })
 }

@@ -4,6 +4,7 @@ import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { noTransaction, unsupportedDriver } from '../../store/orm/link.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
+import { releaseLostConnections } from './drivers.ts'
 import { ofKnex, queryKnex } from './knex-transaction.ts'
 import { ofKysely, queryKysely, revokeKysely } from './kysely-transaction.ts'
 
@@ -32,12 +33,16 @@ export function holdfast<Em extends { transactional: unknown }>(
     typeof root?.transactional === 'function' || 'the first argument must be a MikroORM',
   )
   const driver = root.getDriver()
+  const database = databaseOf(driver)
   return connect<Foreign>(
     {
       name,
-      database: databaseOf(driver),
+      database,
       root,
-      transaction: (work) => root.fork({ disableContextResolution: true }).transactional(work),
+      async transaction(work) {
+        if (database === 'postgres') releaseLostConnections(await root.getConnection().getNativeClient?.())
+        return root.fork({ disableContextResolution: true }).transactional(work)
+      },
       query(em, statement) {
         const trx = contextOf(em)
         return isKysely(trx) ? queryKysely(trx, statement) : queryKnex(trx, statement)

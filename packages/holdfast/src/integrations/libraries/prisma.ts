@@ -4,6 +4,7 @@ import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { unsupportedDriver } from '../../store/orm/link.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
+import { releaseLostConnections } from './drivers.ts'
 import { ofPrisma, queryPrisma } from './prisma-transaction.ts'
 
 type TransactionOf<Client> = Client extends {
@@ -47,6 +48,7 @@ export function holdfast<Client extends { $transaction: unknown; $queryRawUnsafe
   ]
   if (database === undefined || typeof root._engine?.transaction !== 'function')
     throw unsupportedDriver('Prisma')
+  releaseLostConnections(options?.pool)
   return connect<TransactionOf<Client>>(
     {
       name: 'Prisma',

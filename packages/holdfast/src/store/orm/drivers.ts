@@ -1,5 +1,4 @@
 import type { DriverResult, DriverStatement } from '../engine/engine.ts'
-import { returnsRows } from '../sql/control.ts'
 import { type DetectedTransaction, noTransaction, unsupportedDriver } from './link.ts'
 import { type Foreign, watch } from './watch.ts'
 
@@ -42,7 +41,7 @@ export function revokePg(client: Foreign): void {
 export async function sendToSqlite(db: Foreign, { text, values }: DriverStatement): Promise<DriverResult> {
   if (!db.inTransaction) throw noTransaction('SQLite')
   const statement = db.prepare(text)
-  if (!returnsRows(text, 'sqlite')) return { rows: [], rowCount: statement.run(values).changes }
+  if (!statement.reader) return { rows: [], rowCount: statement.run(values).changes }
   const rows = statement.safeIntegers(true).all(values)
   return { rows, rowCount: rows.length }
 }

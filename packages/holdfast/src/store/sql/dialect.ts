@@ -10,8 +10,7 @@
  *    database.
  * 3. Extend the code that inspects SQL text: `store/sql/strip-quoted.ts` (quotes and comments),
  *    `store/sql/forbidden-statements.ts` and `store/sql/lock-clause.ts`.
- * 4. Recognize the driver in the transactions of database libraries: `drivers.ts`, `find.ts`, `kysely.ts` and
- *    `prisma.ts` in `store/orm/`.
+ * 4. Recognize the driver in the adapters of database libraries, in `integrations/libraries/`.
  * 5. Extend the code that tests `dialect.name`. The compiler reports few of these places, and most would
  *    send PostgreSQL's or SQLite's SQL to a third database. `git grep 'dialect\.name'` finds most:
  *    - `fence/sql.ts`, `lock/store/statements.ts`, `outbox/outbox.ts`, `concurrency/optimistic/column.ts`

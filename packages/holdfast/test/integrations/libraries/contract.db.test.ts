@@ -354,7 +354,9 @@ describe.each(setups)('$version $name on $driver', (setup) => {
   })
 
   it('refuses writes in a read-only transaction', async () => {
-    await expect(hf.transaction((tx) => db.insert(tx, 1), { readOnly: true })).rejects.toThrow()
+    const readOnly = (work: Work) => hf.transaction(work, { readOnly: true })
+    await readOnly((tx) => readVersioned(hf, tx, 'item', { id: 1 }))
+    await expect(readOnly((tx) => db.insert(tx, 1))).rejects.toThrow()
     await hf.transaction((tx) => db.insert(tx, 2))
     expect(await count('item')).toBe(1)
   })
