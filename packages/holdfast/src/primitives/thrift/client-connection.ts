@@ -46,7 +46,7 @@ export class ClientConnection {
     }
     this.socket
       .setNoDelay()
-      .on('data', (chunk) => this.#receive(chunk))
+      .on('data', (chunk: Buffer) => this.#receive(chunk))
       .on('end', () => this.close())
       .on('error', fail)
       .on('close', () => fail(new Error('the connection was closed')))
