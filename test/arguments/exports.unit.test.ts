@@ -253,11 +253,8 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   'holdfast/zookeeper': { zookeeperLocks: [fn, options()] },
   'holdfast/opentelemetry': { instrument: [must(openTelemetry), options()] },
   'holdfast/nestjs': {
-    Consume: [text('billing'), must({ topic: 't' }, 'an empty object', 'a bare object')],
     HoldfastHealthIndicator: new Exempt('the module creates it'),
     HoldfastModule: NOTHING,
-    HoldfastOutbox: NOTHING,
-    HoldfastStore: NOTHING,
   },
 }
 
