@@ -1,13 +1,6 @@
 import * as v from 'valibot'
 import { isObject, isSchema } from '../core/validation/arguments.ts'
-import {
-  count,
-  type EntriesOf,
-  oneOf,
-  resolveOptions,
-  storedName,
-  valueThat,
-} from '../core/validation/option-schemas.ts'
+import { count, type EntriesOf, oneOf, storedName, valueThat } from '../core/validation/option-schemas.ts'
 import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 
 export interface TopicOptions {
@@ -34,15 +27,6 @@ export type Topics = Readonly<Record<string, TopicOptions>>
 
 /** The name of a declared topic. Any string if no topics are declared. */
 export type TopicName<T extends Topics> = keyof T & string
-
-/**
- * Declares topics for publishers and consumers. Returns `topics`, with types inferred for names and payloads.
- * @throws CONFIG_INVALID with all problems
- */
-export function defineTopics<const T extends Topics>(topics: T): T {
-  resolveOptions('defineTopics', v.object({ topics: topicsOption }), { topics })
-  return topics
-}
 
 const topicEntries = {
   schema: v.optional(
