@@ -226,6 +226,7 @@ const SUBJECTS: readonly Subject[] = [
       subscribe: [required({ topic: 't', group: 'g', partition: 0, prefetch: 1 }), FN],
       declare: [required({ topic: 't', group: 'g' })],
       removeGroup: [required({ topic: 't', group: 'g' })],
+      prepareGroup: BROKER_CALLS,
       sweep: NOTHING,
       stats: NOTHING,
     },
@@ -235,7 +236,11 @@ const SUBJECTS: readonly Subject[] = [
     open: () => memoryBroker(),
     rows: { ...BROKER_ROWS, unsettled: [must('t', 'a text'), must('g', 'a text')] },
   },
-  { name: 'faulty broker', open: () => faultyBroker(broker, {}), rows: BROKER_ROWS },
+  {
+    name: 'faulty broker',
+    open: () => faultyBroker(broker, {}),
+    rows: { ...BROKER_ROWS, prepareGroup: BROKER_CALLS },
+  },
   {
     name: 'outbox',
     open: () => createOutbox(store),

@@ -166,7 +166,7 @@ describe.each(stores)('on $name', ({ open }) => {
     const p = createParticipant(opened.store)
     const charge = () =>
       p.transaction(call('do'), async () => ({ id: 'pay-7', at: new Date(0), gone: undefined }))
-    const stored = { id: 'pay-7', at: '1970-01-01T00:00:00.000Z' }
+    const stored = { id: 'pay-7', at: new Date(0) }
     expect(await charge()).toEqual({ kind: 'done', result: stored })
     expect(await charge()).toEqual({ kind: 'repeated', result: stored })
     let forward: unknown
