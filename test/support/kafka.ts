@@ -8,7 +8,7 @@ import { freePorts, isListening } from './ports.ts'
 import { findBinary, launch, type OwnServer, runFolder, type Server } from './servers.ts'
 import { until } from './wait.ts'
 
-const POM = fileURLToPath(new URL('kafka-pom.xml', import.meta.url))
+const POM = fileURLToPath(new URL('kafka/pom.xml', import.meta.url))
 const VERSION = createHash('sha256').update(readFileSync(POM)).digest('hex').slice(0, 8)
 const JARS = fileURLToPath(new URL(`../../.cache/kafka-${VERSION}`, import.meta.url))
 /** JVM flags for a quick start on a machine with few cores. */

@@ -1,5 +1,7 @@
 /** Two updates that expect the same version must never both succeed, with any column type or trigger. */
 
+import { updateVersioned as updateIn } from 'holdfast/lock'
+import { holdfast } from 'holdfast/sqlite'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
@@ -172,11 +174,13 @@ it.each<[StoreKind, string, string]>([
 })
 
 it('undoes only the refused update in a synchronous transaction', async () => {
-  const { store, table, update } = await tableWith('sqlite', 'integer default 1', SECOND_ROW)
+  const { store, table } = await tableWith('sqlite', 'integer default 1', SECOND_ROW)
   const db = openSqlite(opened.sqlite.at)
+  const hf = holdfast(db)
   db.exec(`begin; update ${table} set body = 'earlier'`)
-  expect(() => update(db, 1n)).toThrow('the key matches 2 rows')
+  expect(() => updateIn(hf, db, table, KEY, 1n, { body: 'new' })).toThrow('the key matches 2 rows')
   db.exec('commit')
+  await hf.close()
   db.close()
   expect(await store.query(`select distinct body from ${table}`)).toEqual([{ body: 'earlier' }])
 })
