@@ -30,11 +30,14 @@ export default {
         'rabbitmq-client',
       ],
     },
-    'packages/holdfast': workspace('packages/holdfast', [
-      'src/cli/main.ts',
-      'src/cli/loader/decorators/hooks.ts',
-      'src/admin/studio/app/main.tsx',
-    ]),
+    'packages/holdfast': {
+      ...workspace('packages/holdfast', [
+        'src/cli/main.ts',
+        'src/cli/loader/decorators/hooks.ts',
+        'src/admin/studio/app/main.tsx',
+      ]),
+      ignore: ['test/integrations/libraries/newest/types.ts'], // its folder has its own dependencies
+    },
     'packages/devtools': {
       ...workspace('packages/devtools', [
         'src/hunt/agent/main.ts',

@@ -20,6 +20,7 @@ const TIMING_FILES = {
   'store/transaction/run-transaction.ts': 'retries one transaction',
   'store/engine/deadline.ts': 'limits one transaction',
   'store/sqlite/sqlite-join.ts': 'waits for the end of one transaction',
+  'api/adapter/from-adapter.ts': 'waits for the end of one transaction',
   'store/listener.ts': 'reopens the connection for notifications',
   'store/postgres/postgres-urgent.ts': 'retries one connection, for which statements wait',
   'concurrency/optimistic/merge.ts': 'retries one update',

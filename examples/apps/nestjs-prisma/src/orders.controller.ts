@@ -9,8 +9,8 @@ import {
 } from '@nestjs/common'
 import { isHoldfastError } from 'holdfast'
 import { NewOrder } from './order'
-import type { ShopService } from './shop.service'
-import type { TicketsService } from './tickets.service'
+import { ShopService } from './shop.service'
+import { TicketsService } from './tickets.service'
 
 @Controller()
 export class OrdersController {

@@ -1,6 +1,6 @@
 import { Controller, Get, Header, Inject } from '@nestjs/common'
-import type { HealthCheckService } from '@nestjs/terminus'
-import { HOLDFAST, type HoldfastHealthIndicator } from 'holdfast/nestjs'
+import { HealthCheckService } from '@nestjs/terminus'
+import { HOLDFAST, HoldfastHealthIndicator } from 'holdfast/nestjs'
 import { createMetrics, type Metrics } from 'holdfast/prometheus'
 import type { Hf } from './holdfast'
 

@@ -4,7 +4,7 @@ import { HOLDFAST } from 'holdfast/nestjs'
 import type { Hf } from './holdfast'
 import { type NewOrder, type Order, Paid } from './order'
 import { charge, refund } from './payments'
-import type { TicketsService } from './tickets.service'
+import { TicketsService } from './tickets.service'
 
 /** `HoldfastModule` finds the definitions in these fields, and runs them. */
 @Injectable()

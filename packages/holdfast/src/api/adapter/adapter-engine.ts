@@ -32,7 +32,7 @@ import type { AdapterOptions, BuiltInAdapter } from './adapter.ts'
 import { LibrarySession } from './library-session.ts'
 import { ServerLink } from './server-link.ts'
 
-const POOL_EXAMPLE = `const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL })
+const POOL_EXAMPLE = `const pool = new pg.Pool({ connectionString: url })
 const hf = holdfast(db, { pool })`
 
 interface Direct {
@@ -47,7 +47,6 @@ export class AdapterEngine<Tx> implements Engine {
   readonly dialect: Engine['dialect']
   readonly prepared: PreparedEngine | undefined
   readonly library: Library
-  store: Store | undefined
   readonly #adapter: BuiltInAdapter<Tx>
   readonly #options: AdapterOptions<Tx>
   readonly #poolOf: (() => PgPoolLike | undefined) | undefined
@@ -55,6 +54,7 @@ export class AdapterEngine<Tx> implements Engine {
   readonly #base: Engine
   readonly #onlyConnection: PrioritySemaphore | undefined
   readonly #lend: BuiltInAdapter<Tx>['lend']
+  #store: Store | undefined
   #direct: Direct | undefined
   #isClosed = false
 
@@ -91,6 +91,12 @@ export class AdapterEngine<Tx> implements Engine {
           ? session.enter(scope as OwnScope, work)
           : this.#enterLent(scope as OwnScope, work),
     }
+  }
+
+  /** Tells the store's other users, such as the consumers, about the pool. */
+  attach(store: Store): void {
+    this.#store = store
+    this.#findDirect()
   }
 
   begin(options: BeginOptions): Session | Promise<Session> {
@@ -162,7 +168,7 @@ export class AdapterEngine<Tx> implements Engine {
     if (pool === undefined || pool === this.#direct?.pool) return this.#direct
     const store = postgres(pool, { prepare: this.#options.prepare })
     const permits = new PrioritySemaphore(Math.max(1, (pool.options?.max ?? 10) - 1))
-    if (this.store !== undefined) poolOfStore.set(this.store, pool)
+    if (this.#store !== undefined) poolOfStore.set(this.#store, pool)
     this.#direct = { engine: engineOf(store), pool, server: new ServerLink(store), permits }
     return this.#direct
   }

@@ -27,7 +27,7 @@ export type OpenTransaction<Tx> = (
   limits: { readonly timeoutMs: number },
 ) => PromiseLike<unknown>
 
-/** Everything that Holdfast needs from a database library. See docs/how-to/write-an-adapter.md. */
+/** Everything that Holdfast needs from a database library. See docs/reference/adapters.md. */
 export interface Adapter<Tx> {
   /** The library's name in error messages. */
   readonly name: string

@@ -73,7 +73,7 @@ export function connect<Tx>(adapter: BuiltInAdapter<Tx>, given: AdapterOptions<T
   const engine = new AdapterEngine(adapter, given, toLog(options.log))
   const hf = assembleHoldfast<Tx>(engine, options)
   const internals = hf[INTERNALS]
-  engine.store = internals.store
+  engine.attach(internals.store)
   internals.requireBackground = (subject) => engine.requireBackground(subject)
   return hf
 }

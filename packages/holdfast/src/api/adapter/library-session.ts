@@ -53,6 +53,7 @@ interface Opened<Tx> {
 }
 
 const ROLLED_BACK = 'Holdfast has rolled the transaction back'
+const FAIL = `do $$ begin raise '${ROLLED_BACK}'; end $$`
 
 export class LibrarySession<Tx> implements Session {
   lentFailure: unknown
@@ -61,6 +62,8 @@ export class LibrarySession<Tx> implements Session {
   readonly #send: SendToDriver
   readonly #statements: Statements
   #cancel: (() => Promise<unknown>) | undefined
+  /** True if the application's option has opened the transaction, and may have joined an enclosing one. */
+  #mayBeJoined = false
   #isQueryOnly = false
   #isCallbackRunning = false
   #isDecided = false
@@ -94,7 +97,9 @@ export class LibrarySession<Tx> implements Session {
         'the option transaction',
         (Object(tx) === tx && inContext(() => adapter.find(tx as object)) !== undefined) ||
           `pass an open ${adapter.name} transaction of this database to work`,
+        owners.get(tx as object)?.hasEnded !== false || 'open a new transaction for each call',
       )
+      this.#mayBeJoined = adapter.database !== 'sqlite'
     }
     if (adapter.database === 'sqlite') {
       this.#isQueryOnly = readOnly && application
@@ -149,6 +154,8 @@ export class LibrarySession<Tx> implements Session {
   async rollback(): Promise<void> {
     if (this.#isQueryOnly) await this.#run('pragma query_only = off')
     if (this.#isCallbackRunning) await this.cancel()
+    // If the enclosing code catches the error, it must not commit half of the callback's writes.
+    if (this.#mayBeJoined) await this.#run(FAIL).catch(() => {})
     this.release()
     await this.#opened.ended.catch(() => {}) // rejects with the reason that `release` has passed
   }

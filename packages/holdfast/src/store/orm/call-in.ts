@@ -54,7 +54,8 @@ export function callIn<T>(
     return Promise.reject(unknownTransaction(subject, store, given))
 
   const opener = owners.get(given)
-  if (opener !== undefined) {
+  // After that transaction, the same object may belong to another one, as a client of pg does.
+  if (opener !== undefined && !opener.hasEnded) {
     assertUsable(subject, store, opener)
     // The library's savepoints are not visible here, so a write must not wait for COMMIT.
     return opener.track(() => joinIn(given, store, opener.membership(), body), true)

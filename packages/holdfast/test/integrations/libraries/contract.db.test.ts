@@ -447,16 +447,30 @@ describe.each(setups)('$version $name on $driver', (setup) => {
         await topic.publish(tx, 'plain', 'k')
       })
       await expect(custom.transaction((tx) => topic.publish(tx, 'plain', 'k').then(fail))).rejects.toBe(undo)
+      await db.transaction((tx) => topic.publish(tx, 'plain', 'k'))
       const onRoot = db.connect({ ...on.options, transaction: (work) => work(db.root) })
       await expect(onRoot.transaction((tx) => db.insert(tx, 1))).rejects.toMatchObject({
         code: 'CONFIG_INVALID',
       })
       await Promise.all([custom.close(), onRoot.close()])
-      expect(await stored()).toEqual([0, 1])
+      expect(await stored()).toEqual([0, 2])
+    })
+
+    it('fails an enclosing transaction that the option has joined, even if the error is caught', async () => {
+      let caught: unknown
+      await Promise.allSettled([
+        db.transaction(async (outer) => {
+          const joined = db.connect({ ...on.options, transaction: (work) => work(outer) })
+          const half = joined.once({ key: 'half' }, (tx) => outcome(() => db.insert(tx, 1)).then(fail))
+          caught = await half.catch((error) => error)
+          await joined.close()
+        }),
+      ])
+      expect([caught, await count('item')]).toEqual([undo, 0])
     })
   }
 
-  if (hasServer(setup) && /^(pg|drizzle|kysely|typeorm|knex|sequelize)/.test(name)) {
+  if (!isSqlite && /^(pg|drizzle|kysely|typeorm|knex|sequelize)/.test(name)) {
     it('warns once, with the line, if a callback writes through the root object', async () => {
       const warnings: unknown[] = []
       const watched = db.connect({
@@ -466,7 +480,14 @@ describe.each(setups)('$version $name on $driver', (setup) => {
       await watched.transaction((tx) => db.insert(tx, 1))
       await db.insert(db.root, 2)
       expect(warnings).toEqual([])
-      for (const id of [3, 4]) await watched.transaction(() => db.insert(db.root, id))
+      for (const id of [3, 4]) {
+        let written: unknown
+        await watched.transaction(() => {
+          written = db.insert(db.root, id)
+          return hasServer(setup) ? written : undefined // PGlite runs the statement after the transaction
+        })
+        await written
+      }
       await watched.close()
       expect(warnings).toHaveLength(1)
       expect(JSON.stringify(warnings)).toMatch(/outside its transaction/)

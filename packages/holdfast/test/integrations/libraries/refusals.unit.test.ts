@@ -20,6 +20,8 @@ import type { Sql, TransactionSql } from 'postgres'
 import { DataSource, type EntityManager } from 'typeorm'
 import { expect, expectTypeOf, it } from 'vitest'
 
+const MYSQL = 'mysql'
+
 const entries = {
   onDrizzle,
   onKnex,
@@ -44,7 +46,7 @@ it.each(Object.entries(entries))('%s refuses anything but its library', (_, hold
 it.each<[string, () => unknown]>([
   ['Drizzle on a single client', () => onDrizzle(drizzle(new pg.Client()))],
   ['Kysely on MySQL', () => onKysely(new Kysely({ dialect: new MysqlDialect({ pool: {} as never }) }))],
-  ['Knex on MySQL', () => onKnex(knex({ client: 'mysql2' }))],
+  ['Knex on MySQL', () => onKnex(knex({ client: MYSQL }))],
 ])('refuses %s', (_, connect) => {
   expect(connect).toThrow(expect.objectContaining({ code: 'UNSUPPORTED' }))
 })
