@@ -47,7 +47,9 @@ const REPLICA = {
   members: ['a', 'b'],
   collections: { notes: { merge: 'last-writer-wins' } },
 } as const
-/** The contract suite passes real libraries. The options are the same for all, and `fromAdapter` covers them. */
+/**
+ * The contract suite passes real libraries. The options are the same for all, and `fromAdapter` covers them.
+ */
 const LIBRARY = [must(driver)]
 const LOCK = { mode: 'exclusive', name: 'n', token: 1n, holder: 'h' }
 const KIT = { describe: () => {}, it: () => {} }

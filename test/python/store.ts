@@ -3,8 +3,8 @@ import type { StoreAt } from '../support/store-at.ts'
 import { freshStore, type StoreKind } from '../support/stores.ts'
 
 /**
- * Like `freshStore`, but on PostgreSQL the tables are in the schema `holdfast`, where Python expects them. The
- * search path lets the tests' own SQL use the same names on both databases.
+ * Like `freshStore`, but on PostgreSQL the tables are in the schema `holdfast`, where Python expects them.
+ * The search path lets the tests' own SQL use the same names on both databases.
  */
 export async function freshStoreForPython(kind: StoreKind): Promise<StoreAt> {
   const opened = await freshStore(kind)

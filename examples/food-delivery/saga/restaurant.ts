@@ -20,7 +20,8 @@ export const restaurant: SagaService = (hf) => {
     QUICK_RETRY,
   )
 
-  // A cook replies after the message handler has finished, so the ticket stores the address of the waiting step.
+  // A cook replies after the message handler has finished, so the ticket stores the address of the waiting
+  // step.
   const cooks = startCooks(hf, async (tx, ticket, seenPortions) => {
     const kind = await decideTicket(tx, ticket, seenPortions, safeChecks(hf))
     if (kind !== undefined) await replyToSaga(hf, tx, ticket.asked_by ?? undefined, { kind })

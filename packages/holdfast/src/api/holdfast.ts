@@ -37,8 +37,8 @@ export interface HoldfastOptions {
   /** How long `once` and `idempotent` remember a key. Default: 7 days. */
   readonly once?: { readonly retentionMs?: number | undefined } | undefined
   /**
-   * Returns the broker that carries events. The first worker calls it, and `close` closes the broker. Default:
-   * a queue in the database. You can add a broker with a rolling deploy.
+   * Returns the broker that carries events. The first worker calls it, and `close` closes the broker.
+   * Default: a queue in the database. You can add a broker with a rolling deploy.
    */
   readonly broker?: (() => Broker | PromiseLike<Broker>) | undefined
   /**
@@ -100,7 +100,8 @@ export interface Holdfast<Tx> extends AnyHoldfast {
   ): SagaDefinition<Tx, Input, Stored<Output>>
   /**
    * Defines a schedule. At each tick, `work` commits exactly once, however many workers run it. After an
-   * outage, only the latest missed tick runs. `work` can also be a saga, which receives the tick as its input.
+   * outage, only the latest missed tick runs. `work` can also be a saga, which receives the tick as its
+   * input.
    *
    * `schedule` is a cron expression with five or six fields, or a shortcut such as `@daily`.
    *
@@ -150,7 +151,8 @@ export interface Holdfast<Tx> extends AnyHoldfast {
   ): Promise<Stored<T>>
   /**
    * Returns a worker for these consumers, sagas, schedules and leaders. It also relays published events, and
-   * deletes old records. Nothing runs before `start` or `drain`. Any number of processes can run the same list.
+   * deletes old records. Nothing runs before `start` or `drain`. Any number of processes can run the same
+   * list.
    *
    * @throws CONFIG_INVALID if a definition is listed twice, or belongs to another `holdfast()`
    * @example

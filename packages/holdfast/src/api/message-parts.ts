@@ -141,7 +141,9 @@ export class MessageParts {
 
 const brokers = new WeakMap<Internals, { opened?: Promise<Broker> | undefined }>()
 
-/** Makes `hf.close` close the broker. Call it before a worker registers itself, so that workers stop first. */
+/**
+ * Makes `hf.close` close the broker. Call it before a worker registers itself, so that workers stop first.
+ */
 export function closeBrokerLast(owner: Internals): void {
   if (brokers.has(owner)) return
   const slot: { opened?: Promise<Broker> | undefined } = {}

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import * as v from 'valibot'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isFunction } from '../core/validation/arguments.ts'
-import { decodeResult, encodeResult } from '../core/validation/codec.ts'
+import { decodeResult, encodeCompared, encodeResult } from '../core/validation/codec.ts'
 import { canonicalJson } from '../core/validation/json.ts'
 import { ageMs, type EntriesOf, resolveOptions, storedName } from '../core/validation/option-schemas.ts'
 import { pruneEffects } from '../primitives/idempotency/prune.ts'
@@ -22,8 +22,11 @@ export interface OnceRequest {
    * The owner of the key, such as a user or tenant. Without it, one user could read another's result by
    * guessing a key. At most 160 characters. Default: one scope for all callers.
    */
-  readonly scope?: string | undefined
-  /** The arguments of the operation. Only their hash is stored. The order of object keys does not matter. */
+  readonly scope?: string
+  /**
+   * The arguments of the operation. Only their hash is stored. The order of object keys does not matter. An
+   * object whose data cannot be read, such as FormData or a promise, is refused.
+   */
   readonly input?: unknown
 }
 
@@ -61,7 +64,14 @@ export async function runOnce<Tx, T>(
   { ifRunning, ...settings }: OnceSettings & { readonly ifRunning: 'wait' | 'refuse' },
 ): Promise<{ readonly result: T; readonly isReplay: boolean }> {
   const { key, scope = '', input } = resolveOptions('once', RequestSchema, request)
-  checkArguments('once', isFunction('the work', work))
+  checkArguments(
+    'once',
+    isFunction('the work', work),
+    // A missing user id must not select the scope that all callers share.
+    !('scope' in request) ||
+      scope !== '' ||
+      'scope is undefined or empty; omit it to share keys among all callers',
+  )
   refuseNesting('once', store)
   const hash = hashOf(input)
   const record = { scope: RECORD_SCOPE, id: key, phase: scope }
@@ -88,7 +98,7 @@ export async function pruneOnce({ store, onceRetentionMs }: Internals, signal?: 
 }
 
 function hashOf(input: unknown): string {
-  const text = encodeResult('input of once', input, Number.POSITIVE_INFINITY) ?? 'null'
+  const text = encodeCompared('input of once', input) ?? 'null'
   return createHash('sha256')
     .update(canonicalJson(JSON.parse(text)))
     .digest('base64url')

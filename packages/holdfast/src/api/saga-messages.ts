@@ -80,7 +80,8 @@ export function sagaHandler<Tx, Data>(
  * Sends the reply to a saga's command if `tx` commits. The saga takes the first reply, and receives it like
  * the result of a step. Does nothing if `replyTo` is undefined, because the saga then does not wait.
  *
- * @throws CONFIG_INVALID if `replyTo` does not come from `sagaHandler`; PAYLOAD_INVALID if the reply is too large
+ * @throws CONFIG_INVALID if `replyTo` does not come from `sagaHandler`; PAYLOAD_INVALID if the reply is too
+ * large
  */
 export function replyToSaga<Tx>(
   hf: Holdfast<Tx>,

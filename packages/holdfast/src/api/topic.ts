@@ -128,8 +128,9 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
     options?: PublishOptions,
   ): Promise<{ readonly id: string }>
   /**
-   * Defines a consumer for the list of `hf.worker`. Everything that a handler writes through `tx` takes effect
-   * once per event and `name`. Keep the name stable: a renamed consumer handles all retained events again.
+   * Defines a consumer for the list of `hf.worker`. Everything that a handler writes through `tx` takes
+   * effect once per event and `name`. Keep the name stable: a renamed consumer handles all retained events
+   * again.
    *
    * A declared type without a handler is skipped. An undeclared type is retried, so that an old worker does
    * not drop a new event during a deploy. An event that keeps failing becomes a dead letter.
@@ -208,7 +209,7 @@ export function defineTopic<Tx, E extends Events>(
     const { schema, subject, head, maxDataBytes } = format
     // Encode the input, not the schema's output. The consumer applies the schema again.
     const json = encodeJson(subject, data, maxDataBytes)
-    const key = keyOf(yield* wait(checkSchema(subject, schema, JSON.parse(json))))
+    const key = keyOf(yield* wait(checkSchema(subject, schema, JSON.parse(json), data)))
     checkArguments('topic.publish', isName('the result of key()', key))
     return {
       ...options,

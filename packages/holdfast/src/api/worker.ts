@@ -69,9 +69,9 @@ export interface WorkerOptions {
    */
   readonly inbox?: { readonly retentionMs?: number | undefined } | undefined
   /**
-   * `retentionMs` is how long `sagaStep` and `sagaHandler` remember a step. After that, a duplicate runs again
-   * and a compensation has no effect. Set it on all workers, above the duration of the longest saga that calls
-   * this service. Default: 30 days.
+   * `retentionMs` is how long `sagaStep` and `sagaHandler` remember a step. After that, a duplicate runs
+   * again and a compensation has no effect. Set it on all workers, above the duration of the longest saga
+   * that calls this service. Default: 30 days.
    */
   readonly participants?: { readonly retentionMs?: number | undefined } | undefined
   /** Tunes how sagas and schedules run, for example their `concurrency` and `retentionMs`. */
@@ -418,7 +418,9 @@ class WorkerRun {
     return before === progress() ? before : undefined
   }
 
-  /** Deletes the old records that no other part deletes. The queue sweeps itself only while it has readers. */
+  /**
+   * Deletes the old records that no other part deletes. The queue sweeps itself only while it has readers.
+   */
   async #pruneShared(signal: AbortSignal): Promise<void> {
     await pruneOnce(this.#owner, signal)
     await pruneParticipants(this.#owner, this.#options.participants.retentionMs, signal)

@@ -33,7 +33,8 @@ type StoreAddress =
   | { readonly kind: 'postgres'; readonly url: string }
 
 /**
- * A store with its file path or pool. The store of holdfast.config.ts has no pool. `label` is the address to print, with the password removed.
+ * A store with its file path or pool. The store of holdfast.config.ts has no pool. `label` is the address to
+ * print, with the password removed.
  */
 export type OpenedStore = { readonly store: Store; readonly label: string } & (
   | { readonly kind: 'sqlite'; readonly path: string }

@@ -15,7 +15,8 @@ describe.each(storeKinds)('once on %s', (kind) => {
   beforeEach(async () => void (await db.query('delete from debit')))
   afterAll(() => failpoints.reset())
 
-  const debit = (tx: OwnTransaction, what = 'seat') => tx.execute(sql`insert into debit (what) values (${what})`)
+  const debit = (tx: OwnTransaction, what = 'seat') =>
+    tx.execute(sql`insert into debit (what) values (${what})`)
   const debits = async () => (await db.query('select what from debit')).length
 
   it('replays a row with a date, a bigint and bytes', async () => {
@@ -34,9 +35,44 @@ describe.each(storeKinds)('once on %s', (kind) => {
     const place = (input: unknown) => db.hf.once({ key: 'input', input }, (tx) => debit(tx))
     await place({ seats: 2, at: new Date(5) })
     await place({ at: new Date(5), seats: 2 })
-    for (const other of [{ seats: 3, at: new Date(5) }, { seats: 2, at: new Date(5).toISOString() }, undefined])
+    for (const other of [
+      { seats: 3, at: new Date(5) },
+      { seats: 2, at: new Date(5).toISOString() },
+      undefined,
+    ])
       await expect(place(other)).rejects.toMatchObject({ code: 'IDEMPOTENCY_KEY_REUSED' })
     expect(await debits()).toBe(1)
+  })
+
+  it('refuses an input whose data it cannot compare, also as the input of a saga', async () => {
+    const hidden = [
+      new FormData(),
+      new URLSearchParams('a=1'),
+      { file: new Blob(['x']) },
+      [Promise.resolve(1)],
+      new (class {
+        get a() {
+          return 1
+        }
+      })(),
+    ]
+    const saga = db.hf.saga('takes anything', async (_, _input: unknown) => {})
+    for (const input of hidden)
+      for (const call of [
+        () => db.hf.once({ key: 'hidden', input }, (tx) => debit(tx)),
+        () => saga.start(db.hf, input),
+      ])
+        await expect(call()).rejects.toMatchObject({
+          code: 'PAYLOAD_INVALID',
+          message: expect.stringContaining('cannot be read'),
+        })
+    expect(await debits()).toBe(0)
+  })
+
+  it('refuses a scope that is undefined or empty', async () => {
+    for (const scope of [undefined as never, ''])
+      await expect(db.hf.once({ scope, key: 'k' }, (tx) => debit(tx))).rejects.toThrow('scope')
+    expect(await debits()).toBe(0)
   })
 
   it('keeps the keys of two scopes apart', async () => {
@@ -56,7 +92,9 @@ describe.each(storeKinds)('once on %s', (kind) => {
   })
 
   it('refuses to run inside another transaction, whose caller could catch its error and commit', async () => {
-    const nested = db.hf.transaction(() => db.hf.once({ key: 'nested' }, (tx) => debit(tx)), { timeoutMs: 5_000 })
+    const nested = db.hf.transaction(() => db.hf.once({ key: 'nested' }, (tx) => debit(tx)), {
+      timeoutMs: 5_000,
+    })
     await expect(nested).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
     expect(await debits()).toBe(0)
   })

@@ -2,8 +2,8 @@
  * Turns a database library into an engine of the store. A transaction runs in one of three ways:
  *
  * - Direct: Holdfast's own work uses the usual engine, if there is a `pg.Pool` or an SQLite file to open.
- * - Lent: for a callback, pg, Drizzle on pg and synchronous SQLite build their transaction object on a guarded
- *   connection of that engine. Holdfast sends BEGIN and COMMIT, so this costs no extra round trip.
+ * - Lent: for a callback, pg, Drizzle on pg and synchronous SQLite build their transaction object on a
+ *   guarded connection of that engine. Holdfast sends BEGIN and COMMIT, so this costs no extra round trip.
  * - By the library: in all other cases the library opens the transaction (library-session.ts).
  */
 

@@ -70,7 +70,9 @@ export interface AdapterOptions<Tx> extends HoldfastOptions {
 export interface BuiltInAdapter<Tx> extends Omit<Adapter<Tx>, 'isTransaction' | 'transaction' | 'query'> {
   /** The library's root object. */
   readonly root: object
-  /** Both are missing if the library's transactions cannot run Holdfast's callbacks. `lend` is then needed. */
+  /**
+   * Both are missing if the library's transactions cannot run Holdfast's callbacks. `lend` is then needed.
+   */
   readonly transaction?: OpenTransaction<Tx>
   query?: Adapter<Tx>['query']
   /**

@@ -9,7 +9,8 @@ import { internalsOf } from '../internals.ts'
  * phase runs in a transaction of your library, and takes effect at most once. A duplicate receives the stored
  * result. A step that arrives after its compensation is rejected, and so is a call from a stale worker.
  *
- * To refuse the step, throw `new HoldfastError('STEP_REFUSED', { reason })`. After other errors, the saga retries.
+ * To refuse the step, throw `new HoldfastError('STEP_REFUSED', { reason })`. After other errors, the saga
+ * retries.
  *
  * Workers delete the records of steps after `participants.retentionMs`, so this database needs a worker.
  *

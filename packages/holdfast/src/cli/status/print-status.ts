@@ -93,7 +93,7 @@ function sagaWarnings({ unheld, overdue, withoutWorker }: NonNullable<Status['sa
         ]
       : []),
     ...withoutWorker.map(
-      (name) => `no worker runs the saga "${name}": add it to the list of hf.worker, and start that worker`,
+      (name) => `no worker runs the saga "${name}": start a worker that has it in its list`,
     ),
   ]
 }

@@ -113,7 +113,9 @@ export function asOwnWork<T>(run: () => T): T {
   return changeContext({ owner: 'holdfast' }, run)
 }
 
-/** Like `asOwnWork`, for work that outlives its caller or serves many callers. It sees none of their contexts. */
+/**
+ * Like `asOwnWork`, for work that outlives its caller or serves many callers. It sees none of their contexts.
+ */
 export function asBackgroundWork<T>(run: () => T): T {
   return inEmptyContext(() => asOwnWork(run))
 }

@@ -51,25 +51,37 @@ const TAG = '$holdfast'
  * @throws PAYLOAD_INVALID if the text exceeds `maxBytes`, or if a getter or `toJSON` of the value throws
  */
 export function encodeResult(subject: string, value: unknown, maxBytes: number): string | null {
-  return encode(subject, value, maxBytes, false)
+  return encode(subject, value, maxBytes, 'result')
 }
 
 /**
  * Encodes a value whose reader expects the same type, such as the input of a saga. Nothing has happened yet,
  * so this function refuses the parts that `encodeResult` would replace or drop.
- * @throws PAYLOAD_INVALID, also for a function, a symbol or an object with `toJSON`
+ * @throws PAYLOAD_INVALID, also for a function, a symbol, an object with `toJSON`, or an object whose data
+ * cannot be read
  */
 export function encodeInput(subject: string, value: unknown, maxBytes: number): string | null {
-  return encode(subject, value, maxBytes, true)
+  return encode(subject, value, maxBytes, 'input')
 }
 
-function encode(subject: string, value: unknown, maxBytes: number, isExact: boolean): string | null {
+/**
+ * Encodes a value that is only compared with other values. Its type may change, but two different values
+ * must not get the same text.
+ * @throws PAYLOAD_INVALID for an object whose data cannot be read, such as a promise or FormData
+ */
+export function encodeCompared(subject: string, value: unknown): string | null {
+  return encode(subject, value, Number.POSITIVE_INFINITY, 'compared')
+}
+
+type Purpose = 'result' | 'input' | 'compared'
+
+function encode(subject: string, value: unknown, maxBytes: number, purpose: Purpose): string | null {
   if (value === undefined) return null
   const refusal = (message: string, options?: { cause: unknown }) =>
     new HoldfastError('PAYLOAD_INVALID', { subject, issues: [{ path: '$', message }] }, options)
   let text: string
   try {
-    text = JSON.stringify(toJson(value, maxBytes, isExact))
+    text = JSON.stringify(toJson(value, maxBytes, purpose))
   } catch (cause) {
     if (cause instanceof Inexact) throw refusal(cause.message)
     if (cause === TOO_LARGE) throw refusal(`the value has more than ${maxBytes} bytes as JSON`)
@@ -97,13 +109,13 @@ class Inexact extends Error {}
 const TOO_LARGE = Symbol('too large')
 const CIRCULAR = Symbol('circular')
 
-function toJson(value: unknown, maxValues: number, isExact: boolean): unknown {
+function toJson(value: unknown, maxValues: number, purpose: Purpose): unknown {
   if (typeof value !== 'object' && isData(value)) return primitiveToJson(value)
   try {
-    return new Encoder(maxValues, { isExact, usesReferences: false }).encode(value)
+    return new Encoder(maxValues, { purpose, usesReferences: false }).encode(value)
   } catch (error) {
     if (error !== CIRCULAR) throw error
-    return new Encoder(maxValues, { isExact, usesReferences: true }).encode(value)
+    return new Encoder(maxValues, { purpose, usesReferences: true }).encode(value)
   }
 }
 
@@ -128,18 +140,18 @@ function primitiveToJson(value: unknown): unknown {
 class Encoder {
   readonly #seen = new Map<object, number>()
   readonly #usesReferences: boolean
-  readonly #isExact: boolean
+  readonly #purpose: Purpose
   #valuesLeft: number
 
-  constructor(maxValues: number, { isExact, usesReferences }: { isExact: boolean; usesReferences: boolean }) {
-    this.#isExact = isExact
+  constructor(maxValues: number, { purpose, usesReferences }: { purpose: Purpose; usesReferences: boolean }) {
+    this.#purpose = purpose
     this.#valuesLeft = maxValues
     this.#usesReferences = usesReferences
   }
 
   encode(given: unknown): unknown {
     if (this.#valuesLeft-- < 0) throw TOO_LARGE
-    if (this.#isExact) assertExact(given)
+    if (this.#purpose === 'input') assertExact(given)
     if (typeof given !== 'object' || given === null) return primitiveToJson(given)
     const number = this.#seen.get(given)
     if (number !== undefined) {
@@ -149,6 +161,7 @@ class Encoder {
     const value = isLeaf(given) ? given : dataOf(given)
     if (typeof value !== 'object' || value === null) return primitiveToJson(value)
     if (isLeaf(value)) return leafToJson(value)
+    if (this.#purpose !== 'result') assertReadable(value)
     this.#seen.set(given, this.#seen.size)
     const json = this.#container(value)
     if (!this.#usesReferences) this.#seen.delete(given)
@@ -164,7 +177,7 @@ class Encoder {
       return named.length === 0 ? items : tagged('Array', [items, this.#entries(named)])
     }
     const entries = Object.entries(value).filter(([, member]) =>
-      this.#isExact ? member !== undefined : isData(member),
+      this.#purpose === 'input' ? member !== undefined : isData(member),
     )
     if (entries.some(([key]) => key === TAG || !isPlainText(key)))
       return tagged('Object', this.#entries(entries))
@@ -187,6 +200,17 @@ function assertExact(value: unknown): void {
     throw new Inexact(
       `an instance of ${value.constructor?.name} would change its type; pass the result of its toJSON()`,
     )
+}
+
+/** Refuses built-in objects that keep their data in internal slots, and classes with only private fields. */
+function assertReadable(value: object): void {
+  if (Array.isArray(value) || types.isMap(value) || types.isSet(value)) return
+  const prototype = Object.getPrototypeOf(value)
+  const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null
+  const isOrdinary = Object.prototype.toString.call(value) === '[object Object]'
+  if (isPlain || (isOrdinary && Object.keys(value).length > 0)) return
+  const remedy = types.isPromise(value) ? 'await it' : 'pass its content as a plain object'
+  throw new Inexact(`the data of an instance of ${value.constructor?.name} cannot be read; ${remedy}`)
 }
 
 /** Returns the part of an object that is data. */

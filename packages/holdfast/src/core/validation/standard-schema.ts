@@ -29,7 +29,7 @@ export type SchemaOutput<S> = S extends StandardSchemaV1<unknown, infer Output> 
 
 /**
  * Validates `value` and returns the schema's output, with defaults and transformations applied. Returns a
- * promise only if the schema is asynchronous.
+ * promise only if the schema is asynchronous. If `value` was decoded from JSON, `beforeJson` is the original.
  *
  * @throws PAYLOAD_INVALID with the path of every invalid field. The schema library's own messages may quote
  * the value, so they appear only in the `detail` of each issue.
@@ -38,12 +38,13 @@ export function checkSchema<Output>(
   subject: string,
   schema: StandardSchemaV1<unknown, Output>,
   value: unknown,
+  beforeJson?: unknown,
 ): Output | Promise<Output> {
   const unwrap = (result: StandardResult<Output>): Output => {
     if (result.issues === undefined) return result.value
     throw new HoldfastError('PAYLOAD_INVALID', {
       subject,
-      issues: result.issues.map((issue) => new SchemaIssue(issue, value)),
+      issues: result.issues.map((issue) => new SchemaIssue(issue, value, beforeJson)),
     })
   }
   const result = schema['~standard'].validate(value)
@@ -56,7 +57,7 @@ class SchemaIssue implements PayloadIssue {
   /** Private to keep it out of logs and JSON, because the schema library's message can quote the value. */
   readonly #detail: string
 
-  constructor({ path = [], message }: StandardIssue, value: unknown) {
+  constructor({ path = [], message }: StandardIssue, value: unknown, beforeJson: unknown) {
     const keys = path.map((part) => (typeof part === 'object' ? part.key : part))
     this.path = keys.reduce<string>(
       (text, key) => (typeof key === 'number' ? `${text}[${key}]` : `${text}.${String(key)}`),
@@ -65,6 +66,8 @@ class SchemaIssue implements PayloadIssue {
     const kind = kindOf(keys.reduce(fieldOf, value))
     // "Missing" would be misleading here, because the schema itself might create the field.
     this.message = kind === undefined ? 'not given' : `${kind} that does not fit the schema`
+    if (keys.reduce(fieldOf, beforeJson) instanceof Date)
+      this.message = 'a Date, which consumers receive as a string; use a schema such as z.coerce.date()'
     this.#detail = message
   }
 

@@ -19,7 +19,8 @@ interface Drizzle<Tx> {
 }
 
 /**
- * Connects Holdfast to Drizzle 0.36 to 1.0, on a `pg.Pool`, postgres.js 4, PGlite or better-sqlite3. Does no I/O.
+ * Connects Holdfast to Drizzle 0.36 to 1.0, on a `pg.Pool`, postgres.js 4, PGlite or better-sqlite3. Does no
+ * I/O.
  *
  * `tx` is the `tx` of `db.transaction`. On postgres.js, workers and locks need the option `pool`.
  *

@@ -1,4 +1,6 @@
-/** The statements on `inbox_parked`. Normally, only the holder of a partition writes its rows. See parking.ts. */
+/**
+ * The statements on `inbox_parked`. Normally, only the holder of a partition writes its rows. See parking.ts.
+ */
 
 import { type Sql, type SqlValue, type Store, sql, type Transaction } from '../../store/index.ts'
 import type { Message } from '../broker/index.ts'

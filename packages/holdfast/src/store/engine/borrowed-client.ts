@@ -32,8 +32,8 @@ export interface ClientOwner extends OwnTransaction {
 }
 
 /**
- * Lets a database library run statements in a Holdfast transaction through a lent connection. If the library begins
- * its own transaction, that transaction becomes a savepoint.
+ * Lets a database library run statements in a Holdfast transaction through a lent connection. If the library
+ * begins its own transaction, that transaction becomes a savepoint.
  */
 export class BorrowedClient {
   readonly owner: ClientOwner

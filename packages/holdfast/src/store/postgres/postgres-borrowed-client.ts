@@ -6,9 +6,9 @@ import type { Foreign } from '../orm/watch.ts'
 type SendQuery = (config: unknown, values?: unknown) => Promise<unknown>
 
 /**
- * A connection that is lent to pg or Drizzle. It acts both as a `pg` client and as a pool that contains only this client. The
- * driver's results and errors are passed on unchanged. Statements go through the transaction's queue, so they
- * run after BEGIN and never after the transaction has ended.
+ * A connection that is lent to pg or Drizzle. It acts both as a `pg` client and as a pool that contains only
+ * this client. The driver's results and errors are passed on unchanged. Statements go through the
+ * transaction's queue, so they run after BEGIN and never after the transaction has ended.
  */
 export class PostgresBorrowedClient extends EventEmitter {
   readonly readyForQuery = true

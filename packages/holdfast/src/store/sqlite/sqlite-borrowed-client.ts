@@ -4,7 +4,9 @@ import type { Foreign } from '../orm/watch.ts'
 import { controlOf } from '../sql/control.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 
-/** Lends an SQLite connection to a library. It wraps the connection, and throws if used after the transaction. */
+/**
+ * Lends an SQLite connection to a library. It wraps the connection, and throws if used after the transaction.
+ */
 export function borrowSqliteClient(db: SqliteDatabaseLike, borrowed: BorrowedClient): object {
   function checked<T>(use: () => T): T {
     borrowed.owner.assertOpen()

@@ -197,7 +197,9 @@ type EventOf<Events extends Schemas> = {
 export interface MessageOptions<Reply, Events extends Schemas> {
   /** If set, the call waits for a reply. After `timeoutMs`, it is compensated and fails with WAIT_TIMEOUT. */
   readonly reply?: ReceiveOptions<Reply> & { readonly on: ReplyTopic }
-  /** The event that compensates the step, by default on the same topic. The saga does not wait for a reply. */
+  /**
+   * The event that compensates the step, by default on the same topic. The saga does not wait for a reply.
+   */
   readonly compensate?: { readonly topic?: CommandTopic<Events> } & NoInfer<EventOf<Events>>
 }
 
@@ -275,12 +277,12 @@ export interface SagaContext<Tx = OwnTransaction> extends Common<SagaContext<Tx>
     options?: TransactionStepOptions<On, Result>,
   ): Promise<Stored<Result>>
   /**
-   * Runs a transaction over several databases with two-phase commit. It takes effect exactly once, because the
-   * step is marked as done together with the commit decision.
+   * Runs a transaction over several databases with two-phase commit. It takes effect exactly once, because
+   * the step is marked as done together with the commit decision.
    *
    * After a crash, the next attempt resolves the transactions that were left prepared. You must still run
-   * the coordinator's `recovery`, because there may be no further attempt, or a participant may be down. An attempt
-   * must reach its decision within `timeoutMs` or 30 s, whichever is shorter.
+   * the coordinator's `recovery`, because there may be no further attempt, or a participant may be down. An
+   * attempt must reach its decision within `timeoutMs` or 30 s, whichever is shorter.
    */
   twoPhase<Txs, Result, Name extends keyof Txs & string = keyof Txs & string>(
     name: string,

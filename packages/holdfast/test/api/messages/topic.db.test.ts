@@ -50,6 +50,9 @@ describe.each(storeKinds)('topics on %s', (kind) => {
       ['CONFIG_INVALID', (tx) => topic.publish(tx, 'coerced', { at }, { key: 'other' } as never)],
       ['CONFIG_INVALID', (tx) => keyless.publish(tx, 'coerced', { at })],
     ]
+    await expect(hf.transaction((tx) => topic.publish(tx, 'date', { at }))).rejects.toThrow(
+      '$.at: a Date, which consumers',
+    )
     for (const [code, publish] of refused) {
       const attempt = hf.transaction(async (tx) => {
         await record(tx, 'refused')

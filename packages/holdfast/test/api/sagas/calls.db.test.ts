@@ -12,6 +12,7 @@ import {
   type SagaContext,
   type SagaDefinition,
   sagaHandler,
+  silentLog,
   sql,
 } from '../../../src/index.ts'
 import { freshShop, Order, record } from '../messages/shop.ts'
@@ -41,6 +42,19 @@ describe.each(storeKinds)('hf.saga on %s', (kind) => {
     await expect(book.get(handle.id).result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
     expect(await effects()).toEqual(['here', 'release here'])
     expect(await other.effects()).toEqual(['there', 'release there'])
+  })
+
+  it('logs a saga that has failed, although nobody awaits it', async () => {
+    const warnings: unknown[] = []
+    const { hf } = await freshShop(kind, {
+      log: { ...silentLog, warn: (...line: unknown[]) => void warnings.push(line) },
+    })
+    const buggy = hf.saga('buggy', () => Promise.reject(new TypeError('a bug')))
+    await buggy.start(hf, undefined, { id: 'b-1' })
+    await hf.worker([buggy]).drain()
+    expect(warnings).toEqual([
+      ['saga failed and was compensated', expect.objectContaining({ saga: 'b-1', reason: 'a bug' })],
+    ])
   })
 
   it('gives the first run, a replay and the compensation the same row', async () => {

@@ -394,7 +394,12 @@ export class SagaRun {
 
   async end(ended: SagaEnd): Promise<void> {
     if (this.#over) return
-    await this.#leaveWith({ ...ended, held: false, dueAtMs: null, endedAtMs: this.env.nowMs() }, ended)
+    const change = { ...ended, held: false, dueAtMs: null, endedAtMs: this.env.nowMs() }
+    // Often nobody awaits the result, so a bug in the saga's code would otherwise go unnoticed.
+    if ((await this.#leaveWith(change, ended)) && ended.state === 'failed') {
+      const { message } = JSON.parse(ended.reason ?? '{}') as Partial<ErrorRecord>
+      this.env.log.warn('saga failed and was compensated', { saga: this.id, reason: message })
+    }
   }
 
   /** Runs application code with the context that the saga was started in, and with no other context. */

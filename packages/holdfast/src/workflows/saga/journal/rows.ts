@@ -84,8 +84,9 @@ export interface CallRow {
    */
   readonly outcome: 'done' | 'refused' | 'failed' | null
   /**
-   * The result as JSON. `race` stores the winning branch, and `all` stores the branch that failed first. While
-   * a `message` waits for its reply, it stores the key of its command, so that the studio finds a dead letter.
+   * The result as JSON. `race` stores the winning branch, and `all` stores the branch that failed first.
+   * While a `message` waits for its reply, it stores the key of its command, so that the studio finds a dead
+   * letter.
    */
   readonly result: string | null
   /** The error of the latest failed attempt. A failed call keeps its original error during compensation. */

@@ -11,7 +11,9 @@ export const standardSchema = valueThat<StandardSchemaV1<unknown, unknown>>(
 )
 
 const MAX_INPUT_BYTES = 1_048_576
-/** A result describes an effect that has happened, so its limit only protects the journal's shared commits. */
+/**
+ * A result describes an effect that has happened, so its limit only protects the journal's shared commits.
+ */
 const MAX_RESULT_BYTES = 16 * 1_048_576
 
 /**
