@@ -49,7 +49,8 @@ export function revokeKysely(trx: Foreign): void {
 }
 
 export function ofKysely(trx: Foreign): DetectedTransaction {
-  if (!trx.isTransaction || ended.has(trx)) throw noTransaction(library)
+  if (!trx.isTransaction || trx.isCommitted || trx.isRolledBack || ended.has(trx))
+    throw noTransaction(library)
   const dialect = databaseOfKysely(trx)
   trackTransactionEnds(trx)
   return {
