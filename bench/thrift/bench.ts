@@ -12,7 +12,7 @@ import { listenOnSocket } from '../../packages/holdfast/src/integrations/thrift-
 import { resolveSettings } from '../../packages/holdfast/src/integrations/thrift-server/options.ts'
 import { acquireLock, holdfastStep, releaseLock } from '../../packages/holdfast/src/primitives/thrift/idl.ts'
 import { returnConnection, takeConnection } from '../../packages/holdfast/src/primitives/thrift/pool.ts'
-import type { StepPhase } from '../../packages/holdfast/src/workflows/participant/index.ts'
+import type { StepPhase } from '../../packages/holdfast/src/workflows/participant/step.ts'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { perSecond, sampleOneAndMany } from '../lib/clients.ts'
 import { atLeast, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'

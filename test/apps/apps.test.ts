@@ -4,8 +4,8 @@
  */
 
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
-import { listLeases } from '../../packages/holdfast/src/primitives/lease/index.ts'
-import { postgres } from '../../packages/holdfast/src/store/postgres/index.ts'
+import { listLeases } from '../../packages/holdfast/src/primitives/lease/list.ts'
+import { postgres } from '../../packages/holdfast/src/store/postgres/postgres-store.ts'
 import { APPS, folderOf, install, npm, pack } from '../../scripts/apps/install.ts'
 import { tempFolder } from '../support/files.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'

@@ -12,21 +12,21 @@ import {
   manualClock,
   memoryBroker,
 } from '../../packages/holdfast/src/api/testing/index.ts'
-import { createLocks, election } from '../../packages/holdfast/src/concurrency/lock/index.ts'
-import {
-  defineIdType,
-  feistel,
-  leasedInstance,
-  memoryCounter,
-  multiplicative,
-  permutedIds,
-  storeCounter,
-} from '../../packages/holdfast/src/id/index.ts'
-import { directBroker } from '../../packages/holdfast/src/messaging/broker/index.ts'
-import { storeQueue } from '../../packages/holdfast/src/messaging/broker/store-queue/index.ts'
-import { createInbox } from '../../packages/holdfast/src/messaging/inbox/index.ts'
-import { createOutbox, deadLetters } from '../../packages/holdfast/src/messaging/outbox/index.ts'
-import { keepLeases } from '../../packages/holdfast/src/primitives/lease/index.ts'
+import { election } from '../../packages/holdfast/src/concurrency/lock/election.ts'
+import { createLocks } from '../../packages/holdfast/src/concurrency/lock/locks.ts'
+import { feistel } from '../../packages/holdfast/src/id/feistel.ts'
+import { defineIdType } from '../../packages/holdfast/src/id/id-type.ts'
+import { leasedInstance } from '../../packages/holdfast/src/id/leased-instance.ts'
+import { memoryCounter } from '../../packages/holdfast/src/id/memory-counter.ts'
+import { multiplicative } from '../../packages/holdfast/src/id/multiplicative.ts'
+import { permutedIds } from '../../packages/holdfast/src/id/permuted-ids.ts'
+import { storeCounter } from '../../packages/holdfast/src/id/store-counter.ts'
+import { directBroker } from '../../packages/holdfast/src/messaging/broker/direct/direct-broker.ts'
+import { storeQueue } from '../../packages/holdfast/src/messaging/broker/store-queue/store-queue.ts'
+import { deadLetters } from '../../packages/holdfast/src/messaging/dead-letters/dead-letters.ts'
+import { createInbox } from '../../packages/holdfast/src/messaging/inbox/inbox.ts'
+import { createOutbox } from '../../packages/holdfast/src/messaging/outbox/outbox.ts'
+import { keepLeases } from '../../packages/holdfast/src/primitives/lease/keep-leases.ts'
 import {
   createHybridClock,
   gCounter,
@@ -35,18 +35,14 @@ import {
   observedRemoveMap,
   observedRemoveSet,
 } from '../../packages/holdfast/src/replication/crdt/index.ts'
-import { createReplica } from '../../packages/holdfast/src/replication/replica/index.ts'
-import {
-  ConformanceClient,
-  createParticipant,
-} from '../../packages/holdfast/src/workflows/participant/index.ts'
-import {
-  saga,
-  sagaHandle,
-  sagaOperations,
-  sagaRunner,
-} from '../../packages/holdfast/src/workflows/saga/index.ts'
-import { createTwoPhase } from '../../packages/holdfast/src/workflows/two-phase/index.ts'
+import { createReplica } from '../../packages/holdfast/src/replication/replica/replica.ts'
+import { ConformanceClient } from '../../packages/holdfast/src/workflows/participant/conformance/client.ts'
+import { createParticipant } from '../../packages/holdfast/src/workflows/participant/participant.ts'
+import { sagaOperations } from '../../packages/holdfast/src/workflows/saga/admin/operations.ts'
+import { sagaHandle } from '../../packages/holdfast/src/workflows/saga/handle.ts'
+import { sagaRunner } from '../../packages/holdfast/src/workflows/saga/runner/runner.ts'
+import { saga } from '../../packages/holdfast/src/workflows/saga/saga.ts'
+import { createTwoPhase } from '../../packages/holdfast/src/workflows/two-phase/two-phase.ts'
 import { freshStore } from '../support/stores.ts'
 import {
   anything,

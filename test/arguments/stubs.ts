@@ -2,8 +2,8 @@
 
 import { assembleHoldfast } from '../../packages/holdfast/src/api/holdfast.ts'
 import { INTERNALS } from '../../packages/holdfast/src/api/internals.ts'
-import type { Transaction } from '../../packages/holdfast/src/store/index.ts'
-import { sqliteDialect } from '../../packages/holdfast/src/store/sqlite/index.ts'
+import { sqliteDialect } from '../../packages/holdfast/src/store/sqlite/sqlite-dialect.ts'
+import type { Transaction } from '../../packages/holdfast/src/store/store.ts'
 
 function reached(): never {
   throw new Error('the call reached the database, the broker or the driver')

@@ -1,9 +1,9 @@
 /** The contract that leases, idempotency records and fences must satisfy on every store. */
 
-import { fenceTables } from '../../packages/holdfast/src/primitives/fence/index.ts'
-import { effectTables } from '../../packages/holdfast/src/primitives/idempotency/index.ts'
-import { leaseTables } from '../../packages/holdfast/src/primitives/lease/index.ts'
-import { migrate } from '../../packages/holdfast/src/store/index.ts'
+import { fenceTables } from '../../packages/holdfast/src/primitives/fence/tables.ts'
+import { effectTables } from '../../packages/holdfast/src/primitives/idempotency/tables.ts'
+import { leaseTables } from '../../packages/holdfast/src/primitives/lease/tables.ts'
+import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import { describeFence } from './base/fence.ts'
 import type { BaseUnderTest } from './base/fixture.ts'
 import { describeIdempotencyRecords } from './base/idempotency-records.ts'

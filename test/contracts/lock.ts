@@ -1,11 +1,7 @@
 import { randomUUID } from 'node:crypto'
-import {
-  createLocks,
-  type HeldLock,
-  type LockEngine,
-  type LockRequest,
-  type Locks,
-} from '../../packages/holdfast/src/concurrency/lock/index.ts'
+import type { LockEngine, LockRequest } from '../../packages/holdfast/src/concurrency/lock/engine.ts'
+import type { HeldLock } from '../../packages/holdfast/src/concurrency/lock/held-lock.ts'
+import { createLocks, type Locks } from '../../packages/holdfast/src/concurrency/lock/locks.ts'
 import { checkLockSpans, type LockSpan } from '../support/lock-history.ts'
 import { codeOf } from './code-of.ts'
 import { describeLockAdministration } from './lock-administration.ts'

@@ -1,6 +1,7 @@
 /** The contract suite that every store adapter must pass. */
 import { setFailpointHook } from '../../packages/holdfast/src/core/diagnostics/failpoint.ts'
-import { migrate, storeTables } from '../../packages/holdfast/src/store/index.ts'
+import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
+import { storeTables } from '../../packages/holdfast/src/store/transaction/commit-marker-tables.ts'
 import { describeCommitAndRollback } from './store/commit-and-rollback.ts'
 import type { StoreFixture, StoreUnderTest } from './store/fixture.ts'
 import { describeHooks } from './store/hooks.ts'

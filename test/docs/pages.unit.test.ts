@@ -7,8 +7,8 @@ import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
 import type { Command } from '../../packages/holdfast/src/cli/command.ts'
 import { STORE_OPTIONS } from '../../packages/holdfast/src/cli/open-store.ts'
 import { failpointNames } from '../../packages/holdfast/src/core/diagnostics/failpoint-names.ts'
-import { printMigrations } from '../../packages/holdfast/src/store/index.ts'
-import { postgres } from '../../packages/holdfast/src/store/postgres/index.ts'
+import { printMigrations } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
+import { postgres } from '../../packages/holdfast/src/store/postgres/postgres-store.ts'
 import { commands } from '../../packages/holdfast/test/cli/all-commands.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))

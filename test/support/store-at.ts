@@ -1,6 +1,6 @@
 import pg from 'pg'
-import { postgres } from '../../packages/holdfast/src/store/postgres/index.ts'
-import { sqlite } from '../../packages/holdfast/src/store/sqlite/index.ts'
+import { postgres } from '../../packages/holdfast/src/store/postgres/postgres-store.ts'
+import { sqlite } from '../../packages/holdfast/src/store/sqlite/sqlite-store.ts'
 import type { Store } from '../../packages/holdfast/src/store/store.ts'
 import { openSqlite } from './sqlite.ts'
 

@@ -1,6 +1,6 @@
 import type pg from 'pg'
 import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
-import type { TableSet } from '../../packages/holdfast/src/store/index.ts'
+import type { TableSet } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import type { Contents } from './database-sources.ts'
 import { tempFolder } from './files.ts'

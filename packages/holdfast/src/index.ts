@@ -35,15 +35,15 @@ export type { Health, HealthState } from './primitives/worker/health.ts'
 export type { Isolation } from './store/sql/dialect.ts'
 export { type Sql, type SqlValue, sql } from './store/sql/sql.ts'
 export type { OwnTransaction } from './store/store.ts'
+export type { RetryPolicy } from './workflows/saga/attempts/retry-policy.ts'
+export type { AttemptContext } from './workflows/saga/attempts/single-attempt.ts'
 export type {
-  AttemptContext,
   CompensationContext,
   ForwardContext,
-  RetryPolicy,
   SagaContext,
-  SagaHandle,
-  SagaOptions,
-  SagaState,
   StartOptions,
   StepOptions,
-} from './workflows/saga/index.ts'
+} from './workflows/saga/definition.ts'
+export type { SagaHandle } from './workflows/saga/handle.ts'
+export type { SagaState } from './workflows/saga/journal/rows.ts'
+export type { SagaOptions } from './workflows/saga/saga.ts'

@@ -1,6 +1,8 @@
 import type { Clock } from '../../../packages/holdfast/src/core/time/clock.ts'
-import { acquireLease, type Lease } from '../../../packages/holdfast/src/primitives/lease/index.ts'
-import { type Store, sql } from '../../../packages/holdfast/src/store/index.ts'
+import { acquireLease } from '../../../packages/holdfast/src/primitives/lease/acquire.ts'
+import type { Lease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
+import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
+import type { Store } from '../../../packages/holdfast/src/store/store.ts'
 
 export interface BaseUnderTest {
   readonly store: Store

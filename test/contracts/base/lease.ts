@@ -1,12 +1,10 @@
 import type { Clock } from '../../../packages/holdfast/src/core/time/clock.ts'
-import {
-  acquireLease,
-  type Lease,
-  listLeases,
-  releaseLease,
-  renewLeases,
-} from '../../../packages/holdfast/src/primitives/lease/index.ts'
-import { sql } from '../../../packages/holdfast/src/store/index.ts'
+import { acquireLease } from '../../../packages/holdfast/src/primitives/lease/acquire.ts'
+import type { Lease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
+import { listLeases } from '../../../packages/holdfast/src/primitives/lease/list.ts'
+import { releaseLease } from '../../../packages/holdfast/src/primitives/lease/release.ts'
+import { renewLeases } from '../../../packages/holdfast/src/primitives/lease/renew.ts'
+import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
 import type { TestKit } from '../test-kit.ts'
 import { acquire, type BaseUnderTest, passTime } from './fixture.ts'
 

@@ -1,9 +1,6 @@
 import { expect, it } from 'vitest'
-import {
-  type Message,
-  type PublishResult,
-  partitionOfMessage,
-} from '../../../packages/holdfast/src/messaging/broker/index.ts'
+import type { Message, PublishResult } from '../../../packages/holdfast/src/messaging/broker/broker.ts'
+import { partitionOfMessage } from '../../../packages/holdfast/src/messaging/broker/partition.ts'
 import type { BrokerFixture, BrokerServer } from './fixture.ts'
 import { byKey, firstsByKey, messages, randomTopic } from './messages.ts'
 import { publishAll, publishUntilStored } from './publish.ts'

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { expect, it } from 'vitest'
-import type { Broker, Message } from '../../../packages/holdfast/src/messaging/broker/index.ts'
+import type { Broker, Message } from '../../../packages/holdfast/src/messaging/broker/broker.ts'
 import type { BrokerFixture } from './fixture.ts'
 import { byKey, message, messages, randomTopic } from './messages.ts'
 import { publishAll } from './publish.ts'

@@ -3,7 +3,7 @@ import type {
   Delivery,
   Message,
   Subscription,
-} from '../../../packages/holdfast/src/messaging/broker/index.ts'
+} from '../../../packages/holdfast/src/messaging/broker/broker.ts'
 import { range } from './messages.ts'
 import { sleep, WAIT_MS, waitUntil } from './wait.ts'
 

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest'
-import { type Message, partitionOfMessage } from '../../../packages/holdfast/src/messaging/broker/index.ts'
+import type { Message } from '../../../packages/holdfast/src/messaging/broker/broker.ts'
+import { partitionOfMessage } from '../../../packages/holdfast/src/messaging/broker/partition.ts'
 import type { BrokerFixture } from './fixture.ts'
 import { byKey, messages, randomTopic } from './messages.ts'
 import { publishAll } from './publish.ts'

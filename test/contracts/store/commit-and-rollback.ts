@@ -1,4 +1,5 @@
-import { type OwnTransaction, sql } from '../../../packages/holdfast/src/store/index.ts'
+import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
+import type { OwnTransaction } from '../../../packages/holdfast/src/store/store.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'

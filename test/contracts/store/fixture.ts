@@ -1,4 +1,5 @@
-import { type Store, sql } from '../../../packages/holdfast/src/store/index.ts'
+import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
+import type { Store } from '../../../packages/holdfast/src/store/store.ts'
 
 export interface StoreUnderTest {
   readonly store: Store

@@ -1,5 +1,9 @@
-import { migrate, sql, type TableSet } from '../../../packages/holdfast/src/store/index.ts'
-import { requireRevision } from '../../../packages/holdfast/src/store/migrations/migration-runner.ts'
+import {
+  migrate,
+  requireRevision,
+  type TableSet,
+} from '../../../packages/holdfast/src/store/migrations/migration-runner.ts'
+import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import type { StoreFixture } from './fixture.ts'

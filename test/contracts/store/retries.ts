@@ -1,5 +1,6 @@
 import { HoldfastError } from '../../../packages/holdfast/src/core/errors/errors.ts'
-import { type OwnTransaction, type Store, sql } from '../../../packages/holdfast/src/store/index.ts'
+import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
+import type { OwnTransaction, Store } from '../../../packages/holdfast/src/store/store.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'

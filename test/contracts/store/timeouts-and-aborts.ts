@@ -1,5 +1,5 @@
 import { HoldfastError } from '../../../packages/holdfast/src/core/errors/errors.ts'
-import type { Isolation } from '../../../packages/holdfast/src/store/index.ts'
+import type { Isolation } from '../../../packages/holdfast/src/store/sql/dialect.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'

@@ -1,6 +1,7 @@
 import { setFailpointHook } from '../../../packages/holdfast/src/core/diagnostics/failpoint.ts'
 import type { HoldfastError } from '../../../packages/holdfast/src/core/errors/errors.ts'
-import { pruneCommitMarkers, sql } from '../../../packages/holdfast/src/store/index.ts'
+import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
+import { pruneCommitMarkers } from '../../../packages/holdfast/src/store/transaction/commit-marker.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'

@@ -1,4 +1,6 @@
-import { compileSql, type Store, sql, type TableSet } from '../store/index.ts'
+import type { TableSet } from '../store/migrations/migration-runner.ts'
+import { compileSql, sql } from '../store/sql/sql.ts'
+import type { Store } from '../store/store.ts'
 
 /** Returns the names of all tables in a table set, without the configured prefix. Runs no SQL. */
 export function tableNamesOf({ migrations }: TableSet, dialect: 'sqlite' | 'postgres'): string[] {

@@ -1,6 +1,7 @@
 import { HoldfastError } from '../core/errors/errors.ts'
-import type { Store, TableSet } from '../store/index.ts'
-import { sql } from '../store/index.ts'
+import type { TableSet } from '../store/migrations/migration-runner.ts'
+import { sql } from '../store/sql/sql.ts'
+import type { Store } from '../store/store.ts'
 import { missingTables, tableNamesOf } from './missing-tables.ts'
 
 export interface Revision {

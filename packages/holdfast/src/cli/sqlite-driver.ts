@@ -1,4 +1,4 @@
-import type { SqliteDatabaseLike } from '../store/sqlite/index.ts'
+import type { SqliteDatabaseLike } from '../store/sqlite/sqlite-client.ts'
 import { CliError } from './cli-error.ts'
 import { EXIT } from './command.ts'
 

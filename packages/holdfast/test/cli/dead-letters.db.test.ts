@@ -6,9 +6,10 @@ import { tempFolder } from '../../../../test/support/files.ts'
 import { freshDatabase } from '../../../../test/support/postgres.ts'
 import { loadSqlite } from '../../src/cli/sqlite-driver.ts'
 import { putDeadLetter } from '../../src/messaging/dead-letters/insert-dead-letter.ts'
-import { type Store, sql } from '../../src/store/index.ts'
-import { postgres } from '../../src/store/postgres/index.ts'
-import { sqlite } from '../../src/store/sqlite/index.ts'
+import { postgres } from '../../src/store/postgres/postgres-store.ts'
+import { sql } from '../../src/store/sql/sql.ts'
+import { sqlite } from '../../src/store/sqlite/sqlite-store.ts'
+import type { Store } from '../../src/store/store.ts'
 import { holdfast, type Outcome } from './run.ts'
 
 const HOUR_MS = 3_600_000

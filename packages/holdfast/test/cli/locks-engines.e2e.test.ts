@@ -14,7 +14,8 @@ import { tempFolder } from '../../../../test/support/files.ts'
 import { freePorts } from '../../../../test/support/ports.ts'
 import { describeWith, etcdServer, redisServer, zookeeperServer } from '../../../../test/support/servers.ts'
 import { until } from '../../../../test/support/wait.ts'
-import { createLocks, type LockEngine } from '../../src/concurrency/lock/index.ts'
+import type { LockEngine } from '../../src/concurrency/lock/engine.ts'
+import { createLocks } from '../../src/concurrency/lock/locks.ts'
 import { runHoldfast } from './process.ts'
 
 const root = fileURLToPath(new URL('../../../..', import.meta.url))

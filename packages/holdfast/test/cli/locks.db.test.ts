@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../test/support/wait.ts'
-import { createLocks, storeLocks } from '../../src/concurrency/lock/index.ts'
+import { createLocks } from '../../src/concurrency/lock/locks.ts'
+import { storeLocks } from '../../src/concurrency/lock/store/store-engine.ts'
 import { stores } from '../messaging/inbox/stores.ts'
 import { holdfast } from './run.ts'
 

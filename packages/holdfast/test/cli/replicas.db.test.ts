@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { createReplica, defineCollection } from '../../src/replication/replica/index.ts'
+import { defineCollection } from '../../src/replication/replica/collection.ts'
+import { createReplica } from '../../src/replication/replica/replica.ts'
 import { stores } from '../messaging/inbox/stores.ts'
 import { holdfast } from './run.ts'
 

@@ -1,13 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { until } from '../../../../test/support/wait.ts'
-import {
-  feistel,
-  leasedInstance,
-  type PermutedIds,
-  permutedIds,
-  type SequenceSource,
-  storeCounter,
-} from '../../src/id/index.ts'
+import { feistel } from '../../src/id/feistel.ts'
+import { leasedInstance } from '../../src/id/leased-instance.ts'
+import { type PermutedIds, permutedIds } from '../../src/id/permuted-ids.ts'
+import type { SequenceSource } from '../../src/id/source.ts'
+import { storeCounter } from '../../src/id/store-counter.ts'
 import { stores } from '../messaging/inbox/stores.ts'
 
 const permutation = feistel('public')

@@ -21,13 +21,9 @@ import { type TempFolder, tempFolder } from '../../../../test/support/files.ts'
 import { startFixture } from '../../../../test/support/process.ts'
 import { until } from '../../../../test/support/wait.ts'
 import { failpoints } from '../../src/api/testing/index.ts'
-import {
-  feistel,
-  fileCounter,
-  inspectFileCounter,
-  type PermutedIds,
-  permutedIds,
-} from '../../src/id/index.ts'
+import { feistel } from '../../src/id/feistel.ts'
+import { fileCounter, inspectFileCounter } from '../../src/id/file-counter.ts'
+import { type PermutedIds, permutedIds } from '../../src/id/permuted-ids.ts'
 
 type Line = { id?: string; refused?: string }
 const fixture = new URL('./id-process.ts', import.meta.url)
@@ -266,8 +262,8 @@ describe('a second live generator on the file', () => {
        const net = require('node:net');
        const { readdirSync } = require('node:fs');
        const { workerData, parentPort } = require('node:worker_threads');
-       import(workerData.tsx).then(({ tsImport }) => tsImport(workerData.module, workerData.parent)).then(async ({ fileCounter, permutedIds, feistel }) => {
-         const ids = permutedIds({ instance: 3, source: fileCounter(workerData.path), permutation: feistel('public') });
+       import(workerData.tsx).then(({ tsImport }) => tsImport(workerData.module, workerData.parent)).then(async ({ fileCounter, createIdGenerator, feistel }) => {
+         const ids = createIdGenerator(fileCounter(workerData.path), { instance: 3, permutation: feistel('public') });
          parentPort.postMessage(await ids.next().then(() => 'given', (error) => error.code));
        }).catch((error) => parentPort.postMessage(String(error.stack)));`,
       {
@@ -275,7 +271,7 @@ describe('a second live generator on the file', () => {
         workerData: {
           path,
           tsx: import.meta.resolve('tsx/esm/api'),
-          module: new URL('../../src/id/index.ts', import.meta.url).href,
+          module: new URL('../../src/api/entries/id.ts', import.meta.url).href,
           parent: import.meta.url,
         },
       },

@@ -2,7 +2,9 @@ import { describe, expect, it, vi } from 'vitest'
 import { keepStore } from '../../../../test/support/go-back.ts'
 import { freshStore, storeKinds } from '../../../../test/support/stores.ts'
 import { silentLog } from '../../src/core/diagnostics/log.ts'
-import { multiplicative, permutedIds, storeCounter } from '../../src/id/index.ts'
+import { multiplicative } from '../../src/id/multiplicative.ts'
+import { permutedIds } from '../../src/id/permuted-ids.ts'
+import { storeCounter } from '../../src/id/store-counter.ts'
 
 const options = { instance: 1, permutation: multiplicative('public'), blockSize: 2, prefetch: false }
 

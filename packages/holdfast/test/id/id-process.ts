@@ -1,7 +1,9 @@
 /** Generates `count` ids from a state file (default: until killed). Prints each id before taking the next. */
 
 import { failpoints } from '../../src/api/testing/index.ts'
-import { feistel, fileCounter, permutedIds } from '../../src/id/index.ts'
+import { feistel } from '../../src/id/feistel.ts'
+import { fileCounter } from '../../src/id/file-counter.ts'
+import { permutedIds } from '../../src/id/permuted-ids.ts'
 
 const { path, count, blockSize, killAt, hold } = JSON.parse(process.argv[2] as string) as {
   path: string

@@ -2,16 +2,13 @@ import { existsSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import {
-  base62,
-  crockford32,
-  feistel,
-  memoryCounter,
-  multiplicative,
-  type Permutation,
-  permutedIds,
-} from '../../src/id/index.ts'
+import { feistel } from '../../src/id/feistel.ts'
 import { composeRaw, splitRaw } from '../../src/id/layout.ts'
+import { memoryCounter } from '../../src/id/memory-counter.ts'
+import { multiplicative } from '../../src/id/multiplicative.ts'
+import type { Permutation } from '../../src/id/permutation.ts'
+import { permutedIds } from '../../src/id/permuted-ids.ts'
+import { base62, crockford32 } from '../../src/id/text.ts'
 
 const uint64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n })
 const odd = uint64.map((n) => n | 1n)

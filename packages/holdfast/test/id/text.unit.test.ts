@@ -1,6 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, expectTypeOf, it } from 'vitest'
-import { base62, bigintsAsText, crockford32, decimal, defineIdType, readId } from '../../src/id/index.ts'
+import { defineIdType } from '../../src/id/id-type.ts'
+import { bigintsAsText } from '../../src/id/json.ts'
+import { base62, crockford32, decimal, readId } from '../../src/id/text.ts'
 
 const uint64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n })
 const invalid = expect.objectContaining({ code: 'PAYLOAD_INVALID' })

@@ -2,7 +2,7 @@
 
 import { expect, it } from 'vitest'
 import { freshStore } from '../../../../test/support/stores.ts'
-import { recordEffect } from '../../src/primitives/idempotency/index.ts'
+import { recordEffect } from '../../src/primitives/idempotency/record.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../../src/primitives/idempotency/record-key.ts'
 
 /** Reserved words of MariaDB 12, MySQL 9 and PostgreSQL 18 that could name a column. */

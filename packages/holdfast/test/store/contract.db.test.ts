@@ -4,8 +4,8 @@ import { describeStoreContract } from '../../../../test/contracts/store.ts'
 import { tempFolder } from '../../../../test/support/files.ts'
 import { freshPool } from '../../../../test/support/postgres.ts'
 import { openSqlite, sqliteDrivers } from '../../../../test/support/sqlite.ts'
-import { postgres } from '../../src/store/postgres/index.ts'
-import { sqlite } from '../../src/store/sqlite/index.ts'
+import { postgres } from '../../src/store/postgres/postgres-store.ts'
+import { sqlite } from '../../src/store/sqlite/sqlite-store.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

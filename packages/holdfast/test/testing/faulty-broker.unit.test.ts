@@ -7,7 +7,7 @@ import {
   memoryBroker,
   testMessage,
 } from '../../src/api/testing/index.ts'
-import type { Broker, Delivery } from '../../src/messaging/broker/index.ts'
+import type { Broker, Delivery } from '../../src/messaging/broker/broker.ts'
 
 const messages = Array.from({ length: 60 }, (_, i) =>
   testMessage({ id: `m${i}`, topic: 't', key: `k${i % 3}` }),

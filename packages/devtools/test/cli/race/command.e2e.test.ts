@@ -31,7 +31,7 @@ function file(name: string, select: string): string {
   const path = folder.file(name)
   writeFileSync(
     path,
-    `import { race } from ${JSON.stringify(entry)}
+    `import { defineRace } from ${JSON.stringify(entry)}
      import pg from ${JSON.stringify(driver)}
      const pool = new pg.Pool({ connectionString: ${JSON.stringify(db.url)} })
      async function withdraw(amount) {

@@ -68,7 +68,7 @@ const endings: Record<string, Ending> = {
   },
   'a module that throws undefined': { file: 'throw undefined', code: 2, error: 'MODULE_UNREADABLE' },
   'a race of one task': {
-    file: "import { race } from 'holdfast-devtools'\nexport default defineRace('one', { store: {}, tasks: { a() {} } })",
+    file: "import { defineRace } from 'holdfast-devtools'\nexport default defineRace('one', { store: {}, tasks: { a() {} } })",
     code: 2,
     error: 'MODULE_UNREADABLE',
     says: /tasks must be two to five functions, got 1\n {4}at file:.*\.mjs:2/,

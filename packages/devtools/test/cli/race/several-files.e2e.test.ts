@@ -29,7 +29,7 @@ afterAll(async () => {
 beforeEach(() => db.pool.query('truncate account, visit'))
 
 const TWO = `
-  import { race } from ${JSON.stringify(fileURLToPath(import.meta.resolve('../../../src/race/index.ts')))}
+  import { defineRace } from ${JSON.stringify(fileURLToPath(import.meta.resolve('../../../src/race/index.ts')))}
   import pg from ${JSON.stringify(fileURLToPath(import.meta.resolve('pg')))}
   const pool = new pg.Pool({ connectionString: process.env.RACE_FILES_URL })
   const setup = (db) => db.query('delete from account; insert into account values (100)')

@@ -74,7 +74,7 @@ const theRace = defineRace('two withdrawals', {
 const commonJs = (pool: string, task?: string) =>
   `const { race } = require('holdfast-devtools'); const pg = require('pg'); ${body(pool, task)}; module.exports = theRace`
 const esModule = (pool: string, task?: string) =>
-  `import { race } from 'holdfast-devtools'\nimport pg from 'pg'\n${body(pool, task)}\nexport default theRace`
+  `import { defineRace } from 'holdfast-devtools'\nimport pg from 'pg'\n${body(pool, task)}\nexport default theRace`
 
 describe('without a database', () => {
   it('starts a temporary server and deletes it afterwards, even if a pool is still open', () => {

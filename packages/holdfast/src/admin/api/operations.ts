@@ -2,7 +2,7 @@ import * as v from 'valibot'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { resolveOptions } from '../../core/validation/option-schemas.ts'
 import { isStore } from '../../store/arguments.ts'
-import type { Store } from '../../store/index.ts'
+import type { Store } from '../../store/store.ts'
 import { actOnBatch, planAction } from './actions/actions.ts'
 import { listAudit } from './actions/audit.ts'
 import {

@@ -1,7 +1,7 @@
 import * as v from 'valibot'
-import type { Locks } from '../../concurrency/lock/index.ts'
+import type { Locks } from '../../concurrency/lock/locks.ts'
 import { durationMs, type EntriesOf, functionOf, objectWith } from '../../core/validation/option-schemas.ts'
-import type { Store } from '../../store/index.ts'
+import type { Store } from '../../store/store.ts'
 import type { Redact } from './model.ts'
 
 export interface OperationsOptions {

@@ -19,7 +19,7 @@ import type {
   PublishResult,
   SubscribeOptions,
   Subscription,
-} from '../../messaging/broker/index.ts'
+} from '../../messaging/broker/broker.ts'
 import { seededRandom, seedOption } from './seeded-random.ts'
 
 export interface FaultyBrokerOptions {

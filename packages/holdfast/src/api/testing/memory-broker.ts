@@ -9,8 +9,8 @@ import type {
   Message,
   SubscribeOptions,
   Subscription,
-} from '../../messaging/broker/index.ts'
-import { partitionOf } from '../../messaging/broker/index.ts'
+} from '../../messaging/broker/broker.ts'
+import { partitionOf } from '../../messaging/broker/partition.ts'
 
 /** An in-memory broker for tests. Its messages are lost when the process exits. */
 export interface MemoryBroker extends Broker {

@@ -1,7 +1,8 @@
 import * as v from 'valibot'
 import { checkArguments, hasMethods, isFunction, isText } from '../../core/validation/arguments.ts'
 import { durationMs, resolveOptions } from '../../core/validation/option-schemas.ts'
-import { ConformanceClient, conformanceChecks } from '../../workflows/participant/index.ts'
+import { conformanceChecks } from '../../workflows/participant/conformance/checks.ts'
+import { ConformanceClient } from '../../workflows/participant/conformance/client.ts'
 
 /** The functions of a test runner, such as Vitest or Jest. */
 interface TestRunner {

@@ -8,7 +8,7 @@ import {
   type DeadLetterFilter,
   deadLetters,
 } from '../../messaging/dead-letters/dead-letters.ts'
-import type { Store } from '../../store/index.ts'
+import type { Store } from '../../store/store.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { CliError, usageError } from '../cli-error.ts'

@@ -1,17 +1,10 @@
-import {
-  base62,
-  crockford32,
-  decimal,
-  feistel,
-  fileCounter,
-  inspectFileCounter,
-  multiplicative,
-  type Permutation,
-  permutedIds,
-  type ReadId,
-  readId,
-} from '../../id/index.ts'
+import { feistel } from '../../id/feistel.ts'
+import { fileCounter, inspectFileCounter } from '../../id/file-counter.ts'
 import { splitRaw } from '../../id/layout.ts'
+import { multiplicative } from '../../id/multiplicative.ts'
+import type { Permutation } from '../../id/permutation.ts'
+import { permutedIds } from '../../id/permuted-ids.ts'
+import { base62, crockford32, decimal, type ReadId, readId } from '../../id/text.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
 import { wholeNumber } from '../whole-number.ts'

@@ -1,6 +1,6 @@
 import { audited } from '../../admin/api/actions/audit.ts'
 import { toLockView } from '../../admin/api/queries/locks.ts'
-import type { LockEntryInfo, LockInfo } from '../../concurrency/lock/index.ts'
+import type { LockEntryInfo, LockInfo } from '../../concurrency/lock/engine.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { actorOf } from '../actor.ts'
 import { CliError, usageError } from '../cli-error.ts'

@@ -1,7 +1,12 @@
 import { allTables, diffMigrations, type TableSet } from '../../admin/tables/index.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { type MigrationStep, migrate, printMigrations, type Store } from '../../store/index.ts'
-import { planMigration } from '../../store/migrations/migration-runner.ts'
+import {
+  type MigrationStep,
+  migrate,
+  planMigration,
+  printMigrations,
+} from '../../store/migrations/migration-runner.ts'
+import type { Store } from '../../store/store.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Report } from '../command.ts'
 import { STORE_OPTIONS, withStore, withUnconnectedStore } from '../open-store.ts'

@@ -1,4 +1,4 @@
-import { checkParticipant } from '../../workflows/participant/index.ts'
+import { checkParticipant } from '../../workflows/participant/conformance/run-checks.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, type Invocation, textValue } from '../command.ts'

@@ -4,10 +4,9 @@ import {
   type ConflictDecision,
   type ConflictSide,
   listConflicts,
-  type ReplicaStatus,
-  readReplicaStatus,
   showConflict,
-} from '../../replication/replica/index.ts'
+} from '../../replication/replica/conflicts.ts'
+import { type ReplicaStatus, readReplicaStatus } from '../../replication/replica/status.ts'
 import { CliError } from '../cli-error.ts'
 import { type Command, EXIT, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'

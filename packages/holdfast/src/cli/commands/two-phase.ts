@@ -8,15 +8,11 @@ import {
 } from '../../admin/api/queries/two-phase.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { printAge } from '../../core/text/print-age.ts'
-import type { Store } from '../../store/index.ts'
-import type { DecisionFilter } from '../../workflows/two-phase/decision-log.ts'
-import {
-  createTwoPhase,
-  type DecisionRow,
-  type RecoveryReport,
-  type TwoPhase,
-} from '../../workflows/two-phase/index.ts'
+import type { Store } from '../../store/store.ts'
+import type { DecisionFilter, DecisionRow } from '../../workflows/two-phase/decision-log.ts'
 import { IN_DOUBT_MS } from '../../workflows/two-phase/options.ts'
+import type { RecoveryReport } from '../../workflows/two-phase/recover.ts'
+import { createTwoPhase, type TwoPhase } from '../../workflows/two-phase/two-phase.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { CliError } from '../cli-error.ts'

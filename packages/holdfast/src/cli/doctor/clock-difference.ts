@@ -1,5 +1,6 @@
 import { printAge } from '../../core/text/print-age.ts'
-import { type Store, sql } from '../../store/index.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
 import { type DoctorFinding, ok, warning } from './finding.ts'
 
 interface ClockDifference {

@@ -1,7 +1,8 @@
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
-import { type Store, sql } from '../../store/index.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
 import { type DoctorFinding, note, ok, warning } from './finding.ts'
 
 interface StoredTimes {

@@ -1,5 +1,5 @@
 import { printAge } from '../../core/text/print-age.ts'
-import type { Store } from '../../store/index.ts'
+import type { Store } from '../../store/store.ts'
 import { readInFlight, readUnsettled, type SagasInFlight } from '../../workflows/saga/admin/in-flight.ts'
 import { type DoctorFinding, ok, warning } from './finding.ts'
 

@@ -1,6 +1,6 @@
 import { accessSync, constants, statfsSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
-import type { Store } from '../../store/index.ts'
+import type { Store } from '../../store/store.ts'
 import { type DoctorFinding, ok, problem, warning } from './finding.ts'
 
 export interface SqliteFacts {

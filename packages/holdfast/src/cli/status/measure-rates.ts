@@ -1,5 +1,6 @@
 import { backlogRows } from '../../messaging/outbox/publish-statements.ts'
-import { compileSql, type Sql, type Store, sql } from '../../store/index.ts'
+import { compileSql, type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
 
 export interface Rates {
   /** The total for all outboxes in the store. */

@@ -1,6 +1,6 @@
 import { isIPv4 } from 'node:net'
 import * as v from 'valibot'
-import type { LockEngine } from '../../concurrency/lock/index.ts'
+import type { LockEngine } from '../../concurrency/lock/engine.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import {
   count,
@@ -12,9 +12,9 @@ import {
   storedName,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
-import type { PermutedIds } from '../../id/index.ts'
+import type { PermutedIds } from '../../id/permuted-ids.ts'
 import { pem, token } from '../../primitives/thrift/secret-options.ts'
-import type { AnySaga } from '../../workflows/saga/index.ts'
+import type { AnySaga } from '../../workflows/saga/definition.ts'
 
 const Options = v.object({
   /** The port to listen on. Pass 0 to get a free port. */

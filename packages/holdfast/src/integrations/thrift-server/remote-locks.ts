@@ -14,8 +14,8 @@
  * lock whose renewal had just been confirmed.
  */
 import { createHash, randomUUID } from 'node:crypto'
+import type { Grant, LockEngine, LockRequest } from '../../concurrency/lock/engine.ts'
 import { nonRetryableError } from '../../concurrency/lock/errors.ts'
-import type { Grant, LockEngine, LockRequest } from '../../concurrency/lock/index.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { within } from '../../core/time/timer.ts'

@@ -15,9 +15,10 @@ import {
 } from '../../core/validation/option-schemas.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../../primitives/idempotency/record-key.ts'
 import { OWNER_LABEL_MAX, uniqueOwner } from '../../primitives/lease/owner.ts'
-import type { Isolation, OwnTransaction } from '../../store/index.ts'
+import type { Isolation } from '../../store/sql/dialect.ts'
+import type { OwnTransaction } from '../../store/store.ts'
 import { isolation } from '../../store/transaction/transaction-options.ts'
-import type { Broker } from '../broker/index.ts'
+import type { Broker } from '../broker/broker.ts'
 import type { ReceivedMessage } from './received-message.ts'
 import { type ConsumerRetry, consumerRetryOption } from './retry-policy.ts'
 

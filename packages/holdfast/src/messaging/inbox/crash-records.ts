@@ -10,8 +10,9 @@
  * - A crash uses up an attempt of every running suspect, including harmless ones. After a second crash, the
  *   suspects therefore run one at a time. Further crashes then count only against the faulty message.
  */
-import type { EffectKey } from '../../primitives/idempotency/index.ts'
-import { type Sql, sql, type Transaction } from '../../store/index.ts'
+import type { EffectKey } from '../../primitives/idempotency/record-key.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Transaction } from '../../store/store.ts'
 
 export interface ConsumerSession {
   /** `inbox/<group>/<topic>`, the scope of the lease. */

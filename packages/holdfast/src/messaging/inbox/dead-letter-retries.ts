@@ -17,7 +17,7 @@
 
 import type { Life } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
-import type { Store } from '../../store/index.ts'
+import type { Store } from '../../store/store.ts'
 import { partitionOfMessage } from '../broker/partition.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import {

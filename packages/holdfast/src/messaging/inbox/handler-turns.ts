@@ -1,7 +1,7 @@
 import { orAbort } from '../../core/time/abort.ts'
-import type { Store } from '../../store/index.ts'
 import { poolOfStore } from '../../store/pool-of.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
+import type { Store } from '../../store/store.ts'
 
 const turnsOfPool = new WeakMap<object, PrioritySemaphore>()
 

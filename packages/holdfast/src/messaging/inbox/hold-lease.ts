@@ -1,6 +1,7 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
-import type { LeaseEpoch } from '../../primitives/idempotency/index.ts'
-import { sql, type Transaction } from '../../store/index.ts'
+import type { LeaseEpoch } from '../../primitives/idempotency/record.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Transaction } from '../../store/store.ts'
 
 /**
  * Checks the lease and prevents a takeover until COMMIT. The check includes the owner, because epochs can

@@ -8,13 +8,12 @@ import {
   storedName,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
-import type { LeaseRef } from '../../primitives/lease/index.ts'
+import type { LeaseRef } from '../../primitives/lease/lease.ts'
 import { isStore } from '../../store/arguments.ts'
-import type { OwnTransaction, Store } from '../../store/index.ts'
 import { callIn } from '../../store/orm/call-in.ts'
-import type { AnyTransaction } from '../../store/store.ts'
+import type { AnyTransaction, OwnTransaction, Store } from '../../store/store.ts'
 import { runSteps } from '../../store/transaction/steps.ts'
-import type { Message } from '../broker/index.ts'
+import type { Message } from '../broker/broker.ts'
 import { type Topics as InboxTopics, topicsOption } from '../topics.ts'
 import { type Consumer, startConsumer } from './consumer.ts'
 import {

@@ -1,4 +1,4 @@
-import type { LeaseEpoch } from '../../primitives/idempotency/index.ts'
+import type { LeaseEpoch } from '../../primitives/idempotency/record.ts'
 import type { Activity } from '../../primitives/worker/background.ts'
 import type { Parking } from './parking.ts'
 

@@ -1,5 +1,5 @@
-import { sql } from '../../store/index.ts'
-import type { Message } from '../broker/index.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Message } from '../broker/broker.ts'
 
 /** Parked messages and dead letters are read in pages of at most this many rows and bytes. */
 export const PAGE_MAX = 100

@@ -2,8 +2,9 @@
  * The statements on `inbox_parked`. Normally, only the holder of a partition writes its rows. See parking.ts.
  */
 
-import { type Sql, type SqlValue, type Store, sql, type Transaction } from '../../store/index.ts'
-import type { Message } from '../broker/index.ts'
+import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import type { Message } from '../broker/broker.ts'
 import { partitionOf } from '../broker/partition.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow } from './page.ts'
 import type { Work } from './work.ts'

@@ -3,7 +3,7 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { isName } from '../../core/validation/arguments.ts'
 import { checkSchema, type SchemaOutput } from '../../core/validation/standard-schema.ts'
 import { type Steps, wait } from '../../store/transaction/steps.ts'
-import type { Message } from '../broker/index.ts'
+import type { Message } from '../broker/broker.ts'
 import type { TopicOptions, Topics } from '../topics.ts'
 
 /**

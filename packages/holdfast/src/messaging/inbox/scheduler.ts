@@ -1,6 +1,6 @@
 import { CONTEXT_HEADER } from '../../core/context/carrier.ts'
 import type { Life } from '../../primitives/worker/background.ts'
-import type { Delivery, Message } from '../broker/index.ts'
+import type { Delivery, Message } from '../broker/broker.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { type KeyQueue, KeyQueues } from './key-queues.ts'
 import type { MessageSource } from './message-source.ts'

@@ -1,5 +1,5 @@
-import type { Transaction } from '../../store/index.ts'
-import type { Delivery, Message } from '../broker/index.ts'
+import type { Transaction } from '../../store/store.ts'
+import type { Delivery, Message } from '../broker/broker.ts'
 
 /** One message in flight. */
 export interface Work {

@@ -11,7 +11,7 @@ import {
   resolveOptions,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
-import type { Broker } from '../../messaging/broker/index.ts'
+import type { Broker } from '../../messaging/broker/broker.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import type { PeerLink } from './peer-link.ts'
 import type { ResolvedReplica } from './replica-options.ts'

@@ -1,5 +1,5 @@
 import { checkArguments, isName } from '../../core/validation/arguments.ts'
-import { createOutbox, type Outbox } from '../../messaging/outbox/index.ts'
+import { createOutbox, type Outbox } from '../../messaging/outbox/outbox.ts'
 import { isStore } from '../../store/arguments.ts'
 import type { Store } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'

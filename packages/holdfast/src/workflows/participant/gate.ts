@@ -1,6 +1,7 @@
 /** The barrier's SQL. The gate is the row that stores a saga's highest epoch; see participant.ts. */
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { type Sql, type Store, sql, type Transaction } from '../../store/index.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 import { describeStepCall, type StepCall, type StepPhase } from './step.ts'
 
 /** How often to refresh the timestamp of a saga's epoch row, so that the row is not pruned while in use. */

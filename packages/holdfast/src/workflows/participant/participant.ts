@@ -37,11 +37,16 @@ import {
   storedName,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
-import { pruneEffects } from '../../primitives/idempotency/index.ts'
+import { pruneEffects } from '../../primitives/idempotency/prune.ts'
 import { isStore } from '../../store/arguments.ts'
-import type { OwnTransaction, Store, Transaction, TransactionOptions } from '../../store/index.ts'
 import { callIn } from '../../store/orm/call-in.ts'
-import type { AnyTransaction } from '../../store/store.ts'
+import type {
+  AnyTransaction,
+  OwnTransaction,
+  Store,
+  Transaction,
+  TransactionOptions,
+} from '../../store/store.ts'
 import { type BarrierVerdict, decideStepCall, stepRowsToInsert, verdictFromInserts } from './barrier-rules.ts'
 import { checkStepCall } from './call-options.ts'
 import { deleteStepRows, findPhaseRows, passGate, stepRowKey } from './gate.ts'

@@ -1,4 +1,5 @@
-import { type Sql, sql, type Transaction } from '../../store/index.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Transaction } from '../../store/store.ts'
 
 interface StepResult {
   readonly scope: string

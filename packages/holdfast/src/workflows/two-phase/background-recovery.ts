@@ -9,7 +9,7 @@ import {
 } from '../../core/validation/option-schemas.ts'
 import { type Background, background } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
-import type { Store } from '../../store/index.ts'
+import type { Store } from '../../store/store.ts'
 import type { RecoverOptions, RecoveryOptions, ResolvedTwoPhase } from './options.ts'
 import { IN_DOUBT_MS } from './options.ts'
 import type { RecoveryReport } from './recover.ts'

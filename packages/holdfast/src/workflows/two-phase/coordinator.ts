@@ -26,7 +26,8 @@ import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { deferred } from '../../core/time/deferred.ts'
-import type { OwnTransaction, PreparedWork, Sql, Store, Transaction } from '../../store/index.ts'
+import type { Sql } from '../../store/sql/sql.ts'
+import type { OwnTransaction, PreparedWork, Store, Transaction } from '../../store/store.ts'
 import { isRetriable } from '../../store/transaction/is-retriable.ts'
 import {
   type CommitDecision,

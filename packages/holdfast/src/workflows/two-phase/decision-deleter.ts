@@ -1,7 +1,7 @@
 import { asOwnWork } from '../../core/diagnostics/channels.ts'
 import type { Log } from '../../core/diagnostics/log.ts'
 import { type Alarm, after } from '../../core/time/timer.ts'
-import type { Store } from '../../store/index.ts'
+import type { Store } from '../../store/store.ts'
 import { deleteDecisions } from './decision-log.ts'
 
 const BATCH = 500

@@ -1,6 +1,7 @@
 /** The SQL statements of the decision log. coordinator.ts explains the protocol. */
 import { isHoldfastError } from '../../core/errors/errors.ts'
-import { type Sql, type Store, sql, type Transaction } from '../../store/index.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 import { newLogId } from './gid.ts'
 
 export type Decision = 'commit' | 'abort'

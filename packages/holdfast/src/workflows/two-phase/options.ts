@@ -15,7 +15,7 @@ import {
   valueThat,
 } from '../../core/validation/option-schemas.ts'
 import type { RetryOptions } from '../../core/validation/retry-option.ts'
-import type { Store } from '../../store/index.ts'
+import type { Store } from '../../store/store.ts'
 import { isolation, transactionRetry } from '../../store/transaction/transaction-options.ts'
 import type { DecisionFilter } from './decision-log.ts'
 import { PARTICIPANT_NAME } from './gid.ts'

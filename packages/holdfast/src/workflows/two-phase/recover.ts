@@ -14,7 +14,7 @@
  * stored decision. If two of them end the same branch, the second finds that the branch no longer exists.
  */
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
-import type { PreparedTransaction, Store } from '../../store/index.ts'
+import type { PreparedTransaction, Store } from '../../store/store.ts'
 import { type Decision, type DecisionRow, decideAbort, listDecisions, markFinished } from './decision-log.ts'
 import { attemptsPrefix, type Gid, gidPrefix, parseGid } from './gid.ts'
 import type { ResolvedTwoPhase } from './options.ts'

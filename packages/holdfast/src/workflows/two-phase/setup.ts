@@ -1,5 +1,5 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import type { Store } from '../../store/index.ts'
+import type { Store } from '../../store/store.ts'
 import { ensureLogId } from './decision-log.ts'
 
 /** The time limit for checking one participant's configuration. */

@@ -3,16 +3,12 @@ import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { actOnAll } from '../../../src/admin/api/actions/actions.ts'
 import { createOperations } from '../../../src/admin/api/index.ts'
-import { storeQueue } from '../../../src/messaging/broker/store-queue/index.ts'
-import { createInbox } from '../../../src/messaging/inbox/index.ts'
-import { createOutbox } from '../../../src/messaging/outbox/index.ts'
-import {
-  deliverReply,
-  replyAddressOf,
-  replyMessage,
-  saga,
-  sagaOperations,
-} from '../../../src/workflows/saga/index.ts'
+import { storeQueue } from '../../../src/messaging/broker/store-queue/store-queue.ts'
+import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
+import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
+import { sagaOperations } from '../../../src/workflows/saga/admin/operations.ts'
+import { deliverReply, replyAddressOf, replyMessage } from '../../../src/workflows/saga/message-step.ts'
+import { saga } from '../../../src/workflows/saga/saga.ts'
 import { commands, replies } from '../../workflows/saga/parts.ts'
 import { startRunner } from '../../workflows/saga/stores.ts'
 import { ANN, addDeadLetter, exactly, finish, hideCard, run } from './scene.ts'

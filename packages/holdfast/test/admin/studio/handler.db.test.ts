@@ -8,10 +8,11 @@ import fastify, { type FastifyRequest } from 'fastify'
 import { type Context, Hono } from 'hono'
 import { beforeEach, describe, expect, it, vi } from 'vitest'
 import { freshStore } from '../../../../../test/support/stores.ts'
-import { type StudioOptions, studio } from '../../../src/admin/studio/index.ts'
+import type { StudioOptions } from '../../../src/admin/studio/options.ts'
 import { ACTIONS, READS } from '../../../src/admin/studio/protocol.ts'
+import { studio } from '../../../src/admin/studio/studio.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { saga } from '../../../src/workflows/saga/index.ts'
+import { saga } from '../../../src/workflows/saga/saga.ts'
 import { type HeaderValues, listen, proxyTo, readUrl, send } from './http.ts'
 
 const order = saga('order', async (_, _input: { card: string }) => {})

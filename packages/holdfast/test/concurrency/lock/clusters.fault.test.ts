@@ -16,8 +16,8 @@ import { freshPool } from '../../../../../test/support/postgres.ts'
 import { type Fixture, startFixture } from '../../../../../test/support/process.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { allTables, migrate } from '../../../src/admin/tables/index.ts'
-import { sql } from '../../../src/store/index.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
 import type { ContenderLine, Setup } from './fixtures/contender.ts'
 
 const ROUNDS = Number(process.env.HOLDFAST_TEST_LOCK_ROUNDS ?? 1)

@@ -22,8 +22,10 @@ import {
 import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { migrate } from '../../../src/admin/tables/index.ts'
-import { createLocks, type LockEngine, type Locks, lockTables } from '../../../src/concurrency/lock/index.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
+import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
+import { createLocks, type Locks } from '../../../src/concurrency/lock/locks.ts'
+import { lockTables } from '../../../src/concurrency/lock/store/tables.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 
 interface Backend {
   readonly name: string

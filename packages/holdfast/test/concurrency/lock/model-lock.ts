@@ -1,4 +1,4 @@
-import type { LockMode, LockRequest } from '../../../src/concurrency/lock/index.ts'
+import type { LockMode, LockRequest } from '../../../src/concurrency/lock/engine.ts'
 
 export interface ModelEntry {
   readonly holder: string

@@ -19,7 +19,10 @@ import {
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { createLocks, election, type LockEngine, storeLocks } from '../../../src/concurrency/lock/index.ts'
+import { election } from '../../../src/concurrency/lock/election.ts'
+import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
+import { createLocks } from '../../../src/concurrency/lock/locks.ts'
+import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 

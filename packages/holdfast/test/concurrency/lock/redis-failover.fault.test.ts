@@ -9,8 +9,8 @@ import { Redis } from 'ioredis'
 import { expect, it } from 'vitest'
 import { describeWith, findBinary, ownRedis, type Server } from '../../../../../test/support/servers.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { createLocks } from '../../../src/concurrency/lock/index.ts'
-import { fence } from '../../../src/primitives/fence/index.ts'
+import { createLocks } from '../../../src/concurrency/lock/locks.ts'
+import { fence } from '../../../src/primitives/fence/fence.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
 
 /** The test kills Redis, so it must start its own servers. */

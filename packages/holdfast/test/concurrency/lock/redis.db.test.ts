@@ -5,8 +5,8 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
 import { describeWith, redisServer } from '../../../../../test/support/servers.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { createLocks, type Locks } from '../../../src/concurrency/lock/index.ts'
-import type { FencedLock } from '../../../src/primitives/fence/index.ts'
+import { createLocks, type Locks } from '../../../src/concurrency/lock/locks.ts'
+import type { FencedLock } from '../../../src/primitives/fence/fence.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

@@ -13,7 +13,9 @@ import {
   zookeeperServer,
 } from '../../../../../test/support/servers.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
-import { createLocks, type LockEngine, storeLocks } from '../../../src/concurrency/lock/index.ts'
+import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
+import { createLocks } from '../../../src/concurrency/lock/locks.ts'
+import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { request } from './stored-lock.ts'
 
 it.each([1, 10])('requests, renews and releases locks while transactions fill a pool of %i', async (max) => {

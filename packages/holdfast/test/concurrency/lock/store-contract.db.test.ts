@@ -7,10 +7,11 @@ import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { migrate } from '../../../src/admin/tables/index.ts'
-import { lockTables, storeLocks } from '../../../src/concurrency/lock/index.ts'
-import type { Store } from '../../../src/store/index.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
-import { sqlite } from '../../../src/store/sqlite/index.ts'
+import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
+import { lockTables } from '../../../src/concurrency/lock/store/tables.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
+import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 const options = { ttlMs: 1_000, tooShortMs: 49, rounds: 8 }

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import type { LockRequest } from '../../../src/concurrency/lock/index.ts'
+import type { LockRequest } from '../../../src/concurrency/lock/engine.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
 import { describeWith, zookeeperServer } from '../../../../../test/support/servers.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { createLocks } from '../../../src/concurrency/lock/index.ts'
+import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 /** The session timeout. It must exceed the test server's minimum, which is twice its `tickTime`. */

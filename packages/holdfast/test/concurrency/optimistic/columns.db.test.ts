@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
-import { readVersioned, updateVersioned, type Version } from '../../../src/concurrency/optimistic/index.ts'
+import { readVersioned, updateVersioned, type Version } from '../../../src/concurrency/optimistic/version.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 let opened: Record<StoreKind, StoreAt>

@@ -1,10 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import {
-  fulfilsIfMatch,
-  mergeFields,
-  parseIfMatch,
-  toEtag,
-} from '../../../src/concurrency/optimistic/index.ts'
+import { fulfilsIfMatch, parseIfMatch, toEtag } from '../../../src/concurrency/optimistic/etag.ts'
+import { mergeFields } from '../../../src/concurrency/optimistic/merge.ts'
 
 describe('mergeFields', () => {
   const base = { name: 'a', price: 1, tags: ['x'] }

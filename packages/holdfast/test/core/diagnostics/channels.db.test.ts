@@ -5,8 +5,8 @@ import { expect, it, onTestFinished } from 'vitest'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import type { ChannelCalls } from '../../../src/core/diagnostics/channel-calls.ts'
 import { channels } from '../../../src/core/diagnostics/channels.ts'
-import { createOutbox } from '../../../src/messaging/outbox/index.ts'
-import { keepLeases } from '../../../src/primitives/lease/index.ts'
+import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
+import { keepLeases } from '../../../src/primitives/lease/keep-leases.ts'
 
 function on<Name extends keyof ChannelCalls>(
   name: Name,

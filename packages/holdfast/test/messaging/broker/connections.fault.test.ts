@@ -7,14 +7,9 @@ import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.t
 import { until } from '../../../../../test/support/wait.ts'
 import type { Log } from '../../../src/core/diagnostics/log.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
-import {
-  type Broker,
-  type Delivery,
-  type Message,
-  partitionOf,
-  type Subscription,
-} from '../../../src/messaging/broker/index.ts'
-import { createInbox } from '../../../src/messaging/inbox/index.ts'
+import type { Broker, Delivery, Message, Subscription } from '../../../src/messaging/broker/broker.ts'
+import { partitionOf } from '../../../src/messaging/broker/partition.ts'
+import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
 import { applied, apply, stores } from '../inbox/stores.ts'
 import { openBroker } from './open-broker.ts'
 import { publishAll } from './publish-all.ts'

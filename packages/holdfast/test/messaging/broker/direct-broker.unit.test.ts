@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { manualClock } from '../../../src/api/testing/index.ts'
-import { directBroker, type Message } from '../../../src/messaging/broker/index.ts'
+import type { Message } from '../../../src/messaging/broker/broker.ts'
+import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
 
 const message = (id: string): Message => ({
   id,

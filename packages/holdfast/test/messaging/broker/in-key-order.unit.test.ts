@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import type { Message, PublishResult } from '../../../src/messaging/broker/broker.ts'
 import { publishInKeyOrder } from '../../../src/messaging/broker/in-key-order.ts'
-import type { Message, PublishResult } from '../../../src/messaging/broker/index.ts'
 
 const signal = new AbortController().signal
 

@@ -1,5 +1,5 @@
 import { until } from '../../../../../test/support/wait.ts'
-import type { Broker, Message } from '../../../src/messaging/broker/index.ts'
+import type { Broker, Message } from '../../../src/messaging/broker/broker.ts'
 
 /** Publishes the messages and retries, like a relay, until all are stored. */
 export async function publishAll(broker: Broker, messages: readonly Message[]): Promise<void> {

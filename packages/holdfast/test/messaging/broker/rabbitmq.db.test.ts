@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { afterEach, expect, it } from 'vitest'
 import { describeWith, rabbitmqServer } from '../../../../../test/support/servers.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import type { Message } from '../../../src/messaging/broker/index.ts'
+import type { Message } from '../../../src/messaging/broker/broker.ts'
 import type { RabbitMqBroker } from '../../../src/messaging/broker/rabbitmq/index.ts'
 import { openBroker } from './open-broker.ts'
 

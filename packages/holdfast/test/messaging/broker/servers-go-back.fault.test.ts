@@ -7,7 +7,7 @@ import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
-import { createInbox } from '../../../src/messaging/inbox/index.ts'
+import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
 import { openBroker } from './open-broker.ts'
 import { publishAll } from './publish-all.ts'
 

@@ -3,15 +3,12 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { until } from '../../../../../test/support/wait.ts'
 import { LINGER_MS } from '../../../src/core/time/poll-interval.ts'
-import type { Delivery, Message } from '../../../src/messaging/broker/index.ts'
-import { partitionOf } from '../../../src/messaging/broker/index.ts'
+import type { Delivery, Message } from '../../../src/messaging/broker/broker.ts'
+import { partitionOf } from '../../../src/messaging/broker/partition.ts'
 import { append } from '../../../src/messaging/broker/store-queue/append.ts'
-import {
-  queueTables,
-  type StoreQueueOptions,
-  storeQueue,
-} from '../../../src/messaging/broker/store-queue/index.ts'
-import { fenceTables } from '../../../src/primitives/fence/index.ts'
+import { type StoreQueueOptions, storeQueue } from '../../../src/messaging/broker/store-queue/store-queue.ts'
+import { queueTables } from '../../../src/messaging/broker/store-queue/tables.ts'
+import { fenceTables } from '../../../src/primitives/fence/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'

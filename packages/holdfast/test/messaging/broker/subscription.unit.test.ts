@@ -3,8 +3,8 @@ import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../test/support/wait.ts'
 import { manualClock } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
+import type { Delivery, Message } from '../../../src/messaging/broker/broker.ts'
 import { BrokerConnection } from '../../../src/messaging/broker/connection.ts'
-import type { Delivery, Message } from '../../../src/messaging/broker/index.ts'
 import { BrokerLifecycle } from '../../../src/messaging/broker/lifecycle.ts'
 import {
   openSubscription,

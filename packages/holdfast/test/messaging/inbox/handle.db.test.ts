@@ -2,8 +2,9 @@ import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { store as standIn } from '../../../../../test/arguments/stubs.ts'
 import { testMessage } from '../../../src/api/testing/index.ts'
-import { createInbox } from '../../../src/messaging/inbox/index.ts'
-import { acquireLease, releaseLease } from '../../../src/primitives/lease/index.ts'
+import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
+import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
+import { releaseLease } from '../../../src/primitives/lease/release.ts'
 import { applied, apply, stores } from './stores.ts'
 
 describe.each(stores)('inbox.handle on $name', ({ open }) => {

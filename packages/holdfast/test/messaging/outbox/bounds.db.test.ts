@@ -2,8 +2,8 @@
 
 import { describe, expect, it } from 'vitest'
 import { storeKinds } from '../../../../../test/support/stores.ts'
-import { directBroker } from '../../../src/messaging/broker/index.ts'
-import { createOutbox } from '../../../src/messaging/outbox/index.ts'
+import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
+import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { countRows, neighbor, useStore } from './stores.ts'
 

@@ -2,13 +2,11 @@ import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { openStoreAt, type StoreAt } from '../../../../../test/support/store-at.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { directBroker } from '../../../src/messaging/broker/index.ts'
-import {
-  createOutbox,
-  type OutboxOptions,
-  type Relay,
-  type RelayOptions,
-} from '../../../src/messaging/outbox/index.ts'
+import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
+import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
+import type { OutboxOptions } from '../../../src/messaging/outbox/outbox-options.ts'
+import type { Relay } from '../../../src/messaging/outbox/relay/relay.ts'
+import type { RelayOptions } from '../../../src/messaging/outbox/relay/relay-options.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { openStore } from './stores.ts'

@@ -1,13 +1,13 @@
 import { afterAll, afterEach, beforeAll, beforeEach } from 'vitest'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
-import { partitionOf } from '../../../src/messaging/broker/index.ts'
-import { deadLetterTables, outboxTables } from '../../../src/messaging/outbox/index.ts'
-import { OUTBOX_PARTITIONS } from '../../../src/messaging/outbox/tables.ts'
-import { leaseTables } from '../../../src/primitives/lease/index.ts'
-import { storeTables } from '../../../src/store/index.ts'
+import { partitionOf } from '../../../src/messaging/broker/partition.ts'
+import { deadLetterTables } from '../../../src/messaging/dead-letters/tables.ts'
+import { OUTBOX_PARTITIONS, outboxTables } from '../../../src/messaging/outbox/tables.ts'
+import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
+import { storeTables } from '../../../src/store/transaction/commit-marker-tables.ts'
 
 const tableSets = [storeTables, leaseTables, outboxTables, deadLetterTables]
 

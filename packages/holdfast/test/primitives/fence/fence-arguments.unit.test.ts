@@ -1,6 +1,7 @@
 import { redisGuard } from 'holdfast/redis'
 import { describe, expect, it } from 'vitest'
-import { fence, fencingHeader } from '../../../src/primitives/fence/index.ts'
+import { fence } from '../../../src/primitives/fence/fence.ts'
+import { fencingHeader } from '../../../src/primitives/fence/http.ts'
 
 const lock = { mode: 'exclusive', name: 'invoice:42', token: 7n, holder: 'host:1/3' } as const
 

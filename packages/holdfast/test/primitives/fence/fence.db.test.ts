@@ -3,15 +3,12 @@
 import { readFileSync } from 'node:fs'
 import express from 'express'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { createLocks, type ExclusiveLock, type Locks } from '../../../src/concurrency/lock/index.ts'
+import type { ExclusiveLock } from '../../../src/concurrency/lock/held-lock.ts'
+import { createLocks, type Locks } from '../../../src/concurrency/lock/locks.ts'
 import { isHoldfastError } from '../../../src/core/errors/errors.ts'
-import {
-  type FencedLock,
-  fence,
-  fenceSql,
-  fencingHeader,
-  readFencingHeader,
-} from '../../../src/primitives/fence/index.ts'
+import { type FencedLock, fence } from '../../../src/primitives/fence/fence.ts'
+import { fencingHeader, readFencingHeader } from '../../../src/primitives/fence/http.ts'
+import { fenceSql } from '../../../src/primitives/fence/sql.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { stores } from '../../messaging/inbox/stores.ts'

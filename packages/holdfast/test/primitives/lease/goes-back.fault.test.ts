@@ -3,15 +3,13 @@ import { keepStore } from '../../../../../test/support/go-back.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
-import { recordEffect } from '../../../src/primitives/idempotency/index.ts'
-import {
-  acquireLease,
-  type HeldLease,
-  keepLeases,
-  type Lease,
-  releaseLease,
-  renewLeases,
-} from '../../../src/primitives/lease/index.ts'
+import { recordEffect } from '../../../src/primitives/idempotency/record.ts'
+import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
+import type { HeldLease } from '../../../src/primitives/lease/held-lease.ts'
+import { keepLeases } from '../../../src/primitives/lease/keep-leases.ts'
+import type { Lease } from '../../../src/primitives/lease/lease.ts'
+import { releaseLease } from '../../../src/primitives/lease/release.ts'
+import { renewLeases } from '../../../src/primitives/lease/renew.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 const scope = 'jobs'

@@ -6,18 +6,20 @@ import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
-import { effectTables, recordEffect } from '../../../src/primitives/idempotency/index.ts'
+import { recordEffect } from '../../../src/primitives/idempotency/record.ts'
+import { effectTables } from '../../../src/primitives/idempotency/tables.ts'
+import type { HeldLease } from '../../../src/primitives/lease/held-lease.ts'
 import {
-  type HeldLease,
   type KeepLeasesOptions,
   keepLeases,
   type LeaseKeeper,
-  leaseTables,
-  listLeases,
-} from '../../../src/primitives/lease/index.ts'
-import { migrate, type Store } from '../../../src/store/index.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
-import { sqlite } from '../../../src/store/sqlite/index.ts'
+} from '../../../src/primitives/lease/keep-leases.ts'
+import { listLeases } from '../../../src/primitives/lease/list.ts'
+import { leaseTables } from '../../../src/primitives/lease/tables.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
+import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 const names = Array.from({ length: 8 }, (_, i) => `${i}`)
 

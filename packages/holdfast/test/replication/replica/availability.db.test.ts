@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import type { StoreKind } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { memoryBroker, seededRandom } from '../../../src/api/testing/index.ts'
-import { createReplica } from '../../../src/replication/replica/index.ts'
+import { createReplica } from '../../../src/replication/replica/replica.ts'
 import { COLLECTIONS, MEMBERS, type Member, openSite, type Site } from './world.ts'
 
 const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']

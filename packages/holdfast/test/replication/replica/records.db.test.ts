@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { pnCounter } from '../../../src/replication/crdt/index.ts'
-import { createReplica } from '../../../src/replication/replica/index.ts'
+import { createReplica } from '../../../src/replication/replica/replica.ts'
 import { COLLECTIONS, type Member, openSite, type Site } from './world.ts'
 
 const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']

@@ -1,12 +1,9 @@
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
 import { pnCounter } from '../../../src/replication/crdt/index.ts'
-import {
-  createReplica,
-  defineCollection,
-  type PeerLink,
-  type Replica,
-} from '../../../src/replication/replica/index.ts'
+import { defineCollection } from '../../../src/replication/replica/collection.ts'
+import type { PeerLink } from '../../../src/replication/replica/peer-link.ts'
+import { createReplica, type Replica } from '../../../src/replication/replica/replica.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 export const COLLECTIONS = {

@@ -3,7 +3,7 @@ import pg from 'pg'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 
 let database: FreshPool

@@ -3,7 +3,7 @@ import type pg from 'pg'
 import { expect, it, vi } from 'vitest'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 
 const URGENT = { urgent: true }

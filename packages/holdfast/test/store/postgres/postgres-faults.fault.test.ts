@@ -5,13 +5,13 @@ import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.t
 import { until } from '../../../../../test/support/wait.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { Deadline } from '../../../src/store/engine/deadline.ts'
-import { storeTables } from '../../../src/store/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
 import { PostgresSession } from '../../../src/store/postgres/postgres-session.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Isolation } from '../../../src/store/sql/dialect.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store, TransactionOptions } from '../../../src/store/store.ts'
+import { storeTables } from '../../../src/store/transaction/commit-marker-tables.ts'
 
 let database: FreshPool
 let direct: Store

@@ -1,10 +1,11 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
-import { migrate, storeTables } from '../../../src/store/index.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Isolation } from '../../../src/store/sql/dialect.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../src/store/store.ts'
+import { storeTables } from '../../../src/store/transaction/commit-marker-tables.ts'
 
 let database: FreshPool
 let store: Store

@@ -5,16 +5,12 @@ import { startFixture } from '../../../../../test/support/process.ts'
 import { openSqlite, sqliteDrivers } from '../../../../../test/support/sqlite.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import type { HoldfastError } from '../../../src/core/errors/errors.ts'
-import {
-  type JoinedTransaction,
-  migrate,
-  type OwnTransaction,
-  type Store,
-  sql,
-  storeTables,
-} from '../../../src/store/index.ts'
-import { sqlite } from '../../../src/store/sqlite/index.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
 import type { SqliteDatabaseLike } from '../../../src/store/sqlite/sqlite-client.ts'
+import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
+import type { JoinedTransaction, OwnTransaction, Store } from '../../../src/store/store.ts'
+import { storeTables } from '../../../src/store/transaction/commit-marker-tables.ts'
 import { join } from '../orm/join.ts'
 
 type Options = Partial<Parameters<typeof sqlite>[0]>

@@ -5,9 +5,13 @@ import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { failpoints, type ManualClock, manualClock } from '../../../src/api/testing/index.ts'
 import type { HoldfastError } from '../../../src/core/errors/errors.ts'
-import { migrate, type Store, type StoreOptions, sql, storeTables } from '../../../src/store/index.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
-import { sqlite } from '../../../src/store/sqlite/index.ts'
+import type { StoreOptions } from '../../../src/store/create-store.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
+import type { Store } from '../../../src/store/store.ts'
+import { storeTables } from '../../../src/store/transaction/commit-marker-tables.ts'
 
 const DAY_MS = 86_400_000
 

@@ -2,9 +2,9 @@ import { describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import type { Store } from '../../../src/store/index.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
-import { sqlite } from '../../../src/store/sqlite/index.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
+import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 /** The callback calls `store` instead of `tx`, and no second connection is available. */
 describe('a transaction that waits for its own connection', () => {

@@ -8,15 +8,11 @@ import { z } from 'zod'
 import { migrate } from '../../../src/admin/tables/index.ts'
 import { toNodeHandler } from '../../../src/api/http/to-node-handler.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
-import { effectTables } from '../../../src/primitives/idempotency/index.ts'
+import { effectTables } from '../../../src/primitives/idempotency/tables.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../src/store/store.ts'
-import {
-  createParticipant,
-  type HttpStep,
-  type Participant,
-  stepRoute,
-} from '../../../src/workflows/participant/index.ts'
+import { type HttpStep, stepRoute } from '../../../src/workflows/participant/http/answer-step.ts'
+import { createParticipant, type Participant } from '../../../src/workflows/participant/participant.ts'
 import { serve as serveHono } from './hono-server.ts'
 import { listen, type Service } from './listen.ts'
 

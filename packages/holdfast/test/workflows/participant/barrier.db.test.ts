@@ -6,11 +6,8 @@ import { failpoints } from '../../../src/api/testing/index.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
-import {
-  createParticipant,
-  type Participant,
-  type StepCall,
-} from '../../../src/workflows/participant/index.ts'
+import { createParticipant, type Participant } from '../../../src/workflows/participant/participant.ts'
+import type { StepCall } from '../../../src/workflows/participant/step.ts'
 import { applied, apply, stores } from '../../messaging/inbox/stores.ts'
 
 const call = (phase: StepCall['phase'], over: Partial<StepCall> = {}): StepCall => ({

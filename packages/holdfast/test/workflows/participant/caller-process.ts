@@ -3,9 +3,10 @@
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
-import { acquireLease } from '../../../src/primitives/lease/index.ts'
+import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
-import { callStep, createParticipant } from '../../../src/workflows/participant/index.ts'
+import { callStep } from '../../../src/workflows/participant/http/call-step.ts'
+import { createParticipant } from '../../../src/workflows/participant/participant.ts'
 
 const { at, url, name, step, stopAt } = JSON.parse(process.argv[2] as string) as {
   at: string

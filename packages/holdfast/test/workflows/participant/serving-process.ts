@@ -5,7 +5,8 @@ import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { toNodeHandler } from '../../../src/api/http/to-node-handler.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
-import { createParticipant, stepRoute } from '../../../src/workflows/participant/index.ts'
+import { stepRoute } from '../../../src/workflows/participant/http/answer-step.ts'
+import { createParticipant } from '../../../src/workflows/participant/participant.ts'
 
 const { at, stopAt } = JSON.parse(process.argv[2] as string) as { at: string; stopAt?: string }
 const { store } = openStoreAt(at, { idle_in_transaction_session_timeout: 700 })

@@ -1,5 +1,5 @@
 /** Checks the result of a random program against its journal and the tables of its participants. */
-import type { CallRow } from '../../../src/workflows/saga/index.ts'
+import type { CallRow } from '../../../src/workflows/saga/journal/rows.ts'
 import { type Node, type Program, type Step, stepsOf } from './program.ts'
 
 /** The final state of a program. */

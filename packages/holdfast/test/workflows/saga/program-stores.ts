@@ -1,7 +1,7 @@
 /** Opens the stores of random programs. Used by both the tests and their child processes. */
 
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
-import { createTwoPhase } from '../../../src/workflows/two-phase/index.ts'
+import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 import type { ProgramStores } from './program.ts'
 
 /** Each address is an SQLite file path or a PostgreSQL URL. */

@@ -8,14 +8,10 @@ import { seededRandom } from '../../../src/api/testing/index.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../src/store/store.ts'
-import {
-  type AttemptContext,
-  type ForwardContext,
-  type Saga,
-  type SagaContext,
-  saga,
-} from '../../../src/workflows/saga/index.ts'
-import type { TwoPhase } from '../../../src/workflows/two-phase/index.ts'
+import type { AttemptContext } from '../../../src/workflows/saga/attempts/single-attempt.ts'
+import type { ForwardContext, Saga, SagaContext } from '../../../src/workflows/saga/definition.ts'
+import { saga } from '../../../src/workflows/saga/saga.ts'
+import type { TwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 import { coordinator, database } from './parts.ts'
 import { traceAttempt, traceTransaction } from './trace.ts'
 

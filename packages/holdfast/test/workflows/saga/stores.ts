@@ -4,12 +4,9 @@ import { freshStore, type StoreKind, storeKinds } from '../../../../../test/supp
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
-import {
-  type AnySaga,
-  type SagaRunner,
-  type SagaRunnerOptions,
-  sagaRunner,
-} from '../../../src/workflows/saga/index.ts'
+import type { AnySaga } from '../../../src/workflows/saga/definition.ts'
+import { type SagaRunner, sagaRunner } from '../../../src/workflows/saga/runner/runner.ts'
+import type { SagaRunnerOptions } from '../../../src/workflows/saga/runner/runner-options.ts'
 
 export interface OpenedStore extends StoreAt {
   /** Opens a second database of the same kind, with the same tables. */

@@ -2,7 +2,7 @@
 
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
-import type { AttemptContext } from '../../../src/workflows/saga/index.ts'
+import type { AttemptContext } from '../../../src/workflows/saga/attempts/single-attempt.ts'
 import type { TraceEvent } from './model/trace.ts'
 
 const COLUMNS = 'incarnation, type, position, step, kind, stage, outcome, result'

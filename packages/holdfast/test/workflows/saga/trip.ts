@@ -1,10 +1,11 @@
 /** The sagas of the crash tests. `trip` has steps in the journal's store, in another store and over HTTP. */
 
 import { failpoint } from '../../../src/api/testing/index.ts'
-import { createOutbox } from '../../../src/messaging/outbox/index.ts'
+import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../src/store/store.ts'
-import { type Saga, saga } from '../../../src/workflows/saga/index.ts'
+import type { Saga } from '../../../src/workflows/saga/definition.ts'
+import { saga } from '../../../src/workflows/saga/saga.ts'
 import { commands, database, replies } from './parts.ts'
 
 export interface TripServices {

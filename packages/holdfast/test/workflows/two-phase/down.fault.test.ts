@@ -7,9 +7,10 @@ import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.t
 import { until } from '../../../../../test/support/wait.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { createTwoPhase, twoPhaseTables } from '../../../src/workflows/two-phase/index.ts'
+import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
+import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 import { move } from './world.ts'
 
 afterEach(() => failpoints.reset())

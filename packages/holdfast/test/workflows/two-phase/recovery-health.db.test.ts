@@ -2,8 +2,8 @@ import { expect, it, vi } from 'vitest'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
-import { createTwoPhase } from '../../../src/workflows/two-phase/index.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
+import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 
 it('reports a participant that recovery cannot reach', async () => {
   await using opened = await freshStore('postgres')

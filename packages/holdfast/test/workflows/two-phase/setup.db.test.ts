@@ -7,9 +7,10 @@ import { freshPool } from '../../../../../test/support/postgres.ts'
 import { startPostgres } from '../../../../../test/support/postgres-server.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
-import { sqlite } from '../../../src/store/sqlite/index.ts'
-import { createTwoPhase, twoPhaseTables } from '../../../src/workflows/two-phase/index.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
+import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
+import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
+import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 
 it('max_prepared_transactions = 0 is refused by check, and by the first transaction', async () => {
   await using server = await startPostgres({ max_prepared_transactions: '0' })

@@ -2,15 +2,12 @@
 
 import pg from 'pg'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import { postgres } from '../../../src/store/postgres/index.ts'
+import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
-import { sqlite } from '../../../src/store/sqlite/index.ts'
+import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
 import type { Store } from '../../../src/store/store.ts'
-import {
-  createTwoPhase,
-  type TwoPhase,
-  type TwoPhaseOptions,
-} from '../../../src/workflows/two-phase/index.ts'
+import type { TwoPhaseOptions } from '../../../src/workflows/two-phase/options.ts'
+import { createTwoPhase, type TwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 
 /**
  * The location of the decision log: a separate database (`apart`), the orders database on PostgreSQL

@@ -6,11 +6,9 @@ import { freshPool } from '../../../../../test/support/postgres.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
-import {
-  type TwoPhase,
-  type TwoPhaseOptions,
-  twoPhaseTables,
-} from '../../../src/workflows/two-phase/index.ts'
+import type { TwoPhaseOptions } from '../../../src/workflows/two-phase/options.ts'
+import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
+import type { TwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 import { type Addresses, coordinatorOf, openStores, type Place } from './stores.ts'
 
 export { move, type Place, places } from './stores.ts'

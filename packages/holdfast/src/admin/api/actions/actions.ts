@@ -14,7 +14,8 @@
 
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
-import { type Store, sql } from '../../../store/index.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
 import type { ActionBatch, ActionPlan, ActionRequest, ItemResult } from '../model.ts'
 import { COUNT_MAX, type Context, capped, createContext, exactReader, storeIn } from '../paging/reader.ts'
 import { type NewEntry, openEntry, PLAN_MS, recordResults, recordStart, resultOfError } from './audit.ts'

@@ -8,7 +8,8 @@
  */
 import { randomUUID } from 'node:crypto'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
-import { type Store, sql } from '../../../store/index.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
 import type { AuditEntry, ItemResult, Page, Totals } from '../model.ts'
 import type { BoundedReader } from '../paging/reader.ts'
 import { type PageRequest, type PositionedRow, readPage } from '../paging/scan.ts'

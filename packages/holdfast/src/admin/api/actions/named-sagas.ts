@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
-import type { Store } from '../../../store/index.ts'
+import type { Store } from '../../../store/store.ts'
 import { listSagas, type SagaInfo } from '../../../workflows/saga/admin/queries.ts'
 import { type SagaHandle, sagaHandle } from '../../../workflows/saga/handle.ts'
 import { isReply } from '../../../workflows/saga/message-step.ts'

@@ -1,11 +1,12 @@
 /** Defines how each action selects and changes its items. actions.ts adds batching and the audit log. */
 
 import { createHash } from 'node:crypto'
-import { storeLocks } from '../../../concurrency/lock/index.ts'
+import { storeLocks } from '../../../concurrency/lock/store/store-engine.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
 import { changeDeadLetters, matching } from '../../../messaging/dead-letters/dead-letters.ts'
-import { type OwnTransaction, type Sql, sql } from '../../../store/index.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { OwnTransaction } from '../../../store/store.ts'
 import { forceCompensate, retrySaga, skipStep } from '../../../workflows/saga/admin/operator-actions.ts'
 import { sagaHandle } from '../../../workflows/saga/handle.ts'
 import { isDeletableSaga, removeSagas } from '../../../workflows/saga/runner/retention.ts'

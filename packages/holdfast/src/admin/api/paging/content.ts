@@ -1,5 +1,5 @@
 import { parseJsonOr } from '../../../core/validation/json.ts'
-import { type Sql, sql } from '../../../store/index.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Content, ContentOrigin } from '../model.ts'
 import type { BoundedReader } from './reader.ts'
 

@@ -8,7 +8,7 @@
  * 3. Count the larger groups again, up to 1,000 and then 10,000 rows, if that fits in `ROWS_BUDGET`.
  * @see https://wiki.postgresql.org/wiki/Loose_indexscan
  */
-import { type Sql, sql } from '../../../store/index.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Count } from '../model.ts'
 import { allOf, type BoundedReader, COUNT_MAX, capped } from './reader.ts'
 

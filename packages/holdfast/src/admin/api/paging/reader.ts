@@ -1,7 +1,8 @@
 import { asOwnWork } from '../../../core/diagnostics/channels.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
-import { type OwnTransaction, type Sql, type Store, sql } from '../../../store/index.ts'
 import { replanned } from '../../../store/sql/replanned.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { OwnTransaction, Store } from '../../../store/store.ts'
 import type { Count, Redact } from '../model.ts'
 import type { OperationsOptions } from '../options.ts'
 

@@ -3,7 +3,7 @@
  * time and id. To build a page, the query reads the next rows of each range and merges them. It continues
  * after the last row of the previous page instead of using OFFSET, so every page costs the same.
  */
-import { type Sql, sql } from '../../../store/index.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { ContentOrigin, Page } from '../model.ts'
 import { CONTENT_BYTES_MAX, TOO_LARGE, toContent } from './content.ts'
 import { allOf, type BoundedReader, countRows, unionOf } from './reader.ts'

@@ -9,7 +9,7 @@ import {
   toDeadLetter,
   toSummary,
 } from '../../../messaging/dead-letters/dead-letters.ts'
-import { type Sql, sql } from '../../../store/index.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type {
   DeadLetterDetails,
   DeadLetterGroup,

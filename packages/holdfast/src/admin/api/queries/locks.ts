@@ -1,7 +1,7 @@
-import { type LockEntryInfo, type LockInfo, storeLocks } from '../../../concurrency/lock/index.ts'
-import { readHeldLocks } from '../../../concurrency/lock/store/store-engine.ts'
+import type { LockEntryInfo, LockInfo } from '../../../concurrency/lock/engine.ts'
+import { readHeldLocks, storeLocks } from '../../../concurrency/lock/store/store-engine.ts'
 import { readLeases } from '../../../primitives/lease/renew.ts'
-import { sql } from '../../../store/index.ts'
+import { sql } from '../../../store/sql/sql.ts'
 import type { HeldLockView, LockFilter, LocksAndLeases } from '../model.ts'
 import { type BoundedReader, COUNT_MAX, type Context } from '../paging/reader.ts'
 

@@ -1,6 +1,6 @@
 import { matchingConflicts, showConflict } from '../../../replication/replica/conflicts.ts'
 import { readMembership, readStaleness } from '../../../replication/replica/status.ts'
-import { sql } from '../../../store/index.ts'
+import { sql } from '../../../store/sql/sql.ts'
 import type {
   ConflictDetails,
   ConflictSelection,

@@ -1,6 +1,6 @@
 import { parseJsonOr } from '../../../core/validation/json.ts'
 import { SUMMARY, type SummaryRow } from '../../../messaging/dead-letters/dead-letters.ts'
-import { sql } from '../../../store/index.ts'
+import { sql } from '../../../store/sql/sql.ts'
 import { MESSAGE_HEADERS, replyKey } from '../../../workflows/saga/message-step.ts'
 import type { SagaDeadLetter } from '../model.ts'
 import { limited } from '../paging/content.ts'

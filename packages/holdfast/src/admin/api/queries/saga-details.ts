@@ -1,5 +1,5 @@
 import { parseJsonOr } from '../../../core/validation/json.ts'
-import { sql } from '../../../store/index.ts'
+import { sql } from '../../../store/sql/sql.ts'
 import { readReason } from '../../../workflows/saga/admin/queries.ts'
 import type { CompensationCause } from '../../../workflows/saga/execution/cancellation.ts'
 import type { StuckReason } from '../../../workflows/saga/execution/saga-run.ts'

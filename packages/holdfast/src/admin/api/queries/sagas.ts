@@ -3,7 +3,7 @@
  * contains the state and the `SagaWait`, as in `running/timer`. For an ended saga it contains only the state.
  */
 
-import { type Sql, sql } from '../../../store/index.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
 import {
   failureOf,
   filterSql,

@@ -2,7 +2,8 @@
 
 import { type GroupStats, readGroupStats } from '../../../messaging/broker/store-queue/stats.ts'
 import { type LeaseInfo, listLeases } from '../../../primitives/lease/list.ts'
-import { type Sql, type Store, sql } from '../../../store/index.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
 import { readInFlight, type SagasInFlight } from '../../../workflows/saga/admin/in-flight.ts'
 import { exactReader } from '../paging/reader.ts'
 import { readOutboxes } from './delivery.ts'

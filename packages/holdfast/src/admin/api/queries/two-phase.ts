@@ -1,13 +1,14 @@
-import { type Store, sql } from '../../../store/index.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
 import {
   type Decision,
   type DecisionFilter,
   listDecisions,
 } from '../../../workflows/two-phase/decision-log.ts'
 import { parseGid } from '../../../workflows/two-phase/gid.ts'
-import { createTwoPhase, type TwoPhase } from '../../../workflows/two-phase/index.ts'
 import { IN_DOUBT_MS } from '../../../workflows/two-phase/options.ts'
 import { mayStillDecide, type PreparedBranch } from '../../../workflows/two-phase/recover.ts'
+import { createTwoPhase, type TwoPhase } from '../../../workflows/two-phase/two-phase.ts'
 import type { ItemResult, TwoPhaseView, UnfinishedTwoPhase } from '../model.ts'
 import type { BoundedReader, Context } from '../paging/reader.ts'
 

@@ -1,5 +1,5 @@
 import { deferred } from '../../../core/time/deferred.ts'
-import type { HeldLease } from '../../../primitives/lease/index.ts'
+import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
 import type { LeasedPart } from '../../../primitives/lease/run-partitions.ts'
 import type { Activity, Life } from '../../../primitives/worker/background.ts'
 import type { OutboxRowIdentity } from './relay-statements.ts'

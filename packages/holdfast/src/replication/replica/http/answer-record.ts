@@ -1,5 +1,5 @@
 import * as v from 'valibot'
-import { parseIfMatch } from '../../../concurrency/optimistic/index.ts'
+import { parseIfMatch } from '../../../concurrency/optimistic/etag.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, hasMethods, isText } from '../../../core/validation/arguments.ts'
 import {

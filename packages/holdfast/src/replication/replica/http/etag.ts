@@ -1,4 +1,4 @@
-import { type IfMatch, parseIfMatch } from '../../../concurrency/optimistic/index.ts'
+import { type IfMatch, parseIfMatch } from '../../../concurrency/optimistic/etag.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, isText } from '../../../core/validation/arguments.ts'
 import type { FoundRecord } from '../read.ts'

@@ -1,4 +1,5 @@
-import { callStep, callThriftStep } from '../../participant/index.ts'
+import { callStep } from '../../participant/http/call-step.ts'
+import { callThriftStep } from '../../participant/thrift/call-thrift-step.ts'
 import type { AttemptContext, AttemptPhase } from '../attempts/single-attempt.ts'
 import type { HttpCall, ThriftCall } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'

@@ -2,7 +2,7 @@ import { checkArguments, isFunction } from '../../../core/validation/arguments.t
 import { INTERNALS } from '../../../core/validation/private-keys.ts'
 import { applicationTx } from '../../../store/orm/application-tx.ts'
 import type { OwnTransaction, Store } from '../../../store/store.ts'
-import type { Participant } from '../../participant/index.ts'
+import type { Participant } from '../../participant/participant.ts'
 import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { TransactionStepOptions } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'

@@ -1,6 +1,6 @@
-import { pruneEffects } from '../../../primitives/idempotency/index.ts'
+import { pruneEffects } from '../../../primitives/idempotency/prune.ts'
 import type { Store } from '../../../store/store.ts'
-import { createParticipant, type Participant } from '../../participant/index.ts'
+import { createParticipant, type Participant } from '../../participant/participant.ts'
 
 const NAME = 'saga'
 

@@ -1,5 +1,5 @@
 /** The SQL statements with which a runner finds, loads and releases sagas. */
-import type { HeldLease } from '../../../primitives/lease/index.ts'
+import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'

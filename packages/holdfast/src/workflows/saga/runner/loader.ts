@@ -1,6 +1,6 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
-import type { HeldLease } from '../../../primitives/lease/index.ts'
+import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
 import type { Store } from '../../../store/store.ts'
 import { isNotApplied } from '../attempts/retry-policy.ts'
 import type { AnySaga } from '../definition.ts'

@@ -1,5 +1,5 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
-import type { HeldLease } from '../../../primitives/lease/index.ts'
+import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
 import { uniqueOwner } from '../../../primitives/lease/owner.ts'
 import { raiseEpoch } from '../../../primitives/lease/raise-epoch.ts'
 import { type LeasedPart, runPartitions } from '../../../primitives/lease/run-partitions.ts'

@@ -6,7 +6,7 @@ import { publishUntilStored } from '../../../../../../test/contracts/broker/publ
 import { readAll } from '../../../../../../test/contracts/broker/read.ts'
 import type { OwnServer } from '../../../../../../test/support/servers.ts'
 import { until } from '../../../../../../test/support/wait.ts'
-import type { Message } from '../../../../src/messaging/broker/index.ts'
+import type { Message } from '../../../../src/messaging/broker/broker.ts'
 import { asOperator, describeKafka, open, whileFrozen } from './cluster.ts'
 
 await describeKafka('three nodes', { nodes: 3 }, (...nodes) => {

@@ -17,7 +17,7 @@ import { readAll, readPartition } from '../../../../../../test/contracts/broker/
 import { startDemo } from '../../../../../../test/demo/start-demo.ts'
 import { findBinary } from '../../../../../../test/support/servers.ts'
 import { until } from '../../../../../../test/support/wait.ts'
-import type { Broker, Message } from '../../../../src/messaging/broker/index.ts'
+import type { Broker, Message } from '../../../../src/messaging/broker/broker.ts'
 import { kafkaBroker } from '../../../../src/messaging/broker/kafka/index.ts'
 import { asOperator, createTopic, describeKafka, hostOf, open, setOffset, whileFrozen } from './cluster.ts'
 

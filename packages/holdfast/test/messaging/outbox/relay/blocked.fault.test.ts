@@ -6,12 +6,12 @@ import { until } from '../../../../../../test/support/wait.ts'
 import { silentLog } from '../../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
-import { directBroker, type Message, partitionOf } from '../../../../src/messaging/broker/index.ts'
-import {
-  createOutbox,
-  type OutboundMessage,
-  type RelayOptions,
-} from '../../../../src/messaging/outbox/index.ts'
+import type { Message } from '../../../../src/messaging/broker/broker.ts'
+import { directBroker } from '../../../../src/messaging/broker/direct/direct-broker.ts'
+import { partitionOf } from '../../../../src/messaging/broker/partition.ts'
+import type { OutboundMessage } from '../../../../src/messaging/outbox/message.ts'
+import { createOutbox } from '../../../../src/messaging/outbox/outbox.ts'
+import type { RelayOptions } from '../../../../src/messaging/outbox/relay/relay-options.ts'
 import { OUTBOX_PARTITIONS } from '../../../../src/messaging/outbox/tables.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import type { PublishResult } from '../../../../src/messaging/broker/index.ts'
+import type { PublishResult } from '../../../../src/messaging/broker/broker.ts'
 import { classifyPublishResults } from '../../../../src/messaging/outbox/relay/failures.ts'
 import type { ReadyRow } from '../../../../src/messaging/outbox/relay/relay-statements.ts'
 

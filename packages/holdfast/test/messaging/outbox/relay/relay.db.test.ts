@@ -6,13 +6,11 @@ import { storeKinds } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { LINGER_MS } from '../../../../src/core/time/poll-interval.ts'
-import { type Broker, directBroker, type Message } from '../../../../src/messaging/broker/index.ts'
-import {
-  createOutbox,
-  deadLetters,
-  type Outbox,
-  type RelayOptions,
-} from '../../../../src/messaging/outbox/index.ts'
+import type { Broker, Message } from '../../../../src/messaging/broker/broker.ts'
+import { directBroker } from '../../../../src/messaging/broker/direct/direct-broker.ts'
+import { deadLetters } from '../../../../src/messaging/dead-letters/dead-letters.ts'
+import { createOutbox, type Outbox } from '../../../../src/messaging/outbox/outbox.ts'
+import type { RelayOptions } from '../../../../src/messaging/outbox/relay/relay-options.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { countRows, neighbor, useStore } from '../stores.ts'
 

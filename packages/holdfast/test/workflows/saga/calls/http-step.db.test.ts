@@ -6,11 +6,12 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { type FreshPool, freshPool } from '../../../../../../test/support/postgres.ts'
 import { until } from '../../../../../../test/support/wait.ts'
-import { postgres } from '../../../../src/store/postgres/index.ts'
+import { postgres } from '../../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
-import { STEP_HEADERS } from '../../../../src/workflows/participant/index.ts'
-import { type HttpCall, type SagaContext, saga } from '../../../../src/workflows/saga/index.ts'
+import { STEP_HEADERS } from '../../../../src/workflows/participant/http/wire.ts'
+import type { HttpCall, SagaContext } from '../../../../src/workflows/saga/definition.ts'
+import { saga } from '../../../../src/workflows/saga/saga.ts'
 import {
   accountStep,
   frameworks,

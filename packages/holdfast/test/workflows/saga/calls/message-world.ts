@@ -3,21 +3,21 @@
  */
 
 import { isHoldfastError } from '../../../../src/core/errors/errors.ts'
-import type { Broker } from '../../../../src/messaging/broker/index.ts'
-import { createInbox } from '../../../../src/messaging/inbox/index.ts'
-import { createOutbox, type Outbox } from '../../../../src/messaging/outbox/index.ts'
+import type { Broker } from '../../../../src/messaging/broker/broker.ts'
+import { createInbox } from '../../../../src/messaging/inbox/inbox.ts'
+import { createOutbox, type Outbox } from '../../../../src/messaging/outbox/outbox.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
-import { createParticipant, type StepPhase } from '../../../../src/workflows/participant/index.ts'
+import { createParticipant } from '../../../../src/workflows/participant/participant.ts'
+import type { StepPhase } from '../../../../src/workflows/participant/step.ts'
+import type { MessageOptions, Saga } from '../../../../src/workflows/saga/definition.ts'
 import {
   deliverReply,
   MESSAGE_HEADERS,
-  type MessageOptions,
   replyAddressOf,
   replyMessage,
-  type Saga,
-  saga,
-} from '../../../../src/workflows/saga/index.ts'
+} from '../../../../src/workflows/saga/message-step.ts'
+import { saga } from '../../../../src/workflows/saga/saga.ts'
 import { commands, replies } from '../parts.ts'
 
 export interface Topics {

@@ -2,7 +2,10 @@
 
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
-import { checkUpgrade, type SagaContext, saga, sagaOperations } from '../../../../src/workflows/saga/index.ts'
+import { checkUpgrade } from '../../../../src/workflows/saga/admin/check-upgrade.ts'
+import { sagaOperations } from '../../../../src/workflows/saga/admin/operations.ts'
+import type { SagaContext } from '../../../../src/workflows/saga/definition.ts'
+import { saga } from '../../../../src/workflows/saga/saga.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { quick, startRunner } from '../stores.ts'
 

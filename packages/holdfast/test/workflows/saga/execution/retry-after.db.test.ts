@@ -1,7 +1,9 @@
 /** Tests the `Retry-After` header of a busy participant, over real HTTP. */
 import { createServer, type RequestListener } from 'node:http'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type SagaContext, type SagaRunner, saga } from '../../../../src/workflows/saga/index.ts'
+import type { SagaContext } from '../../../../src/workflows/saga/definition.ts'
+import type { SagaRunner } from '../../../../src/workflows/saga/runner/runner.ts'
+import { saga } from '../../../../src/workflows/saga/saga.ts'
 import { listen } from '../../participant/listen.ts'
 import { type OpenedStore, startRunner, stores } from '../stores.ts'
 

@@ -4,8 +4,8 @@ import { afterEach, expect, it } from 'vitest'
 import { freshPool } from '../../../../../../test/support/postgres.ts'
 import { failpoints } from '../../../../src/api/testing/index.ts'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
-import { postgres } from '../../../../src/store/postgres/index.ts'
-import { saga } from '../../../../src/workflows/saga/index.ts'
+import { postgres } from '../../../../src/store/postgres/postgres-store.ts'
+import { saga } from '../../../../src/workflows/saga/saga.ts'
 import { startRunner, stores } from '../stores.ts'
 
 afterEach(() => failpoints.reset())

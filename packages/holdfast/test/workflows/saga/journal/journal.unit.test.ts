@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from 'vitest'
 import { silentLog } from '../../../../src/core/diagnostics/log.ts'
-import { postgresDialect } from '../../../../src/store/postgres/index.ts'
+import { postgresDialect } from '../../../../src/store/postgres/postgres-dialect.ts'
 import { type Sql, sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { Journal, type JournalWriter } from '../../../../src/workflows/saga/journal/journal.ts'

@@ -2,7 +2,8 @@
 
 import { describe, expect, it } from 'vitest'
 import { sql } from '../../../../src/store/sql/sql.ts'
-import { saga, sagaOperations } from '../../../../src/workflows/saga/index.ts'
+import { sagaOperations } from '../../../../src/workflows/saga/admin/operations.ts'
+import { saga } from '../../../../src/workflows/saga/saga.ts'
 import { database } from '../parts.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, startRunner } from '../stores.ts'

@@ -6,7 +6,8 @@ import { until } from '../../../../../../test/support/wait.ts'
 import { failpoints } from '../../../../src/api/testing/index.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
-import { saga, sagaRunner } from '../../../../src/workflows/saga/index.ts'
+import { sagaRunner } from '../../../../src/workflows/saga/runner/runner.ts'
+import { saga } from '../../../../src/workflows/saga/saga.ts'
 import { startRunner, stores } from '../stores.ts'
 
 async function lowestEpoch(store: Store): Promise<number> {

@@ -5,11 +5,11 @@
 
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
-import type { HeldLease } from '../../../../src/primitives/lease/index.ts'
+import type { HeldLease } from '../../../../src/primitives/lease/held-lease.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
-import { saga } from '../../../../src/workflows/saga/index.ts'
 import { claim, markRead, readEvents, release } from '../../../../src/workflows/saga/runner/claim.ts'
+import { saga } from '../../../../src/workflows/saga/saga.ts'
 import { note } from '../program.ts'
 import { effectsOf, gate, journalOf, keepStateAt, startRunner, stores } from '../stores.ts'
 

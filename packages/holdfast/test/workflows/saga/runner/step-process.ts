@@ -5,7 +5,7 @@
 
 import { openStoreAt, type StoreAt } from '../../../../../../test/support/store-at.ts'
 import { armFailpointsFromEnv } from '../../../../src/api/testing/index.ts'
-import { sagaRunner } from '../../../../src/workflows/saga/index.ts'
+import { sagaRunner } from '../../../../src/workflows/saga/runner/runner.ts'
 import { askSaga, type TripServices, tickSaga, tripSaga } from '../trip.ts'
 
 const {

@@ -3,7 +3,8 @@
 import { describe, expect, expectTypeOf, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
-import { type ForwardContext, type SagaContext, saga } from '../../../../src/workflows/saga/index.ts'
+import type { ForwardContext, SagaContext } from '../../../../src/workflows/saga/definition.ts'
+import { saga } from '../../../../src/workflows/saga/saga.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { quick, startRunner } from '../stores.ts'
 

@@ -8,7 +8,7 @@ import { type FreshPool, freshPool } from '../../../../../../test/support/postgr
 import { startFixture } from '../../../../../../test/support/process.ts'
 import { isStopped } from '../../../../../../test/support/process-killer.ts'
 import { until } from '../../../../../../test/support/wait.ts'
-import { postgres } from '../../../../src/store/postgres/index.ts'
+import { postgres } from '../../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { prepareAccounts, readAccount, serveAccounts } from '../../participant/account-step.ts'

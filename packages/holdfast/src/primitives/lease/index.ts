@@ -1,8 +1,0 @@
-export { type AcquireOptions, acquireLease } from './acquire.ts'
-export type { HeldLease } from './held-lease.ts'
-export { type KeepLeasesOptions, keepLeases, type LeaseKeeper } from './keep-leases.ts'
-export type { Lease, LeaseRef } from './lease.ts'
-export { type LeaseInfo, type ListLeasesOptions, listLeases } from './list.ts'
-export { type ReleaseOptions, releaseLease } from './release.ts'
-export { type RenewOptions, renewLeases } from './renew.ts'
-export { leaseTables } from './tables.ts'

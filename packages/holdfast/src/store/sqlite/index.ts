@@ -1,3 +1,0 @@
-export type { SqliteDatabaseLike, SqliteStatementLike } from './sqlite-client.ts'
-export { sqliteDialect } from './sqlite-dialect.ts'
-export { type SqliteOptions, sqlite } from './sqlite-store.ts'
