@@ -1,14 +1,39 @@
 import { randomUUID } from 'node:crypto'
-import { createOutbox, migrate, outboxTables, postgres } from 'holdfast/legacy'
+import type { Foreign } from '../../packages/holdfast/src/store/orm/watch.ts'
 import { install } from '../../packages/holdfast/test/integrations/libraries/install.ts'
-import { libraries, loader } from '../../packages/holdfast/test/integrations/libraries/libraries.ts'
+import {
+  type Library,
+  libraries,
+  loader,
+} from '../../packages/holdfast/test/integrations/libraries/libraries.ts'
 import type { Bench } from '../lib/bench.ts'
 import { atMost, median, type Sample, toRows } from '../lib/report.ts'
-import { openPool, withDatabase } from '../lib/server.ts'
+import { withDatabase } from '../lib/server.ts'
+import { benchTopic } from '../lib/topic.ts'
 
 const INSERT =
-  'insert into holdfast_outbox (name, partition_no, message_id, topic, message_key, payload, headers) values ($1, $2, $3, $4, $5, $6, $7)'
-const payload = { id: 'order-1', total: 12 }
+  'insert into holdfast.holdfast_outbox (name, partition_no, message_id, topic, message_key, payload, headers) values ($1, $2, $3, $4, $5, $6, $7)'
+const data = { key: 'k', value: { id: 'order-1', total: 12 } }
+
+const load = loader('newest')
+const modules: Record<string, Foreign> = {}
+const once = (name: string): Foreign => (modules[name] ??= load(name))
+const WITH_MARKS = INSERT.replace(/\$\d+/g, '?')
+const PIECES = INSERT.split(/\$\d+/)
+
+/** Runs the insert with each library's own function for raw SQL. */
+const BY_HAND: Partial<
+  Record<keyof typeof libraries, (tx: Foreign, values: unknown[], library: Library) => Promise<unknown>>
+> = {
+  pg: (tx, values) => tx.query(INSERT, values),
+  kysely: (tx, values) => tx.executeQuery(once('kysely').CompiledQuery.raw(INSERT, values)),
+  drizzle: (tx, values) => tx.execute(once('drizzle-orm').sql(PIECES, ...values)),
+  typeorm: (tx, values) => tx.query(INSERT, values),
+  knex: (tx, values) => tx.raw(WITH_MARKS, values),
+  sequelize: (transaction, bind, { root }) => root.query(INSERT, { transaction, bind }),
+  'mikro-orm': (em, values) => em.execute(WITH_MARKS, values),
+  prisma: (tx, values) => tx.$executeRawUnsafe(INSERT, ...values),
+}
 
 /**
  * Measures the overhead of one `publish` in the transaction of each database library. The baseline runs the
@@ -20,20 +45,18 @@ export const bench: Bench = {
     const samples: Sample[] = []
     const targets: ReturnType<typeof atMost>[] = []
     await withDatabase(serverUrl, async (url) => {
-      const pool = openPool(url, 1)
-      const store = postgres(pool)
-      await migrate(store, [outboxTables])
-      const outbox = createOutbox(store)
-      for (const [name, open] of Object.entries(libraries)) {
-        if (name === 'queryRunner' || !name.includes(only ?? '')) continue
+      for (const [name, insert] of Object.entries(BY_HAND)) {
+        if (!name.includes(only ?? '')) continue
+        const open = () => libraries[name as keyof typeof libraries]({ load, driver: 'pg', at: url, max: 2 })
         // Use two instances, so that the manual insert runs on a connection that Holdfast has not wrapped.
-        const [plain, used] = [await open(loader('newest'), url), await open(loader('newest'), url)]
+        const [plain, used] = [await open(), await open()]
+        const hf = used.connect({})
+        await hf.migrate()
+        const topic = benchTopic(hf, 't')
+        const row = () => ['default', 1, randomUUID(), 't', 'k', JSON.stringify({ type: 'sent', data }), null]
         const ways = [
-          () =>
-            plain.transaction((tx) =>
-              plain.raw(tx, INSERT, ['default', 1, randomUUID(), 't', 'k', JSON.stringify(payload), null]),
-            ),
-          () => used.transaction((tx) => outbox.publish(tx, { topic: 't', key: 'k', payload })),
+          async () => plain.transaction((tx) => insert(tx, row(), plain)),
+          async () => used.transaction((tx) => topic.publish(tx, 'sent', data)),
         ]
         const percents: number[] = []
         await medianMicroseconds(ways, 2_000 * scale)
@@ -48,9 +71,9 @@ export const bench: Bench = {
           progress(`${name}: by hand ${byHand.toFixed(0)} µs, publish ${published.toFixed(0)} µs`)
         }
         targets.push(atMost(`libraries.${name}OverheadPercent`, median(percents), 5))
+        await hf.close()
         await Promise.all([plain.close(), used.close()])
       }
-      await pool.end()
     })
     return { bench: 'libraries', rows: toRows(samples), targets }
   },
