@@ -45,19 +45,4 @@ export const allTables: readonly TableSet[] = [
 ]
 
 export { diffMigrations, migrate, type TableSet } from '../../store/migrations/migration-runner.ts'
-export {
-  auditTables,
-  deadLetterTables,
-  effectTables,
-  fenceTables,
-  idTables,
-  inboxTables,
-  leaseTables,
-  lockTables,
-  outboxTables,
-  queueTables,
-  replicaTables,
-  sagaTables,
-  storeTables,
-  twoPhaseTables,
-}
+export { deadLetterTables, lockTables, outboxTables }

@@ -31,7 +31,7 @@ export interface OutboxOptions<T extends Topics = Topics> {
   readonly log?: Logger | undefined
 }
 
-export const outboxEntries = {
+const outboxEntries = {
   topics: v.optional(topicsOption),
   otherTopics: v.optional(oneOf('allow', 'refuse')),
   name: v.optional(storedName(100), 'default'),
