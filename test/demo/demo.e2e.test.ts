@@ -255,7 +255,18 @@ it('runs a service that starts before its database', async () => {
     without: undefined,
   })
   await until(() => refused > 1, { what: 'the service to retry its connection' })
-  const order = { kind: 'placed', orderId: 'o1', customer: 'ada', totalCents: 2_000 }
+  const order = {
+    type: 'placed',
+    data: {
+      orderId: 'o1',
+      customer: 'ada',
+      dish: 'pho',
+      quantity: 1,
+      priceCents: 2_000,
+      menuVersion: 1,
+      totalCents: 2_000,
+    },
+  }
   await broker.publish(
     [{ id: 'm1', topic: 'orders', key: 'o1', payload: JSON.stringify(order), headers: {}, publishedAtMs: 1 }],
     { signal: AbortSignal.timeout(10_000) },
