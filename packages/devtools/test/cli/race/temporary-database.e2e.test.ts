@@ -72,7 +72,7 @@ const theRace = defineRace('two withdrawals', {
 })
 `
 const commonJs = (pool: string, task?: string) =>
-  `const { race } = require('holdfast-devtools'); const pg = require('pg'); ${body(pool, task)}; module.exports = theRace`
+  `const { defineRace } = require('holdfast-devtools'); const pg = require('pg'); ${body(pool, task)}; module.exports = theRace`
 const esModule = (pool: string, task?: string) =>
   `import { defineRace } from 'holdfast-devtools'\nimport pg from 'pg'\n${body(pool, task)}\nexport default theRace`
 
