@@ -4,14 +4,17 @@ import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
+import type { Store } from '../../../../src/store/store.ts'
 import { sagaOperations } from '../../../../src/workflows/saga/admin/operations.ts'
 import type { SagaContext } from '../../../../src/workflows/saga/definition.ts'
 import { saga } from '../../../../src/workflows/saga/saga.ts'
+import { database } from '../parts.ts'
 import { note } from '../program.ts'
 import { effectsOf, gate, keepStateAt, startRunner, stores } from '../stores.ts'
 
 const LONG_LEASE = { ttlMs: 120_000 }
-const write = (s: SagaContext, what: string) => s.transaction(what, (tx) => note(tx, s.sagaId, what))
+const write = (s: SagaContext, what: string, other?: Store) =>
+  s.transaction(what, (tx) => note(tx, s.sagaId, what), other && { on: database(other) })
 
 describe.each(stores)('a store that is restored from a backup, on $name', ({ open }) => {
   it.each(['in memory', 'parked'])('repeats lost transactions of a saga that was %s', async (where) => {
@@ -22,7 +25,7 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
     const order = saga('order', async (s) => {
       await (where === 'parked' ? s.receive('go') : s.step('before', before.pass))
       await write(s, 'reserve')
-      await write(s, 'charge')
+      await write(s, 'charge', bank)
       await s.step('after', after.pass)
       await write(s, 'ship')
     })
@@ -95,7 +98,7 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
     await using opened = await open()
     const { store, at } = opened
     const { store: bank } = await opened.second()
-    const order = saga('order', (s) => write(s, 'charge'))
+    const order = saga('order', (s) => write(s, 'charge', bank))
     const handle = await order.start(store, undefined, { id: 'a' })
     const goBack = await keepStateAt(at)
     for (let i = 0; i < 3; i++)
