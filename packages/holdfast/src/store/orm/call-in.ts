@@ -1,5 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { show } from '../../core/validation/arguments.ts'
+import { INTERNALS } from '../../core/validation/private-keys.ts'
 import { isTransaction } from '../arguments.ts'
 import { borrowedClients, type ClientOwner } from '../engine/borrowed-client.ts'
 import type { Membership } from '../engine/engine.ts'
@@ -125,9 +126,11 @@ function unknownTransaction(
   const expected = library
     ? `an open ${library.name} transaction of the database that you passed to holdfast()`
     : 'a transaction from hf.transaction or another callback of Holdfast'
+  const isRoot = INTERNALS in Object(given) || (library !== undefined && given === library.root)
+  const got = isRoot ? 'the database itself, on which no transaction is open' : show(given)
   return new HoldfastError('CONFIG_INVALID', {
     subject,
-    problems: [`tx must be ${expected}, got ${show(given)}`],
+    problems: [`tx must be ${expected}, got ${got}`],
   })
 }
 

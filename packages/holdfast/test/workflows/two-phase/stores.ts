@@ -2,6 +2,7 @@
 
 import pg from 'pg'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import type { ContextCarrier } from '../../../src/core/context/carrier.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
@@ -34,16 +35,16 @@ export interface Stores {
   close(): Promise<void>
 }
 
-export function openStores({ place, orders, payments, log }: Addresses): Stores {
+export function openStores({ place, orders, payments, log }: Addresses, context?: ContextCarrier): Stores {
   const pools: pg.Pool[] = []
   const open = (url: string): Store => {
     const pool = new pg.Pool({ connectionString: url, max: 20, connectionTimeoutMillis: 5_000 })
     pool.on('error', () => {})
     pool.on('connect', (client) => client.on('error', () => {}))
     pools.push(pool)
-    return postgres(pool)
+    return postgres(pool, { context })
   }
-  const ordersStore = place === 'sqlite' ? sqlite({ open: () => openSqlite(orders) }) : open(orders)
+  const ordersStore = place === 'sqlite' ? sqlite({ open: () => openSqlite(orders), context }) : open(orders)
   return {
     orders: ordersStore,
     payments: open(payments),

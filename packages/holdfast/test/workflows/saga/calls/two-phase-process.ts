@@ -42,7 +42,9 @@ if (mode === 'stop') {
         return new Promise(() => {})
       })
     })
-    await definition.start(world.orders, { fails: point.length % 2 === 1 }, { id: point })
+    await running.run(point, () =>
+      definition.start(world.orders, { fails: point.length % 2 === 1 }, { id: point }),
+    )
     await stuck
   }
   process.stdout.write(`${JSON.stringify({ stuck: points })}\n`, () => process.kill(process.pid, 'SIGKILL'))

@@ -15,7 +15,10 @@ export interface TwoPhaseWorld extends Stores {
 }
 
 export function openTwoPhase(at: Addresses): TwoPhaseWorld {
-  const stores = openStores(at)
+  const stores = openStores(at, {
+    capture: () => running.getStore(),
+    restore: (id, run) => running.run(id as string, run),
+  })
   return { ...stores, twoPhase: coordinatorOf(stores) }
 }
 
@@ -46,29 +49,27 @@ export interface Moved {
 
 /** Defines a saga that writes to both stores. If `input.fails` is set, it then throws and compensates. */
 export function moveSaga({ orders, payments, twoPhase }: TwoPhaseWorld): Saga<{ fails: boolean }, Moved> {
-  return saga('move', (s: SagaContext, input: { fails: boolean }) =>
-    running.run(s.sagaId, async () => {
-      const moved = await s.twoPhase(
-        'move',
-        coordinator(twoPhase, orders, payments),
-        async ({ a: o, b: p }, { saga: id }) => {
-          await note(o, id, 'do')
-          await note(p, id, 'do')
-          return { from: 'orders', to: 'payments' }
+  return saga('move', async (s: SagaContext, input: { fails: boolean }) => {
+    const moved = await s.twoPhase(
+      'move',
+      coordinator(twoPhase, orders, payments),
+      async ({ a: o, b: p }, { saga: id }) => {
+        await note(o, id, 'do')
+        await note(p, id, 'do')
+        return { from: 'orders', to: 'payments' }
+      },
+      {
+        retry: { ...quick, maxAttempts: 50 },
+        compensateRetry: { ...quick, maxAttempts: 50 },
+        compensate: async ({ a: o, b: p }, { saga: id, result }) => {
+          await note(o, id, `compensate ${result?.to}`)
+          await note(p, id, `compensate ${result?.to}`)
         },
-        {
-          retry: { ...quick, maxAttempts: 50 },
-          compensateRetry: { ...quick, maxAttempts: 50 },
-          compensate: async ({ a: o, b: p }, { saga: id, result }) => {
-            await note(o, id, `compensate ${result?.to}`)
-            await note(p, id, `compensate ${result?.to}`)
-          },
-        },
-      )
-      if (input.fails) throw new Error('no')
-      return moved
-    }),
-  )
+      },
+    )
+    if (input.fails) throw new Error('no')
+    return moved
+  })
 }
 
 /** Reads the saga's effects from each database with plain SQL. */
