@@ -27,7 +27,7 @@ const system = (name: string, notify: boolean): OutboxSystem => ({
       setup: () => hf.migrate(),
       publish: (messages) =>
         hf.transaction(async (tx) => {
-          // An event always has a key. A key of its own leaves it unordered.
+          // An event always has a key. A unique key leaves it unordered.
           for (const { key, payload } of messages)
             await topic.publish(tx, 'sent', { key: key || String(payload.n), value: payload })
         }),

@@ -51,7 +51,7 @@ const HASH_LENGTH = 43
 
 /**
  * Inserts the key, runs `work` and stores its result, all in one transaction that belongs to this call. An
- * error therefore rolls back the key together with the writes, whoever catches it.
+ * error therefore rolls back the key together with the writes, even if the caller catches it.
  *
  * A concurrent call with the same key waits for the insert. With `ifRunning: 'refuse'` it fails instead, so
  * that impatient clients cannot occupy all connections.

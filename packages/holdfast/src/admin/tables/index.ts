@@ -26,7 +26,7 @@ import { storeTables } from '../../store/transaction/commit-marker-tables.ts'
 import { sagaTables } from '../../workflows/saga/journal/tables.ts'
 import { twoPhaseTables } from '../../workflows/two-phase/tables.ts'
 
-/** All of Holdfast's tables, in creation order. Install them with `migrate(store, allTables)`. */
+/** All of Holdfast's tables, in creation order. `hf.migrate` creates them. */
 export const allTables: readonly TableSet[] = [
   storeTables,
   leaseTables,
