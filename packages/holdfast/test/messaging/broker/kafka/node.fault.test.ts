@@ -28,8 +28,8 @@ async function drain(
   broker: Broker,
   topic: string,
   from: 'earliest' | 'latest' = 'earliest',
+  received: Message[] = [],
 ): Promise<Message[]> {
-  const received: Message[] = []
   const subscription = await broker.subscribe(
     { topic, group: 'g', partition: 0, prefetch: 50, from },
     (delivery) => {
@@ -341,7 +341,15 @@ await describeKafka('one node', { change }, (node) => {
     })
     const again = [...late, ...messages(topic, 3, 1)]
     await publishUntilStored(broker, again)
-    expect(firstsByKey(await drain(open(url), topic))).toEqual(byKey([...first, ...again]))
+    // A node that was frozen may be elected again, with a new epoch. That ends a subscription, and a consumer
+    // then subscribes again.
+    const received: Message[] = []
+    const read = () => drain(open(url), topic, 'earliest', received)
+    const all = await read().catch((error: Error) => {
+      if (!error.message.includes('leader epoch')) throw error
+      return read()
+    })
+    expect(firstsByKey(all)).toEqual(byKey([...first, ...again]))
   })
 
   it.each(['offsets', 'topic'])('does not start at the end again after the loss of its %s', async (lost) => {
