@@ -21,6 +21,7 @@ const TIMING_FILES = {
   'store/engine/deadline.ts': 'limits one transaction',
   'store/sqlite/sqlite-join.ts': 'waits for the end of one transaction',
   'api/adapter/from-adapter.ts': 'waits for the end of one transaction',
+  'integrations/libraries/drivers.ts': 'waits for the release of one connection',
   'store/listener.ts': 'reopens the connection for notifications',
   'store/postgres/postgres-urgent.ts': 'retries one connection, for which statements wait',
   'concurrency/optimistic/merge.ts': 'retries one update',

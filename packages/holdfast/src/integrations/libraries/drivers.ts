@@ -82,10 +82,27 @@ export function releaseLostConnections(pool: Foreign): void {
     inUse.add(client)
     if (watched.has(client)) return
     watched.add(client)
-    client.once('end', () => {
+    const discard = (): void => {
       if (!inUse.has(client)) return
       client.release(true)
       client.release = () => {} // the holder may still release it
+    }
+    client.once('end', discard)
+    onFailedCommitOfPrisma(client, () => {
+      const { release } = client // the pool creates this function anew for each holder
+      setTimeout(() => client.release === release && discard(), RELEASE_TIMEOUT_MS).unref()
     })
   })
+}
+
+/** How long Prisma gets to release a connection itself, after a COMMIT has failed without losing it. */
+const RELEASE_TIMEOUT_MS = 1_000
+
+function onFailedCommitOfPrisma(client: Foreign, listener: () => void): void {
+  const { query } = client
+  client.query = function (this: unknown, ...given: Foreign[]) {
+    const result = query.apply(this, given)
+    if (given[0]?.text === 'COMMIT' && given[0].rowMode === 'array') result?.catch?.(listener)
+    return result
+  }
 }
