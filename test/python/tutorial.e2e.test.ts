@@ -22,15 +22,18 @@ it('leads from an empty folder to a handled event and a saga participant', async
   const blocks = readBlocks(page.replaceAll(/870[12]/g, (port) => `${port === '8701' ? kitchen : stock}`))
   expect(blocks.filter(({ info }) => info === 'text')).toHaveLength(2)
   let output = ''
+  /** Without the log, which goes to stderr. */
+  let printed = ''
   for (const { info, text, file = '' } of blocks) {
     if (info === 'python' || info === 'js') writeFileSync(folder.file(file), text)
-    if (info === 'text') await expect.poll(() => output).toContain(text)
+    if (info === 'text') await expect.poll(() => printed).toContain(text)
     if (info !== 'sh' && info !== 'sh background') continue
     for (const line of text.split('\n')) {
       const [program, ...args] = line.split(' ')
       if (program === 'npx') args[0] = join(root, 'packages/holdfast/dist/cli/main.js')
       const child = spawn(program === 'python' ? python : process.execPath, args, { cwd: folder.path })
       for (const stream of [child.stdout, child.stderr]) stream.on('data', (data) => (output += String(data)))
+      child.stdout.on('data', (data) => (printed += String(data)))
       const closed = once(child, 'close')
       onTestFinished(async () => {
         child.kill('SIGKILL')
