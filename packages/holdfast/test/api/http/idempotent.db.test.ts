@@ -20,7 +20,9 @@ type Route = (request: Request) => Promise<Response>
 const FRAMEWORKS: Record<string, (route: Route) => Server | Promise<Server>> = {
   'node:http'(route) {
     const handle = toNodeHandler(route)
-    return createServer((request, response) => handle(request, response).catch(() => response.writeHead(500).end()))
+    return createServer((request, response) =>
+      handle(request, response).catch(() => response.writeHead(500).end()),
+    )
   },
   'Express with a router and a body parser'(route) {
     const router = express.Router().post('/orders', toNodeHandler(route))
@@ -32,7 +34,9 @@ const FRAMEWORKS: Record<string, (route: Route) => Server | Promise<Server>> = {
     return app.server
   },
   Hono(route) {
-    const app = new Hono().post('/shop/orders', (c) => route(c.req.raw)).onError((_, c) => c.text('failed', 500))
+    const app = new Hono()
+      .post('/shop/orders', (c) => route(c.req.raw))
+      .onError((_, c) => c.text('failed', 500))
     return createServer(getRequestListener(app.fetch, { overrideGlobalObjects: false }))
   },
   async NestJS(route) {
@@ -44,7 +48,11 @@ const FRAMEWORKS: Record<string, (route: Route) => Server | Promise<Server>> = {
     const { prototype } = Orders
     Req()(prototype, 'place', 0)
     Res()(prototype, 'place', 1)
-    Post('orders')(prototype, 'place', Object.getOwnPropertyDescriptor(prototype, 'place') as PropertyDescriptor)
+    Post('orders')(
+      prototype,
+      'place',
+      Object.getOwnPropertyDescriptor(prototype, 'place') as PropertyDescriptor,
+    )
     Controller('shop')(Orders)
     class Shop {}
     Module({ controllers: [Orders] })(Shop)
@@ -74,12 +82,19 @@ function placeOrder(options: { required?: boolean } = {}): Route {
     await pause?.released
     const failure = failures.shift()
     if (failure === 'throw') throw new Error('the kitchen is closed')
-    return Response.json(order, { status: failure ?? 201, headers: { location: '/orders/1', 'set-cookie': 'a=1' } })
+    return Response.json(order, {
+      status: failure ?? 201,
+      headers: { location: '/orders/1', 'set-cookie': 'a=1' },
+    })
   })
 }
 
 function init(key: string | undefined, dish = 'soup', more: Record<string, string> = {}): RequestInit {
-  const headers = { 'content-type': 'application/json', ...(key !== undefined && { 'idempotency-key': key }), ...more }
+  const headers = {
+    'content-type': 'application/json',
+    ...(key !== undefined && { 'idempotency-key': key }),
+    ...more,
+  }
   return { method: 'POST', headers, body: JSON.stringify({ dish }) }
 }
 
@@ -91,7 +106,8 @@ describe.each(Object.entries(FRAMEWORKS))('in %s', (name, mount) => {
     url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/shop/orders`
     return () => void server.close().closeAllConnections()
   })
-  const post = (key: string | undefined, dish?: string, query = '') => fetch(url + query, init(key, dish, { user: name }))
+  const post = (key: string | undefined, dish?: string, query = '') =>
+    fetch(url + query, init(key, dish, { user: name }))
 
   it('replays the status, headers and body, but not the cookie', async () => {
     const [first, second] = [await post('replay'), await post('"replay"')]
@@ -100,15 +116,24 @@ describe.each(Object.entries(FRAMEWORKS))('in %s', (name, mount) => {
       expect(await response.json()).toEqual({ id: 1, dish: 'soup' })
     }
     const marks = ({ headers }: Response) => [headers.get('idempotent-replayed'), headers.get('set-cookie')]
-    expect([marks(first), marks(second)]).toEqual([[null, 'a=1'], ['true', null]])
+    expect([marks(first), marks(second)]).toEqual([
+      [null, 'a=1'],
+      ['true', null],
+    ])
     expect(await orders()).toBe(1)
   })
 
   it('refuses a missing key, a large body, and a key with another body or query', async () => {
     await post('reused')
-    const refused = [await post(undefined), await post('large', 'x'.repeat(2_000)), await post('reused', 'pie'), await post('reused', 'soup', '?a=1')]
+    const refused = [
+      await post(undefined),
+      await post('large', 'x'.repeat(2_000)),
+      await post('reused', 'pie'),
+      await post('reused', 'soup', '?a=1'),
+    ]
     expect(refused.map(({ status }) => status)).toEqual([400, 413, 422, 422])
-    for (const { headers } of refused) expect(headers.get('content-type')).toMatch(/^application\/problem\+json/)
+    for (const { headers } of refused)
+      expect(headers.get('content-type')).toMatch(/^application\/problem\+json/)
     expect(await orders()).toBe(1)
   })
 
@@ -123,7 +148,8 @@ describe.each(Object.entries(FRAMEWORKS))('in %s', (name, mount) => {
 
 // Next.js calls an exported route with a Request, as these tests do.
 describe('called with a Request', () => {
-  const request = (...given: Parameters<typeof init>) => new Request('https://shop.test/orders', init(...given))
+  const request = (...given: Parameters<typeof init>) =>
+    new Request('https://shop.test/orders', init(...given))
 
   it('responds with 409 while the first request runs, and replays for concurrent retries afterwards', async () => {
     const route = placeOrder()
