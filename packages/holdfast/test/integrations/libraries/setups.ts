@@ -1,5 +1,5 @@
 /**
- * The combinations of version, library and driver. `npm test` covers the libraries in devDependencies.
+ * The combinations of version, library and driver. `npm run test:long` covers those in devDependencies.
  * `npm run test:long -- --project libraries` covers the oldest and the newest version of all of them.
  */
 import { type Holdfast, silentLog } from 'holdfast'
