@@ -5,6 +5,7 @@
  * Libraries take a callback, but a session has `commit` and `rollback`. So the library's callback stays open
  * until the store has decided: it resolves for COMMIT, and rejects for ROLLBACK.
  */
+
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { deferred } from '../../core/time/deferred.ts'
@@ -21,6 +22,7 @@ import type {
 } from '../../store/engine/engine.ts'
 import { owners } from '../../store/orm/call-in.ts'
 import { driverErrorOf } from '../../store/orm/driver-error.ts'
+import { isNoTransaction } from '../../store/orm/link.ts'
 import type { PgClientLike } from '../../store/postgres/postgres-client.ts'
 import { translatePostgresError } from '../../store/postgres/postgres-errors.ts'
 import { endPrepared } from '../../store/postgres/postgres-prepared.ts'
@@ -75,7 +77,12 @@ export class LibrarySession<Tx> implements Session {
       return session
     } catch (error) {
       session.release()
-      throw error
+      // Knex, and MikroORM 6 on top of it, call back even if BEGIN has failed, with a transaction that has
+      // ended. Only Knex reports the cause, through its promise.
+      const cause = await session.#opened.ended.catch((reason) => session.#translate(reason, 'statement'))
+      if (isHoldfastError(cause, 'STORE_UNAVAILABLE')) throw cause
+      const { adapter, open } = opener
+      throw open === adapter.transaction && isNoTransaction(error) ? beginFailed(adapter, error) : error
     }
   }
 
@@ -226,12 +233,17 @@ function openTransaction<Tx>(
   })
   ended.then(leave, (cause: unknown) => {
     leave?.()
-    const reason = `${adapter.name} could not begin a transaction`
-    opened.reject(
-      isHoldfastError(cause) ? cause : new HoldfastError('STORE_UNAVAILABLE', { reason }, { cause }),
-    )
+    opened.reject(isHoldfastError(cause) ? cause : beginFailed(adapter, cause))
   })
   return opened.promise
+}
+
+function beginFailed({ name }: { name: string }, cause: unknown): Error {
+  return new HoldfastError(
+    'STORE_UNAVAILABLE',
+    { reason: `${name} could not begin a transaction` },
+    { cause },
+  )
 }
 
 /** Returns a function that runs statements in `tx` and rejects with the driver's errors. */

@@ -24,6 +24,8 @@ export function driverErrorOf(error: unknown): unknown {
       return Object.assign(new Error(message, { cause: error }), { code, severity: 'ERROR' })
     }
     isLost ||= [inner.code, inner.kind, inner.name].some((word) => LOST.test(word))
+    // TypeORM and Sequelize wrap an error of the socket like an error of the statement.
+    isLost ||= (inner.driverError ?? inner.original)?.syscall !== undefined
     inner = inner.meta?.driverAdapterError ?? inner.driverError ?? inner.original ?? inner.cause
   }
   return isLost ? new Error('Connection terminated', { cause: error }) : error

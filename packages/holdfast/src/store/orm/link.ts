@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { SendToDriver } from '../engine/engine.ts'
 import type { CommitGate } from './gate.ts'
 import type { Foreign } from './watch.ts'
@@ -34,6 +34,10 @@ export function noTransaction(library: string): HoldfastError<'CONFIG_INVALID'> 
       `no transaction is open on the ${library} handle; pass the object that belongs to the transaction, and await the call before the transaction ends`,
     ],
   })
+}
+
+export function isNoTransaction(error: unknown): boolean {
+  return isHoldfastError(error, 'CONFIG_INVALID') && error.details.subject === 'transaction'
 }
 
 export function unsupportedDriver(library: string): HoldfastError<'UNSUPPORTED'> {

@@ -111,6 +111,37 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
     expect([await order(), await marks()]).toEqual([7, ['order']])
   })
 
+  it('reports an outage if the connection is lost before the callback begins', async () => {
+    const url = new URL(place.at)
+    let cutAt: RegExp | undefined
+    await using proxy = await tcpProxy({
+      target: { host: url.hostname, port: Number(url.port) },
+      onChunk(chunk, direction) {
+        if (direction === 'down' || !cutAt?.test(chunk.toString('latin1'))) return undefined
+        cutAt = undefined
+        return 'cut'
+      },
+    })
+    url.port = String(proxy.port)
+    await using on = await connect(setup, url.href, 4)
+    const write = (name: string) =>
+      on.hf.transaction((tx) => on.mark(tx, name), { isolation: 'serializable' })
+    await write('before')
+    for (const request of [/begin|start transaction/i, /serializable/i]) {
+      cutAt = request
+      const error = await write('cut').then(
+        () => undefined,
+        (reason: Foreign) => reason,
+      )
+      expect(cutAt).toBeUndefined()
+      // Either the transaction was repeated on another connection, or the caller may repeat it.
+      if (error !== undefined)
+        expect(error).toMatchObject({ code: 'STORE_UNAVAILABLE', outcome: 'not-applied' })
+      expect(await on.marks('cut')).toEqual(error === undefined ? ['cut'] : [])
+      await observer.query('delete from marks')
+    }
+  })
+
   it('cancels a statement that is blocked at the time limit', async () => {
     await using on = await connect(setup, place.at, 2)
     await on.hf.transaction(() => {})
