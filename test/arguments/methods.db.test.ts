@@ -26,7 +26,6 @@ import { storeQueue } from '../../packages/holdfast/src/messaging/broker/store-q
 import { deadLetters } from '../../packages/holdfast/src/messaging/dead-letters/dead-letters.ts'
 import { createInbox } from '../../packages/holdfast/src/messaging/inbox/inbox.ts'
 import { createOutbox } from '../../packages/holdfast/src/messaging/outbox/outbox.ts'
-import { keepLeases } from '../../packages/holdfast/src/primitives/lease/keep-leases.ts'
 import {
   createHybridClock,
   gCounter,
@@ -281,11 +280,6 @@ const SUBJECTS: readonly Subject[] = [
         handler: async () => {},
       }),
     rows: { ...BACKGROUND, drainUntilIdle: [options()], stats: NOTHING },
-  },
-  {
-    name: 'lease keeper',
-    open: () => keepLeases(store, { scope: 's', names: ['n'], onGained: () => {} }),
-    rows: BACKGROUND,
   },
   {
     name: 'locks',

@@ -2,12 +2,12 @@ import { pruneEffects } from '../../../packages/holdfast/src/primitives/idempote
 import { recordEffect, recordEffects } from '../../../packages/holdfast/src/primitives/idempotency/record.ts'
 import { once, storeEffectResult } from '../../../packages/holdfast/src/primitives/idempotency/result.ts'
 import type { Lease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
-import { renewLeases } from '../../../packages/holdfast/src/primitives/lease/renew.ts'
 import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../packages/holdfast/src/store/store.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { acquire, type BaseUnderTest, passTime } from './fixture.ts'
+import { renewLeases } from './keepers.ts'
 
 export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fixture: BaseUnderTest): void {
   describe('idempotency records', () => {

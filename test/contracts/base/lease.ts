@@ -3,10 +3,10 @@ import { acquireLease } from '../../../packages/holdfast/src/primitives/lease/ac
 import type { Lease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
 import { listLeases } from '../../../packages/holdfast/src/primitives/lease/list.ts'
 import { releaseLease } from '../../../packages/holdfast/src/primitives/lease/release.ts'
-import { renewLeases } from '../../../packages/holdfast/src/primitives/lease/renew.ts'
 import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
 import type { TestKit } from '../test-kit.ts'
 import { acquire, type BaseUnderTest, passTime } from './fixture.ts'
+import { renewLeases } from './keepers.ts'
 
 export function describeLease({ describe, it, expect }: TestKit, fixture: BaseUnderTest): void {
   describe('lease', () => {

@@ -26,12 +26,13 @@ import type { Life } from '../worker/background.ts'
 import { acquireAll } from './acquire.ts'
 import { type HeldLease, KeptLease } from './held-lease.ts'
 import { type Lease, toLease } from './lease.ts'
-import { LeaseDeadlines } from './lease-deadline.ts'
+import { LeaseDeadlines, ROUNDING_MS } from './lease-deadline.ts'
+import { nextLeasePoll } from './lease-loop.ts'
 import { limitDeadlines } from './limit-deadlines.ts'
 import { raiseEpoch } from './raise-epoch.ts'
 import { planRebalance, type RebalancePlan } from './rebalance.ts'
 import { releaseLease, releaseOwned } from './release.ts'
-import { type LeaseRow, readLeases, renewOwned } from './renew.ts'
+import type { LeaseRow } from './renew.ts'
 
 export interface LeaseCallbacks {
   /** Called for each acquired lease. Start the work here, but do not wait for it to finish. */
@@ -57,7 +58,7 @@ export interface KeptLeasesOptions extends LeaseCallbacks {
   readonly drainTimeoutMs: number
 }
 
-/** The loop of `keepLeases`. Other workers also run it directly, as part of their own lifecycle. */
+/** One keeper. Workers run it as part of their own lifecycle. lease-loop.ts polls for all keepers. */
 export class KeptLeases {
   readonly #life: Life
   readonly #store: Store
@@ -71,12 +72,11 @@ export class KeptLeases {
   /** Aborted during shutdown, after the work in flight has ended. This stops the renewals. */
   readonly #ended = new AbortController()
   #renewAtMs = 0
-  #renewals = 0
 
   constructor(life: Life, store: Store, options: KeptLeasesOptions) {
     const ttlMs = Math.floor(options.ttlMs)
     const { renewIntervalMs = Math.floor(ttlMs / 3) } = options
-    const { pollIntervalMs = Math.min(1_000, renewIntervalMs) } = options
+    const { pollIntervalMs = Math.min(POLL_MS, renewIntervalMs) } = options
     this.#life = life
     this.#store = store
     this.#leaseDeadlines = new LeaseDeadlines(life.clock)
@@ -115,22 +115,22 @@ export class KeptLeases {
       initialDelayMs: Math.min(50, renewIntervalMs),
       maxDelayMs: pollIntervalMs,
     })
+    let pollAtMs = 0
     while (!signal.aborted) {
-      let waitMs: number
       try {
-        const { waiting } = await this.#round()
+        const { waiting } = await this.#round(await this.#poll(pollAtMs))
         activity.succeeded()
         this.#life.started()
         // Poll sooner if another member is about to release a lease. The jitter spreads the members' polls.
-        waitMs = (waiting ? Math.min(pollIntervalMs, 100) : pollIntervalMs) * (0.9 + 0.2 * clock.random())
-        waitMs = Math.min(waitMs, this.#renewAtMs - clock.monotonic())
+        const waitMs = (waiting ? Math.min(pollIntervalMs, 100) : pollIntervalMs) * (1 + 0.1 * clock.random())
+        const nowMs = clock.monotonic()
+        pollAtMs = Math.max(nowMs + RETRY_MS, Math.min(nowMs + waitMs, this.#renewAtMs))
       } catch (error) {
         if (signal.aborted) return
         if (isPermanent(error)) throw error
         for (const lease of this.#leases.values()) lease.renewalFailed(error)
-        waitMs = activity.failed(error)
+        pollAtMs = clock.monotonic() + activity.failed(error)
       }
-      await clock.sleep(Math.max(1, waitMs), signal).catch(() => {})
     }
   }
 
@@ -138,15 +138,12 @@ export class KeptLeases {
     return this.#life.stopping.aborted
   }
 
-  /**
-   * Reads the current keepers and lease holders, and renews this keeper's leases if a renewal is due. Then
-   * acquires and releases leases as `planRebalance` decides.
-   */
-  async #round(): Promise<{ waiting: boolean }> {
+  /** Acquires and releases leases as `planRebalance` decides. */
+  async #round(seen: LeasePollResult): Promise<{ waiting: boolean }> {
     const { names, owner, share = true, scope } = this.#options
-    const seen = await this.#poll(this.#life.clock.monotonic() >= this.#renewAtMs)
     const unclaimed = this.#reconcile(seen)
     if (this.#isStopping) return { waiting: false }
+    await this.#limitDeadlines(seen.ahead)
     for (const lease of unclaimed.filter((lease) => this.#announced.get(lease.name) === lease.epoch)) {
       await releaseLease(this.#store, lease, this.#requestLimits())
       seen.holders.delete(lease.name)
@@ -154,6 +151,7 @@ export class KeptLeases {
     if (share && !seen.members.has(owner)) {
       await this.#acquire(this.#membersScope, [owner])
       seen.members.add(owner)
+      await this.#deleteOldMembers()
     }
     const step: RebalancePlan = share
       ? planRebalance({
@@ -179,58 +177,51 @@ export class KeptLeases {
     return { waiting: step.waiting || gained.length < wanted.length }
   }
 
-  async #poll(renew: boolean): Promise<LeasePollResult> {
-    const { scope, owner, ttlMs, names, renewIntervalMs } = this.#options
-    const { clock } = this.#life
-    const { dialect } = this.#store
-    const scopes = [scope, this.#membersScope]
-    const sentAtMs = clock.monotonic()
-    let readAtMs = sentAtMs
-    const work = async (tx: OwnTransaction): Promise<LeaseRow[]> => {
-      if (renew) {
-        await renewOwned(tx, { scopes, owner, ttlMs })
-        if (this.#renewals % 100 === 0) await this.#deleteOldMembers(tx)
-      }
-      readAtMs = clock.monotonic()
-      const running = sql`${dialect.isOneOf(sql.ident('scope'), 'text', scopes)} and until_ms > ${dialect.nowMs}`
-      const rows = await readLeases(tx, running, names.length + MEMBERS_MAX)
-      if (renew) await this.#limitDeadlines(tx, rows)
-      return rows
+  /** Waits for the store's next poll, which also renews this keeper's leases if that is due. */
+  async #poll(pollAtMs: number): Promise<LeasePollResult> {
+    const { scope, owner, ttlMs, renewIntervalMs, pollIntervalMs } = this.#options
+    const { rows, sentAtMs, isRenewal } = await nextLeasePoll(this.#store, {
+      scopes: [scope, this.#membersScope],
+      owner,
+      ttlMs,
+      pollAtMs,
+      // Renew with the last poll before the due time, so that a renewal needs no statement of its own.
+      renewFromMs: this.#renewAtMs - 1.1 * Math.min(pollIntervalMs, POLL_MS),
+      ...this.#requestLimits(),
+    })
+    const own = rows.filter((row) => row.owner === owner)
+    if (isRenewal && own.every(isRenewed)) this.#renewAtMs = sentAtMs + renewIntervalMs
+    const mine = own.filter((row) => row.scope === scope)
+    return {
+      mine: mine.map((row) => toLease(row, { ttlMs, sentAtMs, readAtMs: sentAtMs })),
+      renewed: new Set(mine.filter(isRenewed).map((row) => row.name)),
+      holders: new Map(rows.filter((row) => row.scope === scope).map((row) => [row.name, row.owner])),
+      members: new Set(rows.filter((row) => row.scope === this.#membersScope).map((row) => row.name)),
+      ahead: isRenewal ? rows.filter((row) => Number(row.left_ms) > Number(row.ttl_ms) + ROUNDING_MS) : [],
     }
-    const rows = await this.#store.transaction(work, {
+  }
+
+  async #limitDeadlines(ahead: readonly LeaseRow[]): Promise<void> {
+    for (const scope of new Set(ahead.map((row) => row.scope))) {
+      const names = ahead.filter((row) => row.scope === scope).map((row) => row.name)
+      await this.#write((tx) => limitDeadlines(tx, scope, names))
+    }
+  }
+
+  #write(work: (tx: OwnTransaction) => Promise<unknown>): Promise<unknown> {
+    return this.#store.transaction(work, {
       isolation: 'read-committed',
-      readOnly: !renew,
       urgent: true,
       ...this.#requestLimits(),
     })
-    if (renew) {
-      this.#renewals += 1
-      this.#renewAtMs = sentAtMs + renewIntervalMs
-    }
-    // Only a renewal may extend the deadlines. The stored expiry time alone is not reliable, because the
-    // store's clock may have been wrong.
-    const renewedAtMs = this.#renewAtMs - renewIntervalMs
-    const mine = rows.filter((row) => row.scope === scope && row.owner === owner)
-    return {
-      mine: mine.map((row) => toLease(row, { ttlMs, sentAtMs: renewedAtMs, readAtMs })),
-      holders: new Map(rows.filter((row) => row.scope === scope).map((row) => [row.name, row.owner])),
-      members: new Set(rows.filter((row) => row.scope === this.#membersScope).map((row) => row.name)),
-    }
-  }
-
-  async #limitDeadlines(tx: OwnTransaction, rows: readonly LeaseRow[]): Promise<void> {
-    const ahead = rows.filter((row) => Number(row.left_ms) > Number(row.ttl_ms))
-    for (const scope of new Set(ahead.map((row) => row.scope))) {
-      const names = ahead.filter((row) => row.scope === scope).map((row) => row.name)
-      await limitDeadlines(tx, scope, names)
-    }
   }
 
   /** Deletes membership leases that expired long ago. This is safe, because their names are never reused. */
-  async #deleteOldMembers(tx: OwnTransaction): Promise<void> {
+  async #deleteOldMembers(): Promise<void> {
     const ageMs = Math.max(10 * this.#options.ttlMs, 600_000)
-    await tx.execute(
+    await this.#store.autocommit(
       sql`delete from ${this.#store.table('lease')} where scope = ${this.#membersScope} and until_ms < ${this.#store.dialect.nowMs} - ${ageMs}`,
+      { urgent: true, ...this.#requestLimits() },
     )
   }
 
@@ -238,12 +229,15 @@ export class KeptLeases {
    * Extends or ends each held lease to match the store. The store may list additional leases for this owner,
    * for example after a lost reply. Returns those additional leases.
    */
-  #reconcile({ mine }: LeasePollResult): Lease[] {
+  #reconcile({ mine, renewed }: LeasePollResult): Lease[] {
     const stored = new Map(mine.map((lease) => [lease.name, lease]))
     for (const held of [...this.#leases.values()]) {
       const lease = stored.get(held.name)
-      if (lease?.epoch === held.epoch) held.renewed(lease)
-      else held.end('it has expired at the store, or another owner has taken it over')
+      if (lease?.epoch !== held.epoch)
+        held.end('it has expired at the store, or another owner has taken it over')
+      // Only a renewal may extend the deadlines. The stored expiry time alone is not reliable, because the
+      // store's clock may have been wrong.
+      else if (renewed.has(held.name)) held.renewed(lease)
     }
     return mine.filter(({ name }) => !this.#leases.has(name) && !this.#leaving.has(name))
   }
@@ -355,6 +349,16 @@ interface LeasePollResult {
   readonly mine: readonly Lease[]
   readonly holders: Map<string, string>
   readonly members: Set<string>
+  /** The names of the leases in `mine` that this poll has renewed. */
+  readonly renewed: ReadonlySet<string>
+  /** The leases that last longer than their time to live, because the store's clock was set back. */
+  readonly ahead: readonly LeaseRow[]
 }
 
-const MEMBERS_MAX = 10_000
+const POLL_MS = 1_000
+/** The pause before a renewal is repeated because a row was locked. */
+const RETRY_MS = 10
+
+function isRenewed(row: LeaseRow): boolean {
+  return Number(row.is_renewed) === 1
+}

@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { keepLeases } from '../../../../../test/contracts/base/keepers.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { election, type Term } from '../../../src/concurrency/lock/election.ts'
 import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { fence } from '../../../src/primitives/fence/fence.ts'
-import { keepLeases } from '../../../src/primitives/lease/keep-leases.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
 

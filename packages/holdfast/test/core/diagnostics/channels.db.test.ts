@@ -3,10 +3,11 @@ import { execFileSync } from 'node:child_process'
 import { channel, tracingChannel } from 'node:diagnostics_channel'
 import { expect, it, onTestFinished } from 'vitest'
 import { freshStore } from '../../../../../test/support/stores.ts'
+import { election } from '../../../src/concurrency/lock/election.ts'
+import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import type { ChannelCalls } from '../../../src/core/diagnostics/channel-calls.ts'
 import { channels } from '../../../src/core/diagnostics/channels.ts'
 import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
-import { keepLeases } from '../../../src/primitives/lease/keep-leases.ts'
 
 function on<Name extends keyof ChannelCalls>(
   name: Name,
@@ -74,11 +75,10 @@ it('activates a bound AsyncLocalStorage in traced calls and in background callba
     attempts: 1,
   })
   let seen: unknown
-  const onGained = () => {
-    seen = storage.getStore()
+  const lead = async () => {
+    seen ??= storage.getStore()
   }
-  await using _keeper = storage.run('request', () =>
-    keepLeases(db.store, { scope: 's', names: ['n'], onGained }),
-  )
+  await using locks = createLocks(db.store)
+  await using _candidate = storage.run('request', () => election(locks, 'e').run(lead))
   await expect.poll(() => seen).toEqual({ owner: 'application' })
 })

@@ -1,4 +1,9 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import {
+  type KeepLeasesOptions,
+  keepLeases,
+  type LeaseKeeper,
+} from '../../../../../test/contracts/base/keepers.ts'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { startFixture } from '../../../../../test/support/process.ts'
@@ -9,11 +14,6 @@ import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { recordEffect } from '../../../src/primitives/idempotency/record.ts'
 import { effectTables } from '../../../src/primitives/idempotency/tables.ts'
 import type { HeldLease } from '../../../src/primitives/lease/held-lease.ts'
-import {
-  type KeepLeasesOptions,
-  keepLeases,
-  type LeaseKeeper,
-} from '../../../src/primitives/lease/keep-leases.ts'
 import { listLeases } from '../../../src/primitives/lease/list.ts'
 import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
@@ -67,15 +67,24 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
   /** Wraps the store, so that a test can make transactions fail (`cut`) or delay their replies (`hold`). */
   function faultyStore(): { through: Store; state: { cut: boolean; hold: Promise<void> | undefined } } {
     const state: { cut: boolean; hold: Promise<void> | undefined } = { cut: false, hold: undefined }
-    const transaction: Store['transaction'] = async (work, options) => {
-      if (state.cut)
-        throw new HoldfastError('STORE_UNAVAILABLE', { reason: 'cut off' }, { outcome: 'not-applied' })
-      const { hold } = state
-      const answer = await store.transaction(work, options)
-      await hold
-      return answer
+    const faulty =
+      <Given extends unknown[], Answer>(send: (...given: Given) => Promise<Answer>) =>
+      async (...given: Given) => {
+        if (state.cut)
+          throw new HoldfastError('STORE_UNAVAILABLE', { reason: 'cut off' }, { outcome: 'not-applied' })
+        const { hold } = state
+        const answer = await send(...given)
+        await hold
+        return answer
+      }
+    return {
+      through: {
+        ...store,
+        transaction: faulty(store.transaction),
+        autocommit: faulty(store.autocommit),
+      } as Store,
+      state,
     }
-    return { through: { ...store, transaction }, state }
   }
 
   it('renews its leases while long transactions fill the pool', async () => {

@@ -43,7 +43,8 @@ describe.each(stores)('an epoch that is reused by another runner, on $name', ({ 
     await early.reached
     const { epoch } = await leaseOf(store, 'a')
     await goBack()
-    await using _next = await startRunner(store, [orderOf('next', late.pass)])
+    // A copy of the store has its own lease loop, like another process.
+    await using _next = await startRunner({ ...store }, [orderOf('next', late.pass)])
     await late.reached
     const before = await journalOf(store, 'a')
     early.open()

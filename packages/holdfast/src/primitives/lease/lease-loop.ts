@@ -1,0 +1,113 @@
+/**
+ * The one loop per store that reads and renews leases. Consumers, sagas and relays each have a keeper
+ * (keeper-loop.ts), but the keepers send no polls of their own.
+ *
+ * A keeper asks for the next poll, and says how long it can wait. When the first keeper is due, one statement
+ * serves all that are waiting. They then wait again together, so the number of statements does not depend on
+ * the number of keepers. A keeper that is busy, for example with a takeover, misses a poll and delays nobody.
+ */
+import { type Alarm, after } from '../../core/time/timer.ts'
+import type { Store } from '../../store/store.ts'
+import { type LeaseRow, pollLeases } from './renew.ts'
+
+export interface PollRequest {
+  readonly scopes: readonly string[]
+  readonly owner: string
+  readonly ttlMs: number
+  /** The latest time for the poll, on the monotonic clock. */
+  readonly pollAtMs: number
+  /** A poll at or after this time also renews the owner's leases. */
+  readonly renewFromMs: number
+  readonly timeoutMs: number
+  readonly signal: AbortSignal
+}
+
+export interface PollReply {
+  /** The unexpired leases of the requested scopes. */
+  readonly rows: readonly LeaseRow[]
+  /** The time just before the statement was sent. */
+  readonly sentAtMs: number
+  readonly isRenewal: boolean
+}
+
+interface Waiter extends PollRequest {
+  resolve(reply: PollReply): void
+  reject(error: unknown): void
+}
+
+const loops = new WeakMap<Store, LeaseLoop>()
+
+/** Waits for the store's next poll of the lease table. @throws the poll's error, or the signal's reason */
+export function nextLeasePoll(store: Store, request: PollRequest): Promise<PollReply> {
+  const loop = loops.get(store) ?? new LeaseLoop(store)
+  loops.set(store, loop)
+  return loop.next(request)
+}
+
+class LeaseLoop {
+  readonly #store: Store
+  readonly #waiting = new Set<Waiter>()
+  #alarm: Alarm | undefined
+  /** The running poll. It is aborted if all of its keepers stop. */
+  #running: { readonly waiters: Set<Waiter>; readonly unwanted: AbortController } | undefined
+
+  constructor(store: Store) {
+    this.#store = store
+  }
+
+  next(request: PollRequest): Promise<PollReply> {
+    const { signal } = request
+    let leave: () => void
+    return new Promise<PollReply>((resolve, reject) => {
+      const waiter = { ...request, resolve, reject }
+      leave = () => {
+        this.#waiting.delete(waiter)
+        const running = this.#running
+        if (running?.waiters.delete(waiter) && running.waiters.size === 0) running.unwanted.abort()
+        this.#schedule()
+        reject(signal.reason)
+      }
+      signal.throwIfAborted()
+      signal.addEventListener('abort', leave, { once: true })
+      this.#waiting.add(waiter)
+      this.#schedule()
+    }).finally(() => signal.removeEventListener('abort', leave))
+  }
+
+  #schedule(): void {
+    this.#alarm?.cancel()
+    if (this.#running !== undefined || this.#waiting.size === 0) return
+    const { clock } = this.#store
+    const waitMs = Math.min(...[...this.#waiting].map(({ pollAtMs }) => pollAtMs)) - clock.monotonic()
+    if (waitMs > 0) this.#alarm = after(clock, waitMs, () => void this.#poll())
+    else void this.#poll()
+  }
+
+  /** Never rejects. */
+  async #poll(): Promise<void> {
+    const waiters = [...this.#waiting]
+    const unwanted = new AbortController()
+    this.#waiting.clear()
+    this.#running = { waiters: new Set(waiters), unwanted }
+    const sentAtMs = this.#store.clock.monotonic()
+    const isDue = ({ renewFromMs }: Waiter): boolean => sentAtMs >= renewFromMs
+    try {
+      const rows = await pollLeases(this.#store, {
+        scopes: waiters.flatMap(({ scopes }) => scopes),
+        renewals: waiters
+          .filter(isDue)
+          .flatMap(({ scopes, owner, ttlMs }) => scopes.map((scope) => ({ scope, owner, ttlMs }))),
+        timeoutMs: Math.min(...waiters.map(({ timeoutMs }) => timeoutMs)),
+        signal: unwanted.signal,
+      })
+      for (const waiter of waiters) {
+        const own = rows.filter(({ scope }) => waiter.scopes.includes(scope))
+        waiter.resolve({ rows: own, sentAtMs, isRenewal: isDue(waiter) })
+      }
+    } catch (error) {
+      for (const { reject } of waiters) reject(error)
+    }
+    this.#running = undefined
+    this.#schedule()
+  }
+}

@@ -1,0 +1,66 @@
+/** Runs the lease primitives on their own. In the package, only consumers, sagas and relays run them. */
+import { type Logger, toLog } from '../../../packages/holdfast/src/core/diagnostics/log.ts'
+import type { HeldLease } from '../../../packages/holdfast/src/primitives/lease/held-lease.ts'
+import {
+  KeptLeases,
+  type KeptLeasesOptions,
+} from '../../../packages/holdfast/src/primitives/lease/keeper-loop.ts'
+import { type Lease, toLease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
+import { ownerInProcess, uniqueOwner } from '../../../packages/holdfast/src/primitives/lease/owner.ts'
+import { pollLeases } from '../../../packages/holdfast/src/primitives/lease/renew.ts'
+import { type Background, background } from '../../../packages/holdfast/src/primitives/worker/background.ts'
+import type { Store } from '../../../packages/holdfast/src/store/store.ts'
+
+export interface KeepLeasesOptions extends Partial<KeptLeasesOptions> {
+  readonly scope: string
+  readonly names: readonly string[]
+  readonly autostart?: boolean | undefined
+  readonly log?: Logger | undefined
+  readonly signal?: AbortSignal | undefined
+}
+
+export interface LeaseKeeper extends Background {
+  readonly owner: string
+  readonly held: readonly HeldLease[]
+}
+
+/** Runs one keeper until it is stopped. */
+export function keepLeases(
+  store: Store,
+  { log, autostart, signal, ...given }: KeepLeasesOptions,
+): LeaseKeeper {
+  const options = {
+    ttlMs: 10_000,
+    drainTimeoutMs: 5_000,
+    onGained() {},
+    ...given,
+    owner: uniqueOwner(given.owner),
+  }
+  const { drainTimeoutMs, owner } = options
+  let kept: KeptLeases | undefined
+  const part = background(
+    { name: 'lease keeper', clock: store.clock, log: toLog(log), drainTimeoutMs, autostart, signal },
+    (life) => {
+      kept = new KeptLeases(life, store, options)
+      return kept.run()
+    },
+  )
+  return Object.defineProperties(part, {
+    owner: { value: owner },
+    held: { get: () => kept?.held ?? [] },
+  }) as LeaseKeeper
+}
+
+/** Polls once, and returns the leases that were renewed. `owner` is the label passed to `acquireLease`. */
+export async function renewLeases(
+  store: Store,
+  { scope, owner, ttlMs }: { scope: string; owner: string; ttlMs: number },
+): Promise<Lease[]> {
+  const sentAtMs = store.clock.monotonic()
+  const renewals = [{ scope, owner: ownerInProcess(owner), ttlMs }]
+  const rows = await pollLeases(store, { scopes: [scope], renewals, timeoutMs: 20_000 })
+  return rows
+    .filter((row) => Number(row.is_renewed) === 1)
+    .map((row) => toLease(row, { ttlMs, sentAtMs, readAtMs: sentAtMs }))
+    .sort((a, b) => a.name.localeCompare(b.name))
+}
