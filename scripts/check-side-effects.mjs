@@ -26,6 +26,7 @@ const TIMING_FILES = {
   'store/postgres/postgres-urgent.ts': 'retries one connection, for which statements wait',
   'concurrency/optimistic/merge.ts': 'retries one update',
   'concurrency/lock/acquire.ts': 'retries one acquire',
+  'concurrency/lock/local-queue.ts': 'limits the wait of one acquire',
   'concurrency/lock/withdraw.ts': 'retries one withdrawal',
   'concurrency/lock/renewal.ts': 'renews one lock, which often lives for milliseconds',
   'workflows/saga/execution/active-calls.ts': 'ends one sleep of a saga',

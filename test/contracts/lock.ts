@@ -1,6 +1,5 @@
 import { randomUUID } from 'node:crypto'
 import type { LockEngine, LockRequest } from '../../packages/holdfast/src/concurrency/lock/engine.ts'
-import type { HeldLock } from '../../packages/holdfast/src/concurrency/lock/held-lock.ts'
 import { createLocks, type Locks } from '../../packages/holdfast/src/concurrency/lock/locks.ts'
 import { checkLockSpans, type LockSpan } from '../support/lock-history.ts'
 import { codeOf } from './code-of.ts'
@@ -83,27 +82,24 @@ export function describeLockContract(
       await lock?.release()
     })
 
-    it('serves waiters in arrival order', async () => {
-      let lock: HeldLock = await a.acquire(lockName, options)
-      const served: number[] = []
-      const tokens: bigint[] = [lock.token]
-      const waiters: Promise<HeldLock>[] = []
-      for (let i = 0; i < 5; i++) {
-        waiters.push(
-          (i % 2 ? a : b).acquire(lockName, options).then((got) => {
-            served.push(i)
-            tokens.push(got.token)
-            return got
-          }),
-        )
-        await waiting(i + 1)
-      }
-      for (const waiter of waiters) {
-        await lock.release()
-        lock = await waiter
-      }
-      await lock.release()
-      expect(served).toEqual([0, 1, 2, 3, 4])
+    it('stores one waiter per process, serves its callers in order, and lets processes take turns', async () => {
+      const first = await a.acquire(lockName, options)
+      const served: string[] = []
+      const tokens: bigint[] = [first.token]
+      const callers = (locks: Locks, label: string) =>
+        [1, 2, 3].map(async (i) => {
+          await using lock = await locks.acquire(lockName, options)
+          served.push(`${label}${i}`)
+          tokens.push(lock.token)
+          if (served.length < 6) await waiting(served.length < 5 ? 2 : 1)
+        })
+      const ofB = callers(b, 'b')
+      await waiting(1)
+      const ofA = callers(a, 'a')
+      await waiting(2)
+      await first.release()
+      await Promise.all([...ofA, ...ofB])
+      expect(served).toEqual(['b1', 'a1', 'b2', 'a2', 'b3', 'a3'])
       expect(tokens).toEqual([...tokens].sort((x, y) => (x < y ? -1 : 1)))
     })
 

@@ -7,6 +7,7 @@ import {
   type Term,
 } from '../concurrency/lock/election.ts'
 import type { LockEngine } from '../concurrency/lock/engine.ts'
+import { LocalQueues } from '../concurrency/lock/local-queue.ts'
 import { createLocks as createLocksOn, type Locks, type LocksOptions } from '../concurrency/lock/locks.ts'
 import { type StoreLocksOptions, storeLocks } from '../concurrency/lock/store/store-engine.ts'
 import { checkArguments, isFunction, isObject, isOptions } from '../core/validation/arguments.ts'
@@ -46,10 +47,20 @@ export function createLocks(hf: AnyHoldfast, options: CreateLocksOptions = {}): 
       'createLocks',
       listen === undefined || 'listen is for locks in the database, not for an engine',
     )
-    return createLocksOn(engine, { ...rest, log })
+    return createLocksOn(engine, { ...rest, log }, queuesOf(engine))
   }
   internals.requireBackground('createLocks')
-  return createLocksOn(storeLocks(internals.store, { log, ...(listen && { listen }) }), { ...rest, log })
+  const inStore = storeLocks(internals.store, { log, ...(listen && { listen }) })
+  return createLocksOn(inStore, { ...rest, log }, queuesOf(internals.store))
+}
+
+const localQueues = new WeakMap<object, LocalQueues>()
+
+/** All results of `createLocks` for one store or engine share their queues. */
+function queuesOf(place: object): LocalQueues {
+  const queues = localQueues.get(place) ?? new LocalQueues()
+  if (Object(place) === place) localQueues.set(place, queues) // an invalid engine is reported later
+  return queues
 }
 
 export interface LeaderOptions

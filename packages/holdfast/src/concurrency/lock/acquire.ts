@@ -6,7 +6,7 @@ import { within } from '../../core/time/timer.ts'
 import { Wakeup } from '../../core/time/wakeup.ts'
 import type { Grant, LockReply, LockRequest } from './engine.ts'
 import { nonRetryableError } from './errors.ts'
-import type { HeldLock } from './held-lock.ts'
+import type { LocalQueue, LocalQueues } from './local-queue.ts'
 import type { LockObserver } from './observer.ts'
 import { KeptLock, type LockKeeper } from './renewal.ts'
 import { LOCK_REPLY_TIMEOUT_MS, withdraw } from './withdraw.ts'
@@ -20,6 +20,42 @@ export interface LockWaitOptions {
   readonly observer?: LockObserver | undefined
 }
 
+/** Waits behind the earlier callers of this process, and then continues as `requestLock`. */
+export async function acquireLock(
+  keeper: LockKeeper,
+  queues: LocalQueues,
+  request: LockRequest,
+  options: LockWaitOptions,
+): Promise<KeptLock | undefined> {
+  const { waitTimeoutMs, signal, observer } = options
+  throwIfAborted(signal)
+  // Each candidate of an election has its own entry, because it reports the state of the engine.
+  if (observer !== undefined) return requestLock(keeper, request, options)
+  if (waitTimeoutMs === 0)
+    return queues.wouldOvertake(request) ? undefined : requestLock(keeper, request, options)
+  const { clock } = keeper.engine
+  const endMs = clock.monotonic() + waitTimeoutMs
+  const queue = queues.of(request.name, clock)
+  const turn = queue.takeTurn(request, waitTimeoutMs, signal)
+  if (turn !== true && !(await turn)) {
+    throwIfAborted(signal)
+    if (queue.failure === undefined) return undefined
+    const details = { action: 'acquire', name: request.name } as const
+    throw new HoldfastError('LOCK_ENGINE_UNAVAILABLE', details, {
+      cause: queue.failure,
+      outcome: 'not-applied',
+    })
+  }
+  let lock: KeptLock | undefined
+  try {
+    const leftMs = Math.max(0, endMs - clock.monotonic())
+    lock = await requestLock(keeper, request, { waitTimeoutMs: leftMs, signal }, queue)
+    return lock
+  } finally {
+    queue.endTurn(lock)
+  }
+}
+
 /**
  * Requests the lock until it is granted or `waitTimeoutMs` has passed. With `waitTimeoutMs` 0, sends only one
  * request.
@@ -31,11 +67,12 @@ export interface LockWaitOptions {
  * otherwise block later requests until it expires.
  * @throws LOCK_ENGINE_UNAVAILABLE, LOCK_QUEUE_FULL, errors that a retry cannot fix, the signal's reason
  */
-export async function requestLock(
+async function requestLock(
   keeper: LockKeeper,
   request: LockRequest,
   { waitTimeoutMs, signal, observer }: LockWaitOptions,
-): Promise<HeldLock | undefined> {
+  queue: Pick<LocalQueue, 'failure'> = { failure: undefined },
+): Promise<KeptLock | undefined> {
   throwIfAborted(signal)
   const { engine, log, leaseDeadlines } = keeper
   const { clock } = engine
@@ -81,7 +118,7 @@ export async function requestLock(
           reply = await enqueue()
           inFlight = undefined
         }
-        failure = undefined
+        failure = queue.failure = undefined
         failures = 0
         if (reply.kind !== 'full') observer?.succeeded()
         const paused = failpoint('lock.asked')
@@ -99,7 +136,7 @@ export async function requestLock(
       } catch (error) {
         if (signal?.aborted) break
         if (isHoldfastError(error, 'LOCK_QUEUE_FULL')) throw error
-        failure = error
+        failure = queue.failure = error
         if (nonRetryableError(engine, error) !== undefined) break
         failures += 1
         pauseMs = backoffMs(failures, { initialDelayMs: 20, maxDelayMs: request.ttlMs / 4 }, clock)

@@ -25,10 +25,11 @@ import { LeaseDeadlines } from '../../primitives/lease/lease-deadline.ts'
 import { uniqueOwner } from '../../primitives/lease/owner.ts'
 import { isStore } from '../../store/arguments.ts'
 import type { Store } from '../../store/store.ts'
-import { type LockWaitOptions, requestLock } from './acquire.ts'
+import { acquireLock, type LockWaitOptions } from './acquire.ts'
 import type { LockEngine, LockInfo, LockRequest } from './engine.ts'
 import { nonRetryableError } from './errors.ts'
 import type { ExclusiveLock, HeldLock, LockSet, SemaphorePermit, SharedLock } from './held-lock.ts'
+import { LocalQueues } from './local-queue.ts'
 import { toLockSet } from './lock-set.ts'
 import { LOCK_OBSERVER, type LockObserver } from './observer.ts'
 import type { LockKeeper } from './renewal.ts'
@@ -53,7 +54,7 @@ export interface TryAcquireOptions {
 }
 
 export interface AcquireLockOptions extends TryAcquireOptions {
-  /** How long to wait for the lock. Waiting callers get it in the order of their arrival. Default 30,000. */
+  /** How long to wait for the lock. Callers of one process get it in the order of arrival. Default 30,000. */
   readonly waitTimeoutMs?: number
 }
 
@@ -66,9 +67,10 @@ export interface SemaphoreOptions extends AcquireLockOptions {
  * Locks that many processes share through one engine.
  *
  * Guarantee: within the limits of the engine, an exclusive lock has one holder at a time, and each holder has
- * a higher token than the previous holders. Requests are served in the order of arrival. If a holder is
- * killed, its lock expires within `ttlMs`. If a holder is paused until its lock has expired, it can still
- * write afterwards. To prevent that, call `fence(tx, lock)` in the transaction that writes.
+ * a higher token than the previous holders. Callers of one process are served in the order of arrival, and
+ * processes take turns. If a holder is killed, its lock expires within `ttlMs`. If a holder is paused until
+ * its lock has expired, it can still write afterwards. To prevent that, call `fence(tx, lock)` in the
+ * transaction that writes.
  */
 export interface Locks extends AsyncDisposable {
   readonly engine: LockEngine
@@ -137,10 +139,14 @@ const ReleaseLockSchema = v.object({ holder: v.optional(storedName(1_000)) })
 const ListOptions = v.object({ limit: v.optional(count(1, 1_000_000), 1_000) })
 
 /** @throws CONFIG_INVALID */
-export function createLocks(engine: LockEngine | Store, options: LocksOptions = {}): Locks {
+export function createLocks(
+  engine: LockEngine | Store,
+  options: LocksOptions = {},
+  queues = new LocalQueues(),
+): Locks {
   checkArguments('createLocks', isEngine(engine))
   const { owner, log } = resolveOptions('createLocks', Options, options)
-  return new EngineLocks('enqueue' in engine ? engine : storeLocks(engine), uniqueOwner(owner), log)
+  return new EngineLocks('enqueue' in engine ? engine : storeLocks(engine), uniqueOwner(owner), log, queues)
 }
 
 function isEngine(engine: unknown): Check {
@@ -163,9 +169,11 @@ class EngineLocks implements Locks {
   readonly engine: LockEngine
   readonly #owner: string
   readonly #keeper: LockKeeper
+  readonly #queues: LocalQueues
   #count = 0
 
-  constructor(engine: LockEngine, owner: string, log: Log) {
+  constructor(engine: LockEngine, owner: string, log: Log, queues: LocalQueues) {
+    this.#queues = queues
     this.engine = engine
     this.#owner = owner
     this.#keeper = { engine, log, leaseDeadlines: new LeaseDeadlines(engine.clock) }
@@ -311,7 +319,7 @@ class EngineLocks implements Locks {
   }
 
   #requestLock(request: LockRequest, options: LockWaitOptions): Promise<HeldLock | undefined> {
-    const run = () => asOwnWork(() => requestLock(this.#keeper, request, options))
+    const run = () => asOwnWork(() => acquireLock(this.#keeper, this.#queues, request, options))
     // Do not trace election candidates, because their long waits would look like lock contention.
     if (options.observer !== undefined) return run()
     const call = { name: request.name, mode: request.mode, engine: this.engine.name }

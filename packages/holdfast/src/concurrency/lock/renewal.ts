@@ -42,12 +42,16 @@ export interface LockKeeper {
   readonly leaseDeadlines: LeaseDeadlines<KeptLock>
 }
 
+const RELEASED = 'it was released'
+
 /** A held lock. It renews itself after a third of its time to live, and retries until its deadline. */
 export class KeptLock extends LeaseDeadline implements HeldLock {
   readonly name: string
   readonly mode: LockMode
   readonly holder: string
   readonly token: bigint
+  /** Called when the lock is lost, or when its release has ended. */
+  onFreed: (() => void) | undefined
   readonly #keeper: LockKeeper
   readonly #request: LockRequest
   readonly #observer: LockObserver | undefined
@@ -77,8 +81,13 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
     void asOwnWork(() => this.#renew())
   }
 
+  override end(reason: string, cause?: unknown): void {
+    super.end(reason, cause)
+    if (reason !== RELEASED && this.#releasing === undefined) this.onFreed?.()
+  }
+
   release(): Promise<boolean> {
-    this.#releasing ??= this.#release()
+    this.#releasing ??= this.#release().finally(() => this.onFreed?.())
     return this.#releasing
   }
 
@@ -118,7 +127,7 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
 
   async #release(): Promise<boolean> {
     const wasHeld = this.isHeld()
-    this.end('it was released')
+    this.end(RELEASED)
     const { engine } = this.#keeper
     try {
       // Send the release even if the lock was lost, because its entry may still exist at the engine.

@@ -65,7 +65,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
     await client.del(`${at}lock:a`, `${at}token`)
     const next = await locks.acquire('a', { ttlMs: 300 })
     expect(next.token > lock.token).toBe(true)
-    await new Promise((resolve) => lock.signal.addEventListener('abort', resolve))
+    await expect.poll(() => lock.signal.aborted).toBe(true)
     await next.release()
   })
 

@@ -34,7 +34,7 @@ import { wakersOf } from './wakers.ts'
 export interface StoreLocksOptions {
   /**
    * PostgreSQL: opens a client for LISTEN, so that waiters learn immediately of releases in other processes.
-   * Without it they poll every 200 ms. Set it in all processes or in none, because only processes with this
+   * Without it they poll at least every 200 ms. Set it in all processes or in none, because only processes with this
    * option send notifications. The client must bypass transaction-pooling proxies.
    */
   readonly listen?: OpenListenClient
@@ -47,8 +47,8 @@ const Options = v.object({
   log,
 } satisfies EntriesOf<StoreLocksOptions>)
 
-/** The interval at which a waiter polls without LISTEN. */
-const POLL_MS = 200
+/** Without LISTEN, a waiter polls after half of the time that it has waited so far, within these limits. */
+const POLL_MS = { min: 5, max: 200 }
 
 /**
  * Stores locks in the database, where they are as durable as any other row. Locks are not tied to a
@@ -119,10 +119,11 @@ class StoreEngine implements LockEngine {
     if (queue.length > 1) this.#contended.add(request)
     if (holdsAt(queue, index)) return { kind: 'held', token: mine.token, ttlMs, validUntilMs }
     const expiryMs = Math.min(...queue.slice(0, index).map((entry) => entry.leftMs)) + 1
+    const pollMs = Math.min(Math.max(POLL_MS.min, mine.ageMs / 2), POLL_MS.max)
     return {
       kind: 'waiting',
       ahead: index,
-      pollInMs: this.#listener?.working ? expiryMs : Math.min(expiryMs, POLL_MS),
+      pollInMs: this.#listener?.working ? expiryMs : Math.min(expiryMs, pollMs),
     }
   }
 
