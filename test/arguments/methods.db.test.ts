@@ -307,6 +307,7 @@ const SUBJECTS: readonly Subject[] = [
       renewed: INSIDE,
       renewalFailed: INSIDE,
       onDue: INSIDE,
+      onFreed: INSIDE,
       lostError: INSIDE,
     },
   },
