@@ -26,7 +26,7 @@ describe.each(stores)('replicas on $name', ({ name, open }) => {
     await running.stop() // also waits for the automatic first pull, which would update the timestamps
 
     expect((await run('status')).out).toMatch(
-      /^berlin: reads are at most .* old\n1 records, 0 tombstones, 1 conflicts, 1 changes to send .*\npeer +last contact +caught up with peer +peer caught up\nparis +.* ago +.* ago +never\n$/,
+      /^berlin: reads are at most .* old\n1 records, 0 tombstones, 1 conflicts.*\npeer +last contact +caught up with peer +peer caught up\nparis +.* ago +.* ago +never\n$/,
     )
     expect((await run('status', '--json')).json()).toMatchObject({
       replica: 'berlin',

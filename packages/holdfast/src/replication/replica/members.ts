@@ -30,23 +30,61 @@ type Instant = (typeof INSTANTS)[number]
  * insert may be rolled back, so call this in every transaction until it returns true.
  * @throws CONFIG_INVALID if the store is another replica
  */
-export async function identify(tx: Transaction, id: ReplicaId): Promise<boolean> {
+export async function identify(tx: Transaction, { id, set, members }: Membership): Promise<boolean> {
   const found = await readOwnId(tx)
   if (found !== undefined) return assertSelf(found, id)
   const { dialect } = tx.store
   const table = tx.store.table('replica_member')
   // If two processes store different ids concurrently, the partial unique index lets only one insert succeed.
   await tx.execute(
-    dialect.insertSelect(table, ['replica', 'is_self'], sql`select ${id}, 1 where 1 = 1`, {
-      onConflict: 'ignore',
-    }),
+    dialect.insertSelect(
+      table,
+      ['replica', 'is_self', 'settings'],
+      sql`select ${id}, 1, ${JSON.stringify({ set, members })} where 1 = 1`,
+      {
+        onConflict: 'ignore',
+      },
+    ),
   )
   assertSelf(await readOwnId(tx), id)
   return false
 }
 
+export interface Membership {
+  readonly id: ReplicaId
+  readonly set: string
+  readonly members: readonly ReplicaId[]
+}
+
+/** Stores the settings of a replica that starts, for tools and for processes that only write. */
+export async function storeSettings(
+  tx: Transaction,
+  { set, members }: Membership,
+  usesBroker: boolean,
+): Promise<void> {
+  await tx.execute(
+    sql`update ${tx.store.table('replica_member')}
+      set settings = ${JSON.stringify({ set, members })}, uses_broker = ${Number(usesBroker)} where is_self = 1`,
+  )
+}
+
+/** Returns the stored settings, or undefined if the store is not a replica. */
+export async function readMembership(
+  store: Store,
+): Promise<(Membership & { usesBroker: boolean }) | undefined> {
+  const [row] = await store.read<{ replica: string; settings: string; uses_broker: unknown }>(
+    sql`select replica, settings, uses_broker from ${store.table('replica_member')} where is_self = 1`,
+  )
+  return row && { id: row.replica, ...JSON.parse(row.settings), usesBroker: usesBroker(row.uses_broker) }
+}
+
+/** Until the first start it is unknown whether there is a broker, and changes must be kept for one. */
+function usesBroker(column: unknown): boolean {
+  return Number(column ?? 1) === 1
+}
+
 /** Returns the replica id of this store, or undefined if the store has not been used as a replica yet. */
-export async function readOwnId(on: Store | Transaction): Promise<ReplicaId | undefined> {
+async function readOwnId(on: Store | Transaction): Promise<ReplicaId | undefined> {
   const store = 'store' in on ? on.store : on
   const [row] = await on.query<{ replica: string }>(
     sql`select replica from ${store.table('replica_member')} where is_self = 1`,
@@ -150,15 +188,21 @@ export async function readStoreNow(store: Store): Promise<number> {
 }
 
 /**
- * Returns a lower bound for this replica's next write count, so that no count is used twice. The bound is at
- * least the highest pruned count. It is also at least the current time in microseconds, because a failover or
+ * Returns whether a write must be published, and `countFloor`: a lower bound for this replica's next write
+ * count, so that no count is used twice. The bound is at least the highest pruned count. It is also at least the current time in microseconds, because a failover or
  * restore may have lost the latest counts.
  */
-export async function readCountFloor(tx: Transaction, replica: ReplicaId): Promise<number> {
+export async function readWriteState(
+  tx: Transaction,
+  replica: ReplicaId,
+): Promise<{ countFloor: number; usesBroker: boolean }> {
   const { store } = tx
-  const [row] = await tx.query<{ now_ms: unknown; pruned: unknown }>(
-    sql`select ${store.dialect.nowMs} as now_ms, coalesce(max(count_floor), 0) as pruned
+  const [row] = await tx.query<{ now_ms: unknown; pruned: unknown; uses_broker: unknown }>(
+    sql`select ${store.dialect.nowMs} as now_ms, coalesce(max(count_floor), 0) as pruned, max(uses_broker) as uses_broker
       from ${store.table('replica_member')} where replica = ${replica}`,
   )
-  return Math.max(Number(row?.now_ms) * 1_000, Number(row?.pruned))
+  return {
+    countFloor: Math.max(Number(row?.now_ms) * 1_000, Number(row?.pruned)),
+    usesBroker: usesBroker(row?.uses_broker),
+  }
 }

@@ -6,7 +6,7 @@ import type { Collection } from './collection.ts'
 import { readFloors } from './members.ts'
 import { decodeRecordValue } from './policy.ts'
 import { changeRecord } from './record-rows.ts'
-import { isTombstone, mergeRecords, type RecordId, type RecordState, recordState } from './record-state.ts'
+import { mergeRecords, type RecordId, type RecordState, recordState } from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 import { logNewConflict } from './write.ts'
 
@@ -18,8 +18,6 @@ interface IncomingState {
    * pruned since the message was sent.
    */
   readonly oldest?: { readonly at: HlcTimestamp; readonly ageMaxMs: number }
-  /** True if the state comes from a pull. A pull must not recreate the row of a pruned deletion. */
-  readonly pulled?: boolean
 }
 
 export type Merged =
@@ -54,7 +52,6 @@ export async function mergeIncoming(
   const before = await changeRecord(tx, record, async (ours) => {
     after = undefined
     kind = 'known'
-    if (ours === undefined && incoming.pulled === true && isTombstone(theirs)) return undefined
     if (ours === undefined && isTooOld(tx, incoming)) {
       kind = 'too-old'
       return undefined

@@ -48,7 +48,8 @@ interface SumsAnswer {
 export interface VectorsAnswer {
   readonly records: readonly (RecordId & {
     readonly context: VersionVector
-    readonly dead: boolean
+    /** True for a deletion that the asking replica has got in an earlier pull. */
+    readonly isPulledDeletion: boolean
     readonly digest: number
   })[]
   readonly more: boolean
@@ -112,10 +113,16 @@ export function decodeVectors(json: unknown): VectorsAnswer {
   if (!Array.isArray(records)) throw malformed('$.records', 'must be a list')
   return {
     records: records.map((entry, i) => {
-      const [collection, key, vector, dead, digest] = Array.isArray(entry) ? entry : []
+      const [collection, key, vector, pulled, digest] = Array.isArray(entry) ? entry : []
       if (!isPair([collection, key]))
         throw malformed(`$.records[${i}]`, 'must begin with a collection and a key')
-      return { collection, key, context: decodeVector(vector), dead: dead === 1, digest: Number(digest) }
+      return {
+        collection,
+        key,
+        context: decodeVector(vector),
+        isPulledDeletion: pulled === 1,
+        digest: Number(digest),
+      }
     }),
     more: more === true,
   }

@@ -13,7 +13,7 @@
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { emptyVector, mergeVectors, type ReplicaId, type VersionVector } from '../crdt/index.ts'
-import { deleteFutureInstants, raiseFloors, readPeers } from './members.ts'
+import { deleteFutureInstants, raiseFloors, readMembership, readPeers } from './members.ts'
 import { decodeContextColumn } from './record-rows.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
@@ -61,7 +61,9 @@ export async function prune(
 ): Promise<Pruned> {
   const { maxMessageAgeMs, conflictRetentionMs, signal } = given
   await deleteFutureInstants(store)
-  const beforeMs = pruneBefore(await readPeers(store), { members, id, maxMessageAgeMs })
+  // During a deploy, a newer process may have added a member that this one does not know.
+  const all = [...members, ...((await readMembership(store))?.members ?? [])]
+  const beforeMs = pruneBefore(await readPeers(store), { members: all, id, maxMessageAgeMs })
   let tombstones = 0
   for (let deleted = BATCH; beforeMs !== undefined && deleted === BATCH; tombstones += deleted) {
     deleted = await store.transaction((tx) => pruneBatch(tx, beforeMs), {

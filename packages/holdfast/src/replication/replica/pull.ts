@@ -20,8 +20,8 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { orAbort } from '../../core/time/abort.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
-import { compareVectors, type ReplicaId } from '../crdt/index.ts'
-import { recordPeerTime } from './members.ts'
+import { compareVectors, emptyVector, type ReplicaId } from '../crdt/index.ts'
+import { readFloors, recordPeerTime } from './members.ts'
 import { type MergeSettings, mergeIncoming } from './merge-incoming.ts'
 import {
   type BucketSums,
@@ -134,9 +134,13 @@ async function recordsToFetch(store: Store, page: VectorsAnswer['records']): Pro
       )} on r.collection = wanted.collection and r.record_key = wanted.record_key`,
   )
   const local = new Map(rows.map((row) => [JSON.stringify([row.collection, row.record_key]), row]))
-  return page.filter(({ collection, key, context, dead, digest }) => {
+  const floors = page.some(({ isPulledDeletion }) => isPulledDeletion) ? await readFloors(store) : emptyVector
+  return page.filter(({ collection, key, context, isPulledDeletion, digest }) => {
     const ours = local.get(JSON.stringify([collection, key]))
-    if (ours === undefined) return !dead
+    // A deletion is a write like any other, unless this store has had it and pruned it. Otherwise two members
+    // would keep restoring each other's pruned rows. The floors show whether a restore has lost it instead.
+    if (ours === undefined)
+      return !(isPulledDeletion && ['before', 'equal'].includes(compareVectors(context, floors)))
     const order = compareVectors(context, decodeContextColumn(ours.vector))
     return order === 'equal' ? digest !== Number(ours.digest) : order !== 'before'
   })
@@ -153,7 +157,7 @@ async function mergeStates(
       async (tx) => {
         let merged = 0
         for (const { collection, key, state } of some) {
-          const incoming = { record: { collection, key }, state, pulled: true }
+          const incoming = { record: { collection, key }, state }
           if ((await mergeIncoming(settings, tx, incoming)).kind === 'merged') merged++
         }
         return merged

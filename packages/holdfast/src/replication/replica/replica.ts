@@ -302,7 +302,7 @@ class StoreReplica implements Replica {
   }
 
   async #identify(tx: Transaction): Promise<void> {
-    if (!this.#identified) this.#identified = await identify(tx, this.id)
+    if (!this.#identified) this.#identified = await identify(tx, this.#options)
   }
 
   readonly #onLostWrites = ({ collection }: RecordId): void => {

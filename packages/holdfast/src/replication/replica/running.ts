@@ -19,6 +19,7 @@ import { runTogether } from '../../primitives/worker/run-together.ts'
 import { requireRevision } from '../../store/migrations/migration-runner.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
+import { readMembership, storeSettings } from './members.ts'
 import type { MergeSettings } from './merge-incoming.ts'
 import { encodeReplicaMessage, topicOf } from './message.ts'
 import { prune } from './prune.ts'
@@ -157,11 +158,12 @@ class RunningReplica implements Running {
   }
 
   async #run(life: Life): Promise<void> {
-    const { store } = this.#parts
+    const { store, options } = this.#parts
     await store.transaction(
       async (tx) => {
         await requireRevision(tx, replicaTables)
         await this.#parts.identify(tx)
+        await storeSettings(tx, options, this.#given.broker !== undefined)
       },
       { signal: life.stopping, timeoutMs: START_TIMEOUT_MS },
     )
@@ -176,7 +178,7 @@ class RunningReplica implements Running {
         (inner) => runWithin(inner, messages),
         periodic('send a heartbeat', heartbeatIntervalMs, (signal) => this.#pulse(broker, signal)),
       )
-    }
+    } else tasks.push(periodic('discard changes', pruneIntervalMs, (signal) => this.#discardChanges(signal)))
     life.started()
     await runTogether(life, ...tasks)
   }
@@ -212,11 +214,35 @@ class RunningReplica implements Running {
     await broker.publish([message], { signal })
   }
 
+  /** Empties the outbox of changes from before the first start, or from a time with a broker. */
+  async #discardChanges(signal: AbortSignal): Promise<void> {
+    const { store, outbox, log } = this.#parts
+    const isLeft = async () =>
+      (await outbox.stats()).backlog > 0 && !(await readMembership(store))?.usesBroker
+    if (!(await isLeft())) return
+    await using _relay = outbox.relay({
+      broker: NO_BROKER,
+      ttlMs: this.#given.ttlMs,
+      log: withInfoAsDebug(log),
+    })
+    while (await isLeft()) await store.clock.sleep(200, signal)
+  }
+
   #prune(signal: AbortSignal): Promise<unknown> {
     const { maxMessageAgeMs, conflictRetentionMs } = this.#given
     const { store, options } = this.#parts
     return prune(store, options, { maxMessageAgeMs, conflictRetentionMs, signal })
   }
+}
+
+/** Accepts every message and keeps none. */
+const NO_BROKER: Broker = {
+  name: 'no broker',
+  partitions: 1,
+  publish: async (batch) => batch.map(() => ({ kind: 'stored' })),
+  subscribe: () => Promise.reject(new TypeError('there is no broker')),
+  async close() {},
+  async [Symbol.asyncDispose]() {},
 }
 
 function periodic(name: string, intervalMs: number, work: (signal: AbortSignal) => Promise<unknown>) {

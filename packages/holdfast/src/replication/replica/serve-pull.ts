@@ -63,7 +63,11 @@ export async function readSums(store: Store): Promise<{ readonly atMs: number; r
 
 async function readVectors(
   store: Store,
-  { bucket, after }: { readonly bucket: number; readonly after?: readonly [string, string] },
+  {
+    bucket,
+    after,
+    from: asker,
+  }: { readonly from: string; readonly bucket: number; readonly after?: readonly [string, string] },
 ): Promise<object> {
   const from =
     after === undefined
@@ -73,18 +77,20 @@ async function readVectors(
     collection: string
     record_key: string
     vector: string
-    dead: unknown
+    was_pulled: unknown
     digest: unknown
   }>(
-    sql`select collection, record_key, vector, dead, digest from ${store.table('replica_record')}
+    sql`select collection, record_key, vector, digest, case when dead = 1 and changed_at_ms < (select has_ours_at_ms from ${store.table('replica_member')}
+        where replica = ${asker} and has_ours_at_ms <= ${store.dialect.nowMs}) then 1 else 0 end as was_pulled
+      from ${store.table('replica_record')}
       where bucket = ${bucket}${from} order by collection, record_key limit ${PAGE}`,
   )
   return {
-    records: rows.map(({ collection, record_key, vector, dead, digest }) => [
+    records: rows.map(({ collection, record_key, vector, was_pulled, digest }) => [
       collection,
       record_key,
       encodeVector(decodeContextColumn(vector)),
-      Number(dead),
+      Number(was_pulled),
       Number(digest),
     ]),
     more: rows.length === PAGE,

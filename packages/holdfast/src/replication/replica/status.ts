@@ -1,10 +1,8 @@
-import { checkArguments, isName } from '../../core/validation/arguments.ts'
 import { createOutbox, type Outbox } from '../../messaging/outbox/outbox.ts'
-import { isStore } from '../../store/arguments.ts'
 import type { Store } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import { countConflicts } from './conflicts.ts'
-import { type PeerStatus, readOwnId, readPeers } from './members.ts'
+import { type PeerStatus, readMembership, readPeers } from './members.ts'
 import { outboxName } from './message.ts'
 import { countRecords, type RecordCounts } from './record-rows.ts'
 
@@ -43,25 +41,13 @@ export async function readStaleness(
   return { peers, staleMs: others.includes(null) ? null : Math.max(0, ...(others as number[])) }
 }
 
-/**
- * Reads the replica's status from the store alone, or returns undefined if the store is not a replica. The
- * `members` option is not available here, so every known peer counts as a member.
- */
-export async function readReplicaStatus(store: Store, set = 'default'): Promise<ReplicaStatus | undefined> {
-  checkArguments('readReplicaStatus', isStore(store), isName('set', set, 40))
+/** Reads the replica's status from the store alone, or returns undefined if the store is not a replica. */
+export async function readReplicaStatus(store: Store): Promise<ReplicaStatus | undefined> {
   const known = await readMembership(store)
   return (
-    known && collectReplicaStatus(store, { ...known, outbox: createOutbox(store, { name: outboxName(set) }) })
+    known &&
+    collectReplicaStatus(store, { ...known, outbox: createOutbox(store, { name: outboxName(known.set) }) })
   )
-}
-
-/** Returns the store's own id and its known peers, or undefined if the store is not a replica. */
-export async function readMembership(
-  store: Store,
-): Promise<{ id: ReplicaId; members: ReplicaId[] } | undefined> {
-  const id = await readOwnId(store)
-  if (id === undefined) return undefined
-  return { id, members: (await readPeers(store)).map(({ replica }) => replica) }
 }
 
 export async function collectReplicaStatus(

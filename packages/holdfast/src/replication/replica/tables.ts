@@ -9,6 +9,7 @@ import type { TableSet } from '../../store/migrations/migration-runner.ts'
  * - `bucket`, `digest`: the hashes that pulls compare (see `digestOf`)
  *
  * `replica_member` has one row per member.
+ * - `settings`, `uses_broker`: only in this store's own row (see `storeSettings`)
  * - `count_floor`: the member's highest count in any record that this store has pruned
  * - `heard_at_ms`: the last contact with the member
  * - `pulled_at_ms`: the start of our last complete pull from the member
@@ -41,6 +42,8 @@ export const replicaTables: TableSet = {
         `create table ${table('replica_member')} (
   replica text primary key,
   is_self integer not null default 0,
+  settings text,
+  uses_broker integer,
   count_floor ${bigint} not null default 0,
   heard_at_ms ${bigint},
   pulled_at_ms ${bigint},

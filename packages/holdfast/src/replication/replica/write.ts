@@ -10,7 +10,7 @@ import { decodeHlcTimestamp, emptyVector, type VersionVector } from '../crdt/ind
 import type { Collection } from './collection.ts'
 import { describeConflict, logConflict } from './conflicts.ts'
 import { classifyContext, covers, decodeContext, encodeContext } from './context.ts'
-import { readCountFloor, readFloors } from './members.ts'
+import { readFloors, readWriteState } from './members.ts'
 import { encodeReplicaMessage, topicOf } from './message.ts'
 import { decodeRecordValue, encodeRecordValue, isMergeable, readRecord } from './policy.ts'
 import { changeRecord } from './record-rows.ts'
@@ -58,7 +58,8 @@ export type ComputeValue = (
 ) => Promise<{ readonly value: unknown } | undefined> | { readonly value: unknown } | undefined
 
 /**
- * Stores the new state under the record's lock, logs a conflict if there is one, and publishes the change.
+ * Stores the new state under the record's lock, logs a conflict if there is one, and publishes the change if
+ * the members use a broker.
  */
 export async function write(
   { options, outbox }: ReplicaWriter,
@@ -69,6 +70,7 @@ export async function write(
   const { id: replica, maxDriftMs } = options
   let after: RecordState | undefined
   let seen = emptyVector
+  let isPublished = false
   const before = await changeRecord(tx, record, async (found) => {
     after = undefined
     const local = found ?? recordState.empty
@@ -87,7 +89,8 @@ export async function write(
               mergeWithStored(collection, local, decided.value),
             ),
           }
-    const countFloor = await readCountFloor(tx, replica)
+    const { countFloor, usesBroker } = await readWriteState(tx, replica)
+    isPublished = usesBroker
     // A merged value includes all stored versions, whatever the caller has seen.
     seen = isMergeable(collection.merge) && value !== undefined ? local.context : past
     after = writeRecord(local, {
@@ -103,19 +106,20 @@ export async function write(
   if (after === undefined) return undefined
   await logNewConflict(tx, collection, record, { before, after })
   const id = randomUUID()
-  await outbox.publish(tx, {
-    id,
-    topic: topicOf(options.set),
-    key: hashRecordId(record),
-    payload: encodeReplicaMessage({
-      kind: 'change',
-      from: replica,
-      at: ownStamp(after, replica),
-      ...record,
-      state: after,
-      ack: given.confirm === true ? id : undefined,
-    }),
-  })
+  if (isPublished)
+    await outbox.publish(tx, {
+      id,
+      topic: topicOf(options.set),
+      key: hashRecordId(record),
+      payload: encodeReplicaMessage({
+        kind: 'change',
+        from: replica,
+        at: ownStamp(after, replica),
+        ...record,
+        state: after,
+        ack: given.confirm === true ? id : undefined,
+      }),
+    })
   return {
     id,
     replica,

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { StoreKind } from '../../../../../test/support/stores.ts'
 import { runCampaign } from './campaign.ts'
+import { runMembershipCampaign } from './membership-campaign.ts'
 import { MEMBERS, openSite, type Site } from './world.ts'
 
 const operations = Number(process.env.HOLDFAST_REPLICA_OPERATIONS ?? 3_000)
@@ -33,6 +34,12 @@ describe(`three replicas with network partitions and delayed, duplicated and reo
     )
     expect(report.findings).toEqual([])
   })
+})
+
+it(`members that pull, confirm, prune, join and get lost agree with the model (HOLDFAST_REPLICA_SEED=${seed})`, async () => {
+  const report = await runMembershipCampaign({ seed, operations: Math.ceil(operations / 3) })
+  expect(report.findings).toEqual([])
+  for (const [name, count] of Object.entries(report.counts)) expect(count, name).toBeGreaterThan(0)
 })
 
 /** The encoded record state in a change message. */

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
 import type { StoreKind } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
@@ -61,8 +62,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     }
     await using running = paris.replica.start({ peers: { berlin: link }, pullIntervalMs: 2_000_000 })
     await until(() => running.stats().pulls === 1)
-    // A pull does not copy the tombstone of a record that this store does not have.
-    expect(await paris.replica.status()).toMatchObject({ records: 29, tombstones: 0 })
+    expect(await paris.replica.status()).toMatchObject({ records: 29, tombstones: 1 })
     asked.length = 0
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k7', ['new']))
     expect(await running.pull('berlin')).toMatchObject({ merged: 1, refused: 0 })
@@ -190,11 +190,15 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     })
     await using fromOslo = start(oslo, berlin)
     await fromOslo.pull('berlin')
+    await sleep(2)
+    await pruning.pull('oslo')
     expect(await berlin.replica.status()).toMatchObject({ tombstones: 1 })
     await using fromParis = start(paris, berlin)
     await fromParis.pull('berlin')
     await until(async () => (await berlin.replica.status()).tombstones === 0)
     expect(pruning.stats().pullsFailed).toBe(0)
+    // The other members still have the tombstone, but it does not travel back.
+    expect(await pruning.pull('oslo')).toMatchObject({ differing: 1, merged: 0 })
 
     const late = {
       ...(old as object),
@@ -211,7 +215,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     // The new write's counter is higher than the counters of all pruned writes. Replicas that still have the
     // tombstone therefore accept the write.
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['new']))
-    for (const message of (await berlin.sent()).slice(-1)) expect(await oslo.receive(message)).toBe('merged')
+    await fromOslo.pull('berlin')
     expect((await oslo.replica.get(oslo.store, 'cart', 'k')).values).toEqual([['new']])
   })
 })

@@ -16,7 +16,7 @@ export const COLLECTIONS = {
 
 export const MEMBERS = ['berlin', 'oslo', 'paris'] as const
 
-export type Member = (typeof MEMBERS)[number]
+export type Member = string
 
 export interface Site extends AsyncDisposable {
   readonly id: Member
@@ -32,9 +32,9 @@ export async function openSite(id: Member, kind: StoreKind = 'sqlite'): Promise<
   return siteOf(id, await freshStore(kind))
 }
 
-export function siteOf(id: Member, opened: StoreAt): Site {
+export function siteOf(id: Member, opened: StoreAt, members: readonly Member[] = MEMBERS): Site {
   const { store } = opened
-  const replica = createReplica(store, { id, members: MEMBERS, collections: COLLECTIONS })
+  const replica = createReplica(store, { id, members, collections: COLLECTIONS })
   return {
     id,
     store,

@@ -1,5 +1,6 @@
 import { matchingConflicts, showConflict } from '../../../replication/replica/conflicts.ts'
-import { readMembership, readStaleness } from '../../../replication/replica/status.ts'
+import { readMembership } from '../../../replication/replica/members.ts'
+import { readStaleness } from '../../../replication/replica/status.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type {
   ConflictDetails,

@@ -1,0 +1,98 @@
+/**
+ * Runs random writes and deletions on members that exchange them only by pulls, while members join, get lost
+ * and prune. The model needs no rule for any of that: a complete pull delivers all that the peer knows.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { silentLog } from 'holdfast'
+import type { StoreAt } from '../../../../../test/support/store-at.ts'
+import { freshStore } from '../../../../../test/support/stores.ts'
+import { seededRandom } from '../../../src/api/testing/index.ts'
+import { toLog } from '../../../src/core/diagnostics/log.ts'
+import { storeSettings } from '../../../src/replication/replica/members.ts'
+import { PRUNE_MARGIN_MS, prune } from '../../../src/replication/replica/prune.ts'
+import { pull } from '../../../src/replication/replica/pull.ts'
+import { resolveReplicaOptions } from '../../../src/replication/replica/replica-options.ts'
+import { expectedReading, Model, type Op } from './model.ts'
+import { COLLECTIONS, type Site, siteOf } from './world.ts'
+
+const KEYS = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h']
+
+export async function runMembershipCampaign({ seed, operations }: { seed: number; operations: number }) {
+  const random = seededRandom(seed)
+  const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)] as T
+  const model = new Model()
+  const findings: string[] = []
+  const counts = { confirmedDeletions: 0, joined: 0, lost: 0, pruned: 0 }
+  const stores = new Map<string, StoreAt>()
+  let sites: Site[] = []
+  const optionsOf = ({ id }: Site) =>
+    resolveReplicaOptions({ id, members: [...stores.keys()], collections: COLLECTIONS })
+
+  /** Deploys the current list of members everywhere. */
+  async function deploy(): Promise<void> {
+    sites = [...stores].map(([id, opened]) => siteOf(id, opened, [...stores.keys()]))
+    for (const site of sites) await site.store.transaction((tx) => storeSettings(tx, optionsOf(site), false))
+  }
+  async function join(): Promise<void> {
+    stores.set(`m${++counts.joined}`, await freshStore('sqlite'))
+    await deploy()
+  }
+  async function lose(site: Site): Promise<void> {
+    stores.delete(site.id)
+    await site[Symbol.asyncDispose]()
+    counts.lost++
+    await deploy()
+  }
+
+  async function pullFrom(peer: Site, site: Site): Promise<void> {
+    await sleep(2) // the stores' clocks count milliseconds
+    const given = { store: site.store, options: optionsOf(site), peer: peer.id, link: peer.link }
+    await pull({ ...given, log: toLog(silentLog), signal: new AbortController().signal, onLostWrites() {} })
+    for (const key of KEYS) {
+      model.deliver(site.id, key, model.known(peer.id, key))
+      const read = (await site.replica.get(site.store, 'cart', key)).values.flat().sort().join(' ')
+      const wanted = expectedReading('cart', model.siblings(site.id, key), model.known(site.id, key))
+      if (read !== wanted) findings.push(`${site.id} read "${read}" from ${key}, expected "${wanted}"`)
+    }
+  }
+
+  async function write(site: Site, other: Site, id: string): Promise<void> {
+    const [key, deleted] = [pick(KEYS), random() < 0.5]
+    const { store, replica } = site
+    const change = await store.transaction((tx) =>
+      deleted ? replica.delete(tx, 'cart', key) : replica.put(tx, 'cart', key, [id]),
+    )
+    if (change === undefined) return
+    const op: Op = { id, site: site.id, record: key, deleted, stamp: '', amount: 0 }
+    model.write(op, new Set(model.known(site.id, key)))
+    if (!deleted || random() < 0.7) return
+    const confirmed = replica.confirmed(change, { writtenBy: 2, timeoutMs: 120_000 })
+    let isConfirmed = false
+    void confirmed.then(() => (isConfirmed = true))
+    while (!isConfirmed) await pullFrom(site, other)
+    counts.confirmedDeletions++
+    for (const member of await confirmed)
+      if (!model.known(member, key).has(op)) findings.push(`${member} confirmed ${id} without having it`)
+    if (sites.length > 2 && random() < 0.3) await lose(site)
+  }
+
+  try {
+    while (stores.size < 3) await join()
+    for (let i = 0; i < operations && findings.length === 0; i++) {
+      const site = pick(sites)
+      const other = pick(sites.filter((one) => one !== site))
+      const choice = random()
+      if (choice < 0.35) await write(site, other, `${site.id}-${i}`)
+      else if (choice < 0.8) await pullFrom(other, site)
+      else if (choice < 0.96) {
+        // No messages are in flight, so a tombstone can go as soon as all members have pulled it.
+        const ages = { maxMessageAgeMs: -PRUNE_MARGIN_MS, conflictRetentionMs: 0 }
+        counts.pruned += (await prune(site.store, optionsOf(site), ages)).tombstones
+      } else if (sites.length < 4) await join()
+      else await lose(site)
+    }
+    return { findings, counts: { ...counts, joined: counts.joined - 3 } }
+  } finally {
+    for (const site of sites) await site[Symbol.asyncDispose]()
+  }
+}
