@@ -10,6 +10,8 @@ import type { TestKit } from './test-kit.ts'
 export interface LockSetup {
   /** Opens another engine on the same server, to simulate another process. The suite closes the engine. */
   open(): Promise<LockEngine>
+  /** Deletes the entries of a lock with the server's own tools, as an operator might. */
+  deleteEntries(name: string): Promise<unknown>
   dispose(): Promise<void>
 }
 
@@ -69,6 +71,17 @@ export function describeLockContract(
       const second = await b.tryAcquire(lockName, { ttlMs })
       expect((second?.token ?? 0n) > first.token).toBe(true)
       await second?.release()
+    })
+
+    it('tells a holder that its entry was deleted, even if another has taken its place', async () => {
+      const former = await a.acquire(lockName, options)
+      await setup.deleteEntries(lockName)
+      await using next = await b.acquire(lockName, options)
+      await until('the signal of the former holder', async () => former.signal.aborted)
+      expect(former.signal.reason.message).toContain('it has expired at the engine, or was released by force')
+      expect(next.token > former.token).toBe(true)
+      expect(await former.release()).toBe(false)
+      expect((await b.show(lockName))?.holders.map(({ holder }) => holder)).toEqual([next.holder])
     })
 
     it('releases the lock immediately if the block throws', async () => {

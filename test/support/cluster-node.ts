@@ -14,6 +14,11 @@ export interface ClusterNode {
   /** Disconnects the node from the other nodes and from all clients, until `heal` is called. */
   cut(): void
   heal(): void
+  /** Stops the node's process and leaves its connections open, until `thaw`. Only for clusters of the test. */
+  freeze?(): void
+  thaw?(): void
+  /** Disconnects the node from the other nodes but not from clients, until `heal` is called. */
+  cutFromPeers?(): void
 }
 
 export interface Cluster extends AsyncDisposable {

@@ -90,7 +90,15 @@ async function startCluster(kind: ClusterKind): Promise<Cluster> {
       ip('-n', space, 'link', 'set', inner, 'up')
       ip('-n', space, 'link', 'set', 'lo', 'up')
       const command = kind === 'etcd' ? etcdCommand(hosts, i, folder) : zookeeperCommand(hosts, i, folder)
-      const node = new Node({ kind, host, space, outer, command, folder })
+      const node = new Node({
+        kind,
+        host,
+        peers: hosts.filter((other) => other !== host),
+        space,
+        outer,
+        command,
+        folder,
+      })
       undo.push(() => node.killNow())
       return node
     })
@@ -149,6 +157,7 @@ function zookeeperCommand(hosts: readonly string[], i: number, folder: TempFolde
 interface NodeParts {
   readonly kind: ClusterKind
   readonly host: string
+  readonly peers: readonly string[]
   readonly space: string
   /** The host's end of the node's veth pair. */
   readonly outer: string
@@ -194,5 +203,19 @@ class Node implements ClusterNode {
 
   heal(): void {
     ip('link', 'set', this.#parts.outer, 'up')
+    ip('-n', this.#parts.space, 'route', 'flush', 'type', 'blackhole')
+  }
+
+  cutFromPeers(): void {
+    const { space, peers } = this.#parts
+    for (const peer of peers) ip('-n', space, 'route', 'add', 'blackhole', peer)
+  }
+
+  freeze(): void {
+    this.#child?.kill('SIGSTOP')
+  }
+
+  thaw(): void {
+    this.#child?.kill('SIGCONT')
   }
 }

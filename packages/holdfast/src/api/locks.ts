@@ -66,7 +66,7 @@ function queuesOf(place: object): LocalQueues {
 export interface LeaderOptions
   extends Omit<ElectionOptions, 'log'>,
     Pick<CampaignOptions, 'campaignDelayMs'> {
-  /** The locks on which the election runs. Default: `createLocks(hf)`. */
+  /** The locks on which the election runs, and whose log it uses. Default: `createLocks(hf)`. */
   readonly locks?: Locks | undefined
 }
 
@@ -104,7 +104,7 @@ export function defineLeader(
   const owner = internalsOf('defineLeader', hf)
   checkArguments('defineLeader', isFunction('the work', work), isOptions('options', options, 'log'))
   const { locks = createLocks(hf), campaignDelayMs, ...rest } = options
-  const { run, leader, observe, handOver } = election(locks, name, { ...rest, log: owner.log })
+  const { run, leader, observe, handOver } = election(locks, name, rest)
   let candidate: Candidate | undefined
   function create(): Candidate {
     candidate = run(work, { campaignDelayMs, autostart: false })

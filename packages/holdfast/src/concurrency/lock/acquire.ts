@@ -4,7 +4,7 @@ import { orAbort, throwIfAborted } from '../../core/time/abort.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { within } from '../../core/time/timer.ts'
 import { Wakeup } from '../../core/time/wakeup.ts'
-import type { Grant, LockReply, LockRequest } from './engine.ts'
+import type { Grant, LockEngine, LockReply, LockRequest } from './engine.ts'
 import { nonRetryableError } from './errors.ts'
 import type { LocalQueue, LocalQueues } from './local-queue.ts'
 import type { LockObserver } from './observer.ts'
@@ -13,6 +13,8 @@ import { LOCK_REPLY_TIMEOUT_MS, withdraw } from './withdraw.ts'
 
 /** The minimum time to wait for a reply, even if `waitTimeoutMs` ends sooner. */
 const REPLY_TIMEOUT_MIN_MS = 1_000
+
+const checkedEngines = new WeakSet<LockEngine>()
 
 export interface LockWaitOptions {
   readonly waitTimeoutMs: number
@@ -29,6 +31,10 @@ export async function acquireLock(
 ): Promise<KeptLock | undefined> {
   const { waitTimeoutMs, signal, observer } = options
   throwIfAborted(signal)
+  if (!checkedEngines.has(keeper.engine)) {
+    checkedEngines.add(keeper.engine)
+    void keeper.engine.warnOfRisks?.(keeper.log)
+  }
   // Each candidate of an election has its own entry, because it reports the state of the engine.
   if (observer !== undefined) return requestLock(keeper, request, options)
   if (waitTimeoutMs === 0)

@@ -11,6 +11,7 @@
  * Invariant: the lock is released only after the work has ended or `drainTimeoutMs` has passed. If `resign`
  * released it immediately, the next leader would start while the old work still runs.
  */
+
 import * as v from 'valibot'
 import { asApplicationWork, asOwnWork } from '../../core/diagnostics/channels.ts'
 import type { Log, Logger } from '../../core/diagnostics/log.ts'
@@ -26,6 +27,7 @@ import {
   resolveOptions,
   storedName,
 } from '../../core/validation/option-schemas.ts'
+import { INTERNALS } from '../../core/validation/private-keys.ts'
 import type { FencedLock } from '../../primitives/fence/fence.ts'
 import { type Background, BackgroundPart, type Life } from '../../primitives/worker/background.ts'
 import type { ExclusiveLock } from './held-lock.ts'
@@ -117,7 +119,8 @@ export function election(locks: Locks, name: string, options: ElectionOptions = 
     hasMethods('locks', locks, 'a return value of createLocks', 'acquire', 'show'),
     v.is(storedName(190), name) || 'name must be a string of 1 to 190 characters',
   )
-  const { ttlMs, pollIntervalMs, log } = resolveOptions('election', Options, options)
+  const { ttlMs, pollIntervalMs, log: given } = resolveOptions('election', Options, options)
+  const log = options.log === undefined ? (locks[INTERNALS]?.log ?? given) : given
   const lockName = `election/${name}`
   const { clock } = locks.engine
 

@@ -1,3 +1,4 @@
+import type { Log } from '../../core/diagnostics/log.ts'
 import type { Clock } from '../../core/time/clock.ts'
 
 export type LockMode = 'exclusive' | 'shared' | 'semaphore'
@@ -60,6 +61,8 @@ export interface LockEngine {
   readonly clock: Clock
   /** Returns the allowed range of `ttlMs`. With ZooKeeper, the range can change with each session. */
   ttlBounds(): { readonly minMs: number; readonly maxMs: number }
+  /** Logs the settings of the server that endanger locks. Called once, on first use. Never rejects. */
+  warnOfRisks?(log: Log): Promise<void>
   /** Joins the queue, or renews this holder's entry for another `ttlMs`. */
   enqueue(request: LockRequest, options: { readonly wait: boolean }): Promise<LockReply>
   /** Returns the new deadline, or undefined if the entry has expired or was removed. */

@@ -21,6 +21,7 @@ import {
   resolveOptions,
   storedName,
 } from '../../core/validation/option-schemas.ts'
+import { INTERNALS } from '../../core/validation/private-keys.ts'
 import { LeaseDeadlines } from '../../primitives/lease/lease-deadline.ts'
 import { uniqueOwner } from '../../primitives/lease/owner.ts'
 import { isStore } from '../../store/arguments.ts'
@@ -74,6 +75,7 @@ export interface SemaphoreOptions extends AcquireLockOptions {
  */
 export interface Locks extends AsyncDisposable {
   readonly engine: LockEngine
+  readonly [INTERNALS]: { readonly log: Log }
   /**
    * Waits for the exclusive lock. Several names are acquired in ascending order, so that two callers cannot
    * deadlock.
@@ -167,6 +169,7 @@ const SHARED: Kind = { mode: 'shared', limit: Number.POSITIVE_INFINITY }
 
 class EngineLocks implements Locks {
   readonly engine: LockEngine
+  readonly [INTERNALS]: { readonly log: Log }
   readonly #owner: string
   readonly #keeper: LockKeeper
   readonly #queues: LocalQueues
@@ -175,6 +178,7 @@ class EngineLocks implements Locks {
   constructor(engine: LockEngine, owner: string, log: Log, queues: LocalQueues) {
     this.#queues = queues
     this.engine = engine
+    this[INTERNALS] = { log }
     this.#owner = owner
     this.#keeper = { engine, log, leaseDeadlines: new LeaseDeadlines(engine.clock) }
   }

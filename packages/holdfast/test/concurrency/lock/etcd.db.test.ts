@@ -21,6 +21,8 @@ describeWith(await etcdServer(), 'etcd', (url) => {
           clients.push(client)
           return etcdLocks(client)
         },
+        deleteEntries: async (name) =>
+          clients[0]?.delete().prefix(`holdfast/locks/${encodeURIComponent(name)}/`),
         async dispose() {
           for (const client of clients) client.close()
         },

@@ -27,6 +27,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
             clients.push(client)
             return redisLocks(client)
           },
+          deleteEntries: async (name) => clients[0]?.del(`{holdfast}:lock:${name}`),
           async dispose() {
             for (const client of clients) client.disconnect()
           },

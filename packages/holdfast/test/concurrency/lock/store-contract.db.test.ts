@@ -1,5 +1,6 @@
 /** The tests of each store share one database, because their locks have random names. */
 
+import { sql } from 'holdfast'
 import pg from 'pg'
 import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
@@ -55,6 +56,9 @@ async function openPostgresStores(): Promise<TwoStores> {
   return { stores, url: database.url }
 }
 
+const deleteRow = (store: Store, name: string) =>
+  store.execute(sql`delete from ${store.table('lock')} where name = ${name}`)
+
 describeLockContract(
   kit,
   'sqlite',
@@ -62,7 +66,11 @@ describeLockContract(
     onSqlite ??= openSqliteStores()
     const { stores } = await onSqlite
     let opened = 0
-    return { open: async () => storeLocks(stores[opened++ % 2] as Store), dispose: async () => {} }
+    return {
+      open: async () => storeLocks(stores[opened++ % 2] as Store),
+      deleteEntries: (name) => deleteRow(stores[0] as Store, name),
+      dispose: async () => {},
+    }
   },
   options,
 )
@@ -82,6 +90,7 @@ for (const listening of [false, true]) {
       let opened = 0
       return {
         open: async () => storeLocks(stores[opened++ % 2] as Store, listening ? { listen } : {}),
+        deleteEntries: (name) => deleteRow(stores[0] as Store, name),
         dispose: async () => {},
       }
     },

@@ -1,4 +1,5 @@
 import { connect, createServer, type Socket } from 'node:net'
+import { promisify } from 'node:util'
 import { zookeeperLocks } from 'holdfast/zookeeper'
 import zookeeper from 'node-zookeeper-client'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
@@ -22,6 +23,14 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
         const engine = zookeeperLocks(open)
         await engine.list({ limit: 1 }) // connects, so that the session's timeout is known
         return engine
+      },
+      async deleteEntries(name) {
+        const client = open()
+        client.connect()
+        const parent = `/holdfast/locks/n-${encodeURIComponent(name)}`
+        const [node] = await promisify<string, string[]>(client.getChildren.bind(client) as never)(parent)
+        await promisify<string, void>(client.remove.bind(client) as never)(`${parent}/${node}`)
+        client.close()
       },
       dispose: async () => {},
     }),

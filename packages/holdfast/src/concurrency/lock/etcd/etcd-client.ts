@@ -36,6 +36,7 @@ export interface EtcdKeepAliveStream {
   // biome-ignore lint/suspicious/noExplicitAny: see above
   write(request: any): void
   end(): void
+  cancel?(): void
 }
 
 export interface EtcdRangeResponse {

@@ -15,11 +15,12 @@ import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, heldBy, holdsAt, LOCK_LIMIT_MAX, predecessorOf, type QueueEntry } from '../queue.ts'
 import type { EtcdLike, EtcdRangeResponse, EtcdWatcher } from './etcd-client.ts'
 import { ETCD_DIAGNOSES, FOREIGN_VALUE } from './etcd-errors.ts'
+import { EtcdNodes, timeoutError } from './etcd-nodes.ts'
 
 export interface EtcdLocksOptions {
   /** The prefix of all keys. Default `holdfast/locks/`. */
   readonly prefix?: string
-  /** The time limit of one request. After a timeout, the next request goes to another node. Default 4,000. */
+  /** The time limit of one request. After 400 ms of silence, another node is asked too. Default 4,000. */
   readonly requestTimeoutMs?: number
   readonly clock?: Clock
 }
@@ -39,7 +40,7 @@ const LIST_CONCURRENCY = 100
  * Stores locks in etcd. Each holder and each waiter has a key that is attached to an etcd lease. The revision
  * at which the key was created is the fencing token.
  *
- * With three nodes, locks survive the loss of one node. During a network partition, they keep working on the
+ * With three nodes, holders keep their locks if one node is killed, frozen or cut off. During a network partition, they keep working on the
  * majority side. Wall clocks do not affect leases or tokens. `ttlMs` is rounded up to whole seconds and must
  * be at least two seconds.
  */
@@ -63,16 +64,23 @@ interface KeyEntry extends QueueEntry {
 class EtcdEngine implements LockEngine {
   readonly name = 'etcd locks'
   readonly clock: Clock
-  readonly #client: EtcdLike
+  readonly #nodes: EtcdNodes
   readonly #prefix: string
   readonly #requestTimeoutMs: number
   readonly #waiters = new Map<string, Waiter>()
   /** Requests that were granted a lease. */
   readonly #leased = new WeakSet<LockRequest>()
+  /** The key and the token of each request that holds its lock. */
+  readonly #granted = new WeakMap<LockRequest, KeyEntry>()
 
   constructor(client: EtcdLike, prefix: string, requestTimeoutMs: number, clock: Clock) {
     this.#requestTimeoutMs = requestTimeoutMs
-    this.#client = client
+    this.#nodes = new EtcdNodes(client, {
+      clock,
+      requestTimeoutMs,
+      isFinal: (error) => isNotFound(error) || alreadyExists(error) || this.diagnose(error) !== undefined,
+      onMoved: () => this.#watchAgain(),
+    })
     this.#prefix = prefix
     this.clock = clock
   }
@@ -100,6 +108,7 @@ class EtcdEngine implements LockEngine {
       return { kind: 'waiting', ahead: entries.length, pollInMs: 1 }
     }
     if (holdsAt(entries, index)) {
+      this.#granted.set(request, mine)
       return { kind: 'held', token: mine.token, ttlMs, validUntilMs: sentAtMs + ttlMs }
     }
     if (!wait) {
@@ -111,24 +120,34 @@ class EtcdEngine implements LockEngine {
     return { kind: 'waiting', ahead: index, pollInMs: ttlMs }
   }
 
-  async renew({ holder }: LockRequest): Promise<{ validUntilMs: number } | undefined> {
+  /** Also reads the key, because a lease stays alive if somebody deletes its key. */
+  async renew(request: LockRequest): Promise<{ validUntilMs: number } | undefined> {
+    const granted = this.#granted.get(request)
+    if (granted === undefined) return undefined
     const sentAtMs = this.clock.monotonic()
-    const ttlMs = await this.#keepAlive(holder)
-    return ttlMs === undefined ? undefined : { validUntilMs: sentAtMs + ttlMs }
+    const key = { key: Buffer.from(granted.key), keys_only: true }
+    const [ttlMs, { kvs }] = await Promise.all([
+      this.#keepAlive(request.holder),
+      this.#nodes.ask(({ kv }) => kv.range(key, this.#deadline())),
+    ])
+    const isGone = ttlMs === undefined || kvs[0]?.create_revision !== granted.token.toString()
+    return isGone ? undefined : { validUntilMs: sentAtMs + ttlMs }
   }
 
   /**
    * Revokes the holder's lease, and etcd deletes the attached key. This works even if the reply to
    * `leaseGrant` was lost, because the lease id is computed from the holder's name.
    */
-  async release({ holder }: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean> {
-    try {
-      await this.#client.leaseClient.leaseRevoke({ ID: this.#leaseOf(holder) }, this.#deadline())
-      return true
-    } catch (error) {
-      if (isNotFound(error)) return false
-      throw error
-    }
+  release({ holder }: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean> {
+    return this.#nodes.ask(async ({ leaseClient }, isRepeat) => {
+      try {
+        await leaseClient.leaseRevoke({ ID: this.#leaseOf(holder) }, this.#deadline())
+        return true
+      } catch (error) {
+        if (isNotFound(error)) return isRepeat
+        throw error
+      }
+    })
   }
 
   watch({ holder }: LockRequest, wake: () => void): () => void {
@@ -169,6 +188,7 @@ class EtcdEngine implements LockEngine {
 
   async close(): Promise<void> {
     for (const waiter of this.#waiters.values()) this.#unwatch(waiter)
+    this.#nodes.close()
   }
 
   #keysOf(name: string): string {
@@ -185,22 +205,28 @@ class EtcdEngine implements LockEngine {
     const ID = this.#leaseOf(holder)
     const TTL = Math.ceil(ttlMs / 1_000)
     try {
-      const granted = await this.#client.leaseClient.leaseGrant({ ID, TTL }, this.#deadline())
+      const granted = await this.#nodes.ask(({ leaseClient }) =>
+        leaseClient.leaseGrant({ ID, TTL }, this.#deadline()),
+      )
       return Number(granted.TTL) * 1_000
     } catch (error) {
       // The lease already exists if the reply to an earlier grant was lost.
-      const kept = /already exists/i.test(String(error)) ? await this.#keepAlive(holder) : undefined
+      const kept = alreadyExists(error) ? await this.#keepAlive(holder) : undefined
       if (kept === undefined) throw error
       return kept
     }
   }
 
   /** Renews the lease and returns its time to live in milliseconds, or undefined if it no longer exists. */
-  async #keepAlive(holder: string): Promise<number | undefined> {
+  #keepAlive(holder: string): Promise<number | undefined> {
+    return this.#nodes.ask((client) => this.#keepAliveAt(client, holder))
+  }
+
+  async #keepAliveAt(client: EtcdLike, holder: string): Promise<number | undefined> {
     const stream = await within(
       this.clock,
       this.#requestTimeoutMs,
-      this.#client.leaseClient.leaseKeepAlive(),
+      client.leaseClient.leaseKeepAlive(),
       timeoutError,
     )
     try {
@@ -213,9 +239,12 @@ class EtcdEngine implements LockEngine {
       })
       stream.write({ ID: this.#leaseOf(holder) })
       const seconds = Number((await within(this.clock, this.#requestTimeoutMs, reply, timeoutError)).TTL)
-      return seconds > 0 ? seconds * 1_000 : undefined
-    } finally {
       stream.end()
+      return seconds > 0 ? seconds * 1_000 : undefined
+    } catch (error) {
+      stream.end()
+      stream.cancel?.() // a frozen node would never close its side
+      throw error
     }
   }
 
@@ -232,19 +261,19 @@ class EtcdEngine implements LockEngine {
       JSON.stringify([holder, mode, Math.min(limit, LOCK_LIMIT_MAX), this.clock.now()]),
     )
     const read = { request_range: rangeOf(prefix) }
-    const { header, responses } = await this.#client.kv.txn(
-      {
-        compare: [{ result: 'Equal', target: 'Create', key, create_revision: 0 }],
-        success: [{ request_put: { key, value, lease: this.#leaseOf(holder) } }, read],
-        failure: [read],
-      },
-      this.#deadline(),
-    )
+    const txn = {
+      compare: [{ result: 'Equal', target: 'Create', key, create_revision: 0 }],
+      success: [{ request_put: { key, value, lease: this.#leaseOf(holder) } }, read],
+      failure: [read],
+    }
+    const { header, responses } = await this.#nodes.ask(({ kv }) => kv.txn(txn, this.#deadline()))
     return { entries: toKeyEntries(responses.at(-1)?.response_range), revision: header.revision }
   }
 
   async #range(prefix: string): Promise<{ entries: KeyEntry[] }> {
-    return { entries: toKeyEntries(await this.#client.kv.range(rangeOf(prefix), this.#deadline())) }
+    return {
+      entries: toKeyEntries(await this.#nodes.ask(({ kv }) => kv.range(rangeOf(prefix), this.#deadline()))),
+    }
   }
 
   /** Watches `key`. Pass the `revision` at which the queue was read, so that no later change is missed. */
@@ -252,13 +281,21 @@ class EtcdEngine implements LockEngine {
     const waiter = this.#waiters.get(holder)
     if (waiter === undefined || waiter.watching?.key === key) return
     this.#unwatch(waiter)
-    const watcher = this.#client
+    const watcher = this.#nodes.current
       .watch()
       .key(key)
       .startRevision((BigInt(revision) + 1n).toString())
       .watcher()
     waiter.watching = { key, watcher }
     for (const event of ['delete', 'error', 'disconnected', 'end']) watcher.on(event, () => waiter.wake())
+  }
+
+  /** Makes all waiters read their queue and watch on the current node. */
+  #watchAgain(): void {
+    for (const waiter of this.#waiters.values()) {
+      this.#unwatch(waiter)
+      waiter.wake()
+    }
   }
 
   #unwatch(waiter: Waiter | undefined): void {
@@ -272,9 +309,8 @@ class EtcdEngine implements LockEngine {
     for (let from = 0; from < entries.length; from += LIST_CONCURRENCY) {
       await Promise.all(
         entries.slice(from, from + LIST_CONCURRENCY).map(async ({ key, holder }) => {
-          const lease = await this.#client.leaseClient.leaseTimeToLive(
-            { ID: this.#leaseOf(holder) },
-            this.#deadline(),
+          const lease = await this.#nodes.ask(({ leaseClient }) =>
+            leaseClient.leaseTimeToLive({ ID: this.#leaseOf(holder) }, this.#deadline()),
           )
           const seconds = Math.min(Number(lease.TTL) + 1, Number(lease.grantedTTL))
           left.set(key, Math.max(0, seconds) * 1_000) // a lease that is gone has a TTL of -1
@@ -302,8 +338,8 @@ class EtcdEngine implements LockEngine {
   }
 }
 
-function timeoutError(): Error {
-  return new Error('etcd did not reply in time')
+function alreadyExists(error: unknown): boolean {
+  return /already exists/i.test(String(error))
 }
 
 function isNotFound(error: unknown): boolean {

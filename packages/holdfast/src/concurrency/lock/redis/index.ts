@@ -1,3 +1,3 @@
-export type { RedisLike, RedisSubscriberLike } from './redis-client.ts'
+export type { RedisDuplicateLike, RedisLike } from './redis-client.ts'
 export { type RedisLocksOptions, redisLocks } from './redis-engine.ts'
 export { type RedisGuard, redisGuard } from './redis-guard.ts'

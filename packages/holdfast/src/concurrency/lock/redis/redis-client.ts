@@ -4,11 +4,12 @@ export interface RedisLike {
   readonly status?: string
   evalsha(sha: string, keys: number, ...args: (string | number)[]): Promise<unknown>
   eval(script: string, keys: number, ...args: (string | number)[]): Promise<unknown>
-  duplicate(): RedisSubscriberLike
+  duplicate(): RedisDuplicateLike
 }
 
-/** A separate connection for pub/sub. It opens for the first waiter, and closes when the engine closes. */
-export interface RedisSubscriberLike {
+/** A connection of the engine, for pub/sub or after a failover. It closes when the engine closes. */
+export interface RedisDuplicateLike extends RedisLike {
+  readonly stream?: { unref(): unknown }
   subscribe(channel: string): Promise<unknown>
   // biome-ignore lint/suspicious/noExplicitAny: ioredis declares one overload per event
   on(event: string, listener: (...args: any[]) => void): unknown

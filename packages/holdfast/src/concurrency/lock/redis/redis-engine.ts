@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import * as v from 'valibot'
+import type { Log } from '../../../core/diagnostics/log.ts'
 import { type Clock, systemClock } from '../../../core/time/clock.ts'
 import { checkArguments, hasMethods } from '../../../core/validation/arguments.ts'
 import {
@@ -21,7 +22,9 @@ import type {
 } from '../engine.ts'
 import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, ENTRIES_MAX, heldBy, LOCK_LIMIT_MAX, type QueueEntry } from '../queue.ts'
-import type { RedisLike, RedisSubscriberLike } from './redis-client.ts'
+import { warnIfEvicting } from './eviction.ts'
+import type { RedisDuplicateLike, RedisLike } from './redis-client.ts'
+import { RedisConnection } from './redis-connection.ts'
 import { REDIS_DIAGNOSES } from './redis-errors.ts'
 import { ENQUEUE, READ_QUEUE, REMOVE, RENEW, SCAN } from './scripts.ts'
 
@@ -47,6 +50,7 @@ const LIST_CONCURRENCY = 100
  * Locks survive a restart if Redis runs with `appendfsync always`. After a failover, the latest grants may be
  * missing, so a lock can have two holders. If the servers' clocks agree, the second holder has the higher
  * token, and `fence` then refuses the first holder. If Redis's wall clock is set forward, locks expire early.
+ * A server that evicts keys can drop a held lock, so the first `acquire` warns of such a server.
  */
 export function redisLocks(client: RedisLike, options: RedisLocksOptions = {}): LockEngine {
   checkArguments(
@@ -73,6 +77,7 @@ class RedisEngine implements LockEngine {
   readonly name = 'Redis locks'
   readonly clock: Clock
   readonly #client: RedisLike
+  readonly #connection: RedisConnection
   readonly #prefix: string
   readonly #tokenKey: string
   /** The first argument of REMOVE: this engine's channel and the prefix of all channels. */
@@ -81,11 +86,12 @@ class RedisEngine implements LockEngine {
   /** Each engine has its own channel, so that a grant reaches only the process that waits for it. */
   readonly #channel = randomBytes(9).toString('base64url')
   readonly #waiters = new Map<string, Waiter>()
-  #subscriber: RedisSubscriberLike | undefined
+  #subscriber: RedisDuplicateLike | undefined
   #subscribing: Promise<void> | undefined
 
   constructor(client: RedisLike, prefix: string, clock: Clock) {
     this.#client = client
+    this.#connection = new RedisConnection(client, clock, () => this.#subscribeAgain())
     this.#prefix = `${prefix}lock:`
     this.#tokenKey = `${prefix}token`
     this.#channels = `${prefix}wake:`
@@ -97,6 +103,11 @@ class RedisEngine implements LockEngine {
     return { minMs: TTL_MIN_MS, maxMs: TIMER_MAX_MS }
   }
 
+  warnOfRisks(log: Log): Promise<void> {
+    const keys = { key: this.#tokenKey, volatile: true, harm: 'an evicted lock gets a second holder' }
+    return warnIfEvicting(this.#client, keys, log)
+  }
+
   async enqueue(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockReply> {
     const { name, holder, mode, ttlMs } = request
     const sentAtMs = this.clock.monotonic()
@@ -104,7 +115,7 @@ class RedisEngine implements LockEngine {
     const entry = ` ${mode} ${permits} ${ttlMs} - ${this.#channel} ${escapeHolder(holder)}`
     const args = [this.#prefix + name, this.#tokenKey, entry, ttlMs]
     if (!wait) args.push('try')
-    const reply = (await ENQUEUE.run(this.#client, args)) as
+    const reply = (await this.#connection.run(ENQUEUE, args)) as
       | RedisInteger
       | [LockReply['kind'], RedisInteger, string, RedisInteger, RedisInteger]
     if (!Array.isArray(reply)) {
@@ -129,7 +140,7 @@ class RedisEngine implements LockEngine {
 
   async renew({ name, holder, ttlMs }: LockRequest): Promise<{ validUntilMs: number } | undefined> {
     const sentAtMs = this.clock.monotonic()
-    const renewed = await RENEW.run(this.#client, [this.#prefix + name, escapeHolder(holder), ttlMs])
+    const renewed = await this.#connection.run(RENEW, [this.#prefix + name, escapeHolder(holder), ttlMs])
     return Number(renewed) === 1 ? { validUntilMs: sentAtMs + ttlMs - ROUNDING_MS } : undefined
   }
 
@@ -148,7 +159,7 @@ class RedisEngine implements LockEngine {
     const begin = (this.#client.options?.keyPrefix ?? '') + this.#prefix
     const pattern = `${begin.replaceAll(/[*?[\]\\]/g, '\\$&')}*`
     for (let cursor = ''; cursor !== '0'; ) {
-      const [next, found] = (await SCAN.run(this.#client, [this.#tokenKey, cursor || '0', pattern])) as [
+      const [next, found] = (await this.#connection.run(SCAN, [this.#tokenKey, cursor || '0', pattern])) as [
         string,
         string[],
       ]
@@ -186,11 +197,19 @@ class RedisEngine implements LockEngine {
   async close(): Promise<void> {
     this.#subscriber?.disconnect()
     this.#subscriber = undefined
+    this.#connection.close()
+  }
+
+  /** The subscriber may still be connected to the former primary. */
+  #subscribeAgain(): void {
+    this.#subscriber?.disconnect()
+    this.#subscriber = this.#subscribing = undefined
+    this.#wakeAll()
   }
 
   #remove(name: string, holders: readonly string[]): Promise<number> {
     const args = [this.#prefix + name, this.#channelArgument, ...holders.map(escapeHolder)]
-    return REMOVE.run(this.#client, args).then(
+    return this.#connection.run(REMOVE, args).then(
       (reply) => this.#removed(reply as Removed),
       (error) => {
         this.#wakeAll() // The lost reply may have contained a grant.
@@ -208,7 +227,9 @@ class RedisEngine implements LockEngine {
   }
 
   async #read(names: readonly string[]): Promise<LockInfo[]> {
-    const read = await Promise.all(names.map((name) => READ_QUEUE.run(this.#client, [this.#prefix + name])))
+    const read = await Promise.all(
+      names.map((name) => this.#connection.run(READ_QUEUE, [this.#prefix + name])),
+    )
     return names.flatMap((name, i) => {
       const [nowMs, ...texts] = read[i] as [RedisInteger, ...string[]]
       const info = describeQueue(

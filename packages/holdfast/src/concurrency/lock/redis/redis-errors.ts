@@ -21,8 +21,7 @@ export const REDIS_DIAGNOSES: Diagnoses = [
     'another node of the cluster has the keys (MOVED)',
     'connect with Redis.Cluster, or to that node',
   ],
-  // READONLY is not retried, because a retry would reach the same replica. Sentinel and cluster clients
-  // switch to the new primary by themselves.
+  // A new connection has already been tried (see redis-connection.ts).
   [/\bREADONLY\b/, 'the server is a read-only replica', 'connect to the primary'],
   [/\bMISCONF\b/, 'the server refuses writes because it cannot save (MISCONF)', 'check its disk and its log'],
   [

@@ -1,10 +1,12 @@
 import * as v from 'valibot'
+import type { Logger } from '../../../core/diagnostics/log.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, hasMethods, isText } from '../../../core/validation/arguments.ts'
-import { resolveOptions, storedName, text, valueThat } from '../../../core/validation/option-schemas.ts'
+import { log, resolveOptions, storedName, text, valueThat } from '../../../core/validation/option-schemas.ts'
 import type { FencedLock } from '../../../primitives/fence/fence.ts'
 import { toFenceOptions } from '../../../primitives/fence/fence.ts'
 import { type Diagnoses, diagnoseEngineError } from '../errors.ts'
+import { warnIfEvicting } from './eviction.ts'
 import type { RedisLike } from './redis-client.ts'
 import { Script } from './script.ts'
 
@@ -26,9 +28,11 @@ export interface RedisGuard {
   ): Promise<unknown>
 }
 
-const Options = v.object({ prefix: v.optional(storedName(), 'holdfast:') })
+const Options = v.object({ prefix: v.optional(storedName(), 'holdfast:'), log })
 const list = valueThat<readonly (string | number)[]>('an array', Array.isArray)
 const EvalOptions = v.object({ script: text, keys: list, args: v.optional(list) })
+
+const HARM = 'an evicted fence accepts stale holders'
 
 /** Lists only CROSSSLOT, because other errors may come from the caller's own script. */
 const DIAGNOSES: Diagnoses = [
@@ -53,12 +57,17 @@ local KEYS, ARGV = {unpack(KEYS, 2)}, {unpack(ARGV, 3)}
 /**
  * Protects writes to Redis against stale lock holders, as `fence` does for writes to a store. The highest
  * accepted token is stored in the hash `holdfast:fence:NAME`, in the same Redis instance as the protected
- * keys. If Redis loses its data, it therefore loses the token too.
+ * keys. If Redis loses its data, it therefore loses the token too. The first write warns in `log` (default:
+ * the console) if Redis can evict the token.
  */
-export function redisGuard(client: RedisLike, options: { readonly prefix?: string } = {}): RedisGuard {
+export function redisGuard(
+  client: RedisLike,
+  options: { readonly prefix?: string; readonly log?: Logger } = {},
+): RedisGuard {
   checkArguments('redisGuard', hasMethods('client', client, 'an ioredis client', 'eval', 'evalsha'))
-  const { prefix } = resolveOptions('redisGuard', Options, options)
+  const { prefix, log } = resolveOptions('redisGuard', Options, options)
   const scripts = new Map<string, Script>()
+  let isChecked = false
   const guard: RedisGuard = {
     async set(lock, key, value) {
       checkArguments('redisGuard.set', isText('key', key), isText('value', value))
@@ -75,6 +84,8 @@ export function redisGuard(client: RedisLike, options: { readonly prefix?: strin
       const guarded = scripts.get(id) ?? new Script(CHECK + script, keys.length + 1)
       scripts.set(id, guarded)
       const fenceKey = `${prefix}fence:${resource}`
+      if (!isChecked) void warnIfEvicting(client, { key: fenceKey, volatile: false, harm: HARM }, log)
+      isChecked = true
       try {
         return await guarded.run(client, [fenceKey, ...keys, `${token}`, holder, ...args])
       } catch (error) {

@@ -5,6 +5,7 @@ interface DriverInternals {
   readonly connectionManager?: {
     on?(event: 'state', listener: (state: number) => void): void
     setState?(state: number): void
+    readonly servers?: readonly unknown[]
     pendingBuffer?: unknown
     socket?: { destroy(): void }
     connectTimeoutHandler?: NodeJS.Timeout | null
@@ -26,6 +27,17 @@ export function discardPartialPackets(client: ZookeeperLike): void {
   })
 }
 
+export function hasSeveralServers(client: ZookeeperLike): boolean {
+  return ((client as DriverInternals).connectionManager?.servers?.length ?? 0) > 1
+}
+
+/** Ends the connection, but not the session. Unless it is closed, the driver connects to the next server. */
+export function dropConnection(client: ZookeeperLike): void {
+  const { connectionManager: manager } = client as DriverInternals
+  if (manager?.connectTimeoutHandler) clearTimeout(manager.connectTimeoutHandler)
+  manager?.socket?.destroy()
+}
+
 /**
  * Shuts down a client that is not connected. The driver's `close` would send its request before the
  * handshake, and then crash with an uncaught error.
@@ -36,7 +48,6 @@ export function closeUnconnected(client: ZookeeperLike): void {
     client.close()
     return
   }
-  if (manager.connectTimeoutHandler) clearTimeout(manager.connectTimeoutHandler)
   manager.setState(CLOSING) // prevents a reconnection
-  manager.socket?.destroy()
+  dropConnection(client)
 }

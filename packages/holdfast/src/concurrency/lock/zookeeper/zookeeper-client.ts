@@ -8,6 +8,7 @@ export interface ZookeeperLike {
   create(path: string, data: Buffer, mode: number, callback: Callback<string>): void
   mkdirp(path: string, callback: Callback<string>): void
   remove(path: string, callback: Callback<void>): void
+  remove(path: string, version: number, callback: Callback<void>): void
   getChildren(path: string, callback: Callback<string[]>): void
   exists(path: string, callback: Callback<ZookeeperStat | null>): void
   exists(path: string, watcher: () => void, callback: Callback<ZookeeperStat | null>): void

@@ -37,7 +37,7 @@ const Options = v.object({
  * Stores locks in ZooKeeper. Each holder and each waiter has an ephemeral sequential node. The id of the
  * transaction that created the node (czxid) is the fencing token.
  *
- * With three servers, locks survive the loss of one server. During a network partition, they keep working on
+ * With three servers, holders keep their locks if a follower is killed, frozen or cut off. During a network partition, they keep working on
  * the majority side. The time to live is the session timeout, and a lower `ttlMs` is refused.
  *
  * `open` must return a new client, and is called again when the session has expired. The engine connects and
@@ -138,8 +138,8 @@ class ZookeeperEngine implements LockEngine {
     try {
       const session = await this.#connected()
       if (this.#sessionByHolder.get(holder) !== session) return undefined
-      const queue = await this.#queue(session, name)
-      if (!queue.some((entry) => entry.holder === holder)) return undefined
+      const mine = (await this.#queue(session, name)).find((entry) => entry.holder === holder)
+      if (mine === undefined || !(await session.existsAtLeader(mine.path))) return undefined
       return { validUntilMs: sentAtMs + session.timeoutMs }
     } catch (error) {
       if (isExpired(error)) return undefined

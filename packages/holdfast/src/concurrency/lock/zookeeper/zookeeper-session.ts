@@ -1,11 +1,15 @@
 import type { Clock } from '../../../core/time/clock.ts'
-import { within } from '../../../core/time/timer.ts'
-import { closeUnconnected, discardPartialPackets } from './driver.ts'
+import { after, within } from '../../../core/time/timer.ts'
+import { SilenceWatch } from '../silence.ts'
+import { closeUnconnected, discardPartialPackets, dropConnection, hasSeveralServers } from './driver.ts'
 import type { ZookeeperLike, ZookeeperStat } from './zookeeper-client.ts'
 
 const EPHEMERAL_SEQUENTIAL = 3
 /** Error codes of the ZooKeeper protocol. */
-const [NO_NODE, SESSION_EXPIRED] = [-101, -112]
+const [CONNECTION_LOSS, NO_NODE, BAD_VERSION, SESSION_EXPIRED] = [-4, -101, -103, -112]
+/** No node reaches this version. */
+const NO_VERSION = 2 ** 31 - 1
+const MAX_SILENCE_MS = 1_500
 const CONNECT_MS = 5_000
 
 interface ZookeeperSessionOptions {
@@ -18,6 +22,9 @@ interface ZookeeperSessionOptions {
 /**
  * Wraps one client session and puts a time limit on its requests.
  *
+ * If a server is silent, the session moves to the next server of the connection string, and its open requests
+ * are repeated there. The driver has no read timeout, so it would stay until the session has expired.
+ *
  * If a reply takes longer than the session timeout, the session is closed, and the engine opens a new
  * session. Without this limit, a request to an unreachable server could wait forever.
  */
@@ -27,6 +34,8 @@ export class ZookeeperSession {
   readonly #client: ZookeeperLike
   readonly #clock: Clock
   readonly #onInterrupted: () => void
+  /** Undefined if there is no other server to move to. */
+  readonly #silence: SilenceWatch | undefined
   #connected = false
   #rejectReady: (error: Error) => void = () => {}
   #isClosed = false
@@ -38,10 +47,15 @@ export class ZookeeperSession {
     this.#clock = clock
     this.#onInterrupted = onInterrupted
     discardPartialPackets(client)
+    const silenceMs = () => Math.min(this.timeoutMs / 5, MAX_SILENCE_MS)
+    this.#silence = hasSeveralServers(client)
+      ? new SilenceWatch(clock, silenceMs, () => dropConnection(client))
+      : undefined
     const connected = new Promise<void>((resolve, reject) => {
       this.#rejectReady = reject
       client.on('connected', () => {
         this.#connected = true
+        this.#silence?.heard()
         resolve()
       })
     })
@@ -51,7 +65,8 @@ export class ZookeeperSession {
       connected,
       () => new Error(`could not connect to ZooKeeper within ${CONNECT_MS} ms`),
     )
-    this.ready.catch(() => this.close())
+    this.#silence?.sent()
+    void this.ready.catch(() => this.close()).finally(() => this.#silence?.ended())
     client.on('expired', () => this.#interrupt())
     client.on('authenticationFailed', () => {
       this.#loginFailure = new Error('ZooKeeper reported AUTH_FAILED')
@@ -79,8 +94,11 @@ export class ZookeeperSession {
    */
   close(): void {
     this.#isClosed = true
-    if (this.#connected) this.#client.close()
-    else closeUnconnected(this.#client)
+    if (this.#connected) {
+      this.#client.close()
+      // A frozen server would never close its side.
+      after(this.#clock, MAX_SILENCE_MS, () => dropConnection(this.#client), { idle: true })
+    } else closeUnconnected(this.#client)
     this.#rejectReady(new Error('the session was closed before it was connected'))
   }
 
@@ -88,11 +106,16 @@ export class ZookeeperSession {
   async createSequential(parent: string, start: string): Promise<void> {
     for (;;) {
       try {
-        await this.#call<string>((done) =>
+        await this.#callOnce<string>((done) =>
           this.#client.create(`${parent}/${start}`, Buffer.alloc(0), EPHEMERAL_SEQUENTIAL, done),
         )
         return
       } catch (error) {
+        if (this.#hasMoved(error)) {
+          // The former server may have created the node.
+          if ((await this.children(parent)).some((node) => node.startsWith(start))) return
+          continue
+        }
         if (codeOf(error) !== NO_NODE) throw error
         await this.#call<string>((done) => this.#client.mkdirp(parent, done)).catch((cause: unknown) => {
           throw codeOf(cause) === NO_NODE ? new Error('the chroot does not exist', { cause }) : cause
@@ -121,13 +144,30 @@ export class ZookeeperSession {
     )
   }
 
+  /**
+   * Asks the quorum whether a node exists. A read would not do: a server that is cut off from the others
+   * answers reads for a while, although the leader no longer hears of the session. The driver has no `sync`,
+   * so this sends a deletion that must fail.
+   */
+  async existsAtLeader(path: string): Promise<boolean> {
+    const error = await this.#call<void>((done) => this.#client.remove(path, NO_VERSION, done)).catch(
+      (refusal: unknown) => refusal,
+    )
+    if (codeOf(error) !== BAD_VERSION && codeOf(error) !== NO_NODE) throw error
+    return codeOf(error) === BAD_VERSION
+  }
+
   /** Deletes a node. Returns false if it did not exist. */
   async remove(path: string): Promise<boolean> {
+    let sent = 0
     try {
-      await this.#call<void>((done) => this.#client.remove(path, done))
+      await this.#call<void>((done) => {
+        sent++
+        this.#client.remove(path, done)
+      })
       return true
     } catch (error) {
-      if (codeOf(error) === NO_NODE) return false
+      if (codeOf(error) === NO_NODE) return sent > 1
       throw error
     }
   }
@@ -142,16 +182,42 @@ export class ZookeeperSession {
     this.#onInterrupted()
   }
 
-  #call<T>(start: (done: (error: unknown, value: T) => void) => void): Promise<T> {
-    const reply = new Promise<T>((resolve, reject) =>
-      start((error, value) => (error ? reject(this.#loginFailure ?? error) : resolve(value))),
+  /** True if a request was lost with its connection, and the session continues on another server. */
+  #hasMoved(error: unknown): boolean {
+    return codeOf(error) === CONNECTION_LOSS && this.#silence !== undefined && !this.#isClosed
+  }
+
+  /** Sends a request that is safe to repeat. */
+  #call<T>(start: Start<T>): Promise<T> {
+    const send = (): Promise<T> =>
+      this.#send(start).catch((error: unknown) => (this.#hasMoved(error) ? send() : Promise.reject(error)))
+    return this.#limit(send())
+  }
+
+  #callOnce<T>(start: Start<T>): Promise<T> {
+    return this.#limit(this.#send(start))
+  }
+
+  #send<T>(start: Start<T>): Promise<T> {
+    return new Promise<T>((resolve, reject) =>
+      start((error, value) => {
+        this.#silence?.heard()
+        if (error) reject(this.#loginFailure ?? error)
+        else resolve(value)
+      }),
     )
+  }
+
+  #limit<T>(reply: Promise<T>): Promise<T> {
+    this.#silence?.sent()
     return within(this.#clock, this.timeoutMs, reply, () => {
       this.#interrupt()
       return new Error('ZooKeeper did not reply within the session timeout')
-    })
+    }).finally(() => this.#silence?.ended())
   }
 }
+
+type Start<T> = (done: (error: unknown, value: T) => void) => void
 
 export function isExpired(error: unknown): boolean {
   return codeOf(error) === SESSION_EXPIRED
