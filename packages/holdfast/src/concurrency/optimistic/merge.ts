@@ -43,7 +43,7 @@ const FieldsOptions = v.object({
  * (`base`). The merge succeeds if the updates changed different columns, or set a column to the same value.
  *
  * Returns the columns to write over `theirs`, which may be none. Columns that are missing from `mine` count
- * as unchanged.
+ * as unchanged. A date, a bigint or a decimal equals its JSON form.
  * @throws MERGE_CONFLICT with all columns that the two sides changed differently
  */
 export function mergeFields(
@@ -63,16 +63,25 @@ export function mergeFields(
   for (const [column, mine] of Object.entries(sides.mine as Changes)) {
     const base = fieldOf(sides.base, column)
     const theirs = fieldOf(sides.theirs, column)
-    if (isDeepStrictEqual(mine, base) || isDeepStrictEqual(mine, theirs)) continue
-    if (isDeepStrictEqual(theirs, base)) changes.set(column, mine)
+    if (isSame(mine, base) || isSame(mine, theirs)) continue
+    if (isSame(theirs, base)) changes.set(column, mine)
     else if (onConflict === undefined) conflicts.push(column)
     else {
       const decided = onConflict(column, { base, mine, theirs })
-      if (!isDeepStrictEqual(decided, theirs)) changes.set(column, decided)
+      if (!isSame(decided, theirs)) changes.set(column, decided)
     }
   }
   if (conflicts.length > 0) throw new HoldfastError('MERGE_CONFLICT', { columns: conflicts })
   return Object.fromEntries(changes)
+}
+
+/** A value equals its JSON form, because `base` and `mine` have often been at a client. */
+function isSame(a: unknown, b: unknown): boolean {
+  const asJson = (value: unknown): unknown =>
+    typeof value === 'bigint'
+      ? String(value)
+      : ((value as { toJSON?(): unknown } | null)?.toJSON?.() ?? value)
+  return isDeepStrictEqual(a, b) || isDeepStrictEqual(asJson(a), b) || isDeepStrictEqual(a, asJson(b))
 }
 
 /** Reads a column, even through an ORM's getter. Ignores built-in members such as `__proto__`. */

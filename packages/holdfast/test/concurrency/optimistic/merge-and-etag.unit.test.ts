@@ -10,6 +10,12 @@ describe('mergeFields', () => {
     expect(Object.entries(changes)).toEqual([[name, { price: 1 }]])
     expect(Object.getPrototypeOf(changes)).toBe(Object.prototype)
   })
+  it('compares a date or a bigint with its JSON form', () => {
+    const theirs = { due: new Date(0), cents: 5n, paid: new Date(9) }
+    const viaJson = { due: new Date(0).toJSON(), cents: '5', paid: new Date(1).toJSON() }
+    const mine = { due: new Date(1_000), cents: 6n, paid: new Date(1) }
+    expect(mergeFields({ base: viaJson, mine, theirs })).toEqual({ due: new Date(1_000), cents: 6n })
+  })
   it('keeps changes to different columns', () => {
     const changes = mergeFields({ base, mine: { ...base, name: 'b' }, theirs: { ...base, price: 2 } })
     expect(changes).toEqual({ name: 'b' })
