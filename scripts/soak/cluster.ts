@@ -1,4 +1,4 @@
-/** Two PostgreSQL servers under Patroni and etcd, with asynchronous replication, behind one address. */
+/** Two PostgreSQL servers under Patroni and etcd, behind one address. Replication starts asynchronous. */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import {
@@ -62,6 +62,17 @@ export class Cluster {
     await until(async () => (await fetch(`http://127.0.0.1:${apiPort}/replica`)).ok && this.#sender(), {
       ...SLOWLY,
       what: 'the standby to start replicating',
+    })
+  }
+
+  /** Makes every commit wait for the standby. */
+  async makeSynchronous(): Promise<void> {
+    const [primary, standby] = this.#nodes as [Node, Node]
+    const body = JSON.stringify({ synchronous_mode: true })
+    await fetch(`http://127.0.0.1:${primary.apiPort}/config`, { method: 'PATCH', body })
+    await until(async () => (await fetch(`http://127.0.0.1:${standby.apiPort}/sync`)).ok, {
+      ...SLOWLY,
+      what: 'a synchronous standby',
     })
   }
 
@@ -194,7 +205,7 @@ function configuration({ name, folder, port, apiPort }: Omit<Node, 'pid'>, etcdU
         retry_timeout: 14,
         failsafe_mode: true, // a slow etcd must not demote the primary
         maximum_lag_on_failover: 2 ** 40,
-        postgresql: { use_slots: false },
+        postgresql: { use_slots: false, parameters: { max_prepared_transactions: 100 } },
       },
       initdb: ['no-sync', { encoding: 'UTF8' }],
     },

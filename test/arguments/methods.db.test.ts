@@ -472,6 +472,7 @@ const SUBJECTS: readonly Subject[] = [
       takeOver: [required({ stores: [store], attemptOf: 'a' })],
       recover: [options()],
       recovery: [options()],
+      forget: [must(['a'])],
       decisions: [options()],
       prepared: [options()],
       close: NOTHING,

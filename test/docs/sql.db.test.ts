@@ -1,7 +1,9 @@
 /** Runs the SQL blocks of rights.md and retire-holdfast.md. */
+
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { sql } from 'holdfast'
 import pg from 'pg'
 import { expect, it } from 'vitest'
 import { allTables, migrate } from '../../packages/holdfast/src/admin/tables/index.ts'
@@ -80,8 +82,10 @@ it('the grants in rights.md are enough for everything except migrate', async () 
     await relay.stop()
     const twoPhase = createTwoPhase(store, { participants: { store } })
     await twoPhase([store], ([tx]) => tx.execute("insert into mine values ('2')"))
-    const prepared = await store.prepared?.prepare('app:1', (tx) =>
-      tx.execute("insert into mine values ('3')"),
+    const prepared = await store.prepared?.prepare(
+      'app:1',
+      (tx) => tx.execute("insert into mine values ('3')"),
+      { last: sql`select 1` },
     )
     expect(await prepared?.commit()).toBe('done')
     expect(await twoPhase.recover()).toMatchObject({ pending: [], unreachable: [] })

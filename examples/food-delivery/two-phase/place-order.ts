@@ -62,12 +62,18 @@ export async function placeNaively({ payment, restaurant }: Databases, order: Or
   }
 }
 
+const NO_RECEIPT = { last: sql`select 1` }
+
 /** Prepares and commits both transactions, but does not record the commit decision. */
 export async function placeWithoutDecision({ payment, restaurant }: Databases, order: Order): Promise<void> {
   const id = randomUUID()
-  const branches = [await prepared(payment).prepare(`demo:${id}:payment`, (tx) => charge(tx, order))]
+  const branches = [
+    await prepared(payment).prepare(`demo:${id}:payment`, (tx) => charge(tx, order), NO_RECEIPT),
+  ]
   try {
-    branches.push(await prepared(restaurant).prepare(`demo:${id}:restaurant`, (tx) => reserve(tx, order)))
+    branches.push(
+      await prepared(restaurant).prepare(`demo:${id}:restaurant`, (tx) => reserve(tx, order), NO_RECEIPT),
+    )
   } catch (error) {
     for (const branch of branches) await branch.rollback()
     throw error
@@ -81,7 +87,7 @@ export async function placeWithoutDecision({ payment, restaurant }: Databases, o
 /** Rolls back all abandoned transactions, because recovery cannot know which of them should commit. */
 export async function recoverWithoutDecision({ payment, restaurant }: Databases): Promise<void> {
   for (const hf of [payment, restaurant]) {
-    for (const { gid, ageMs } of await prepared(hf).list('demo:')) {
+    for (const { gid, ageMs } of (await prepared(hf).list('demo:')).transactions) {
       if (ageMs > 1_000) await prepared(hf).rollback(gid)
     }
   }

@@ -20,7 +20,7 @@ export interface CoordinatorOptions extends Omit<TwoPhaseOptions, 'participants'
 }
 
 export interface TwoPhaseCoordinator<P extends TwoPhaseParticipants>
-  extends Pick<TwoPhase, 'check' | 'recover' | 'decisions' | 'prepared'> {
+  extends Pick<TwoPhase, 'check' | 'recover' | 'forget' | 'decisions' | 'prepared'> {
   readonly [INTERNALS]: {
     readonly engine: TwoPhase
     /**
@@ -53,7 +53,7 @@ export interface TwoPhaseCoordinator<P extends TwoPhaseParticipants>
 /**
  * Returns a coordinator that commits in several databases atomically, and stores its decisions in the
  * database of `hf`. That database can take part too, and is the only one that may be SQLite. The other
- * servers need `max_prepared_transactions` above 0. Does no I/O.
+ * servers need `max_prepared_transactions` above 0, and every database needs `migrate`. Does no I/O.
  *
  * @throws CONFIG_INVALID
  * @see Mohan, Lindsay and Obermarck, "Transaction management in the R* distributed database management
@@ -123,6 +123,7 @@ export function createTwoPhase<const P extends TwoPhaseParticipants>(
     },
     check: engine.check,
     recover: engine.recover,
+    forget: engine.forget,
     decisions: engine.decisions,
     prepared: engine.prepared,
   }

@@ -121,9 +121,8 @@ export async function openStoreAt(
   url: string,
   invocation: Invocation,
 ): Promise<{ store: Store; close(): Promise<void> }> {
-  // Do not search for the tables, so that a participant that is down is reported later, with the others.
-  const values = { schema: textValue(invocation, 'schema') ?? DEFAULT_SCHEMA }
-  const opened = await openPostgres({ url }, { ...invocation, values })
+  // A participant that is down is reported later, with the others.
+  const opened = await openPostgres({ url }, invocation, POOL_MAX, true)
   return {
     store: opened.store,
     close: async () => {

@@ -205,6 +205,8 @@ export type Transaction = OwnTransaction | JoinedTransaction
 export type AnyTransaction = Transaction | object
 
 export interface PrepareOptions extends Pick<TransactionOptions, 'application'> {
+  /** Runs just before PREPARE, in the same round trip if possible. Skipped if the transaction is empty. */
+  readonly last: Sql
   readonly isolation?: Isolation
   /** The time limit from requesting a connection until the reply to PREPARE. Default 30,000. */
   readonly timeoutMs?: number
@@ -221,8 +223,11 @@ export type PreparedEnd = 'done' | 'absent'
  */
 export interface PreparedWork<Result> {
   readonly result: Result
-  /** False if the callback ran no statement in this store, so that nothing was prepared. */
-  readonly kept: boolean
+  /**
+   * The rows that `last` has returned. Undefined if the callback ran no statement in this store, so that
+   * nothing was prepared.
+   */
+  readonly lastRows: readonly Row[] | undefined
   /**
    * Commits the transaction on its original connection, then runs the `afterCommit` hooks.
    *
@@ -239,6 +244,19 @@ export interface PreparedTransaction {
   readonly gid: string
   /** The time since the transaction was prepared, by the database's clock. */
   readonly ageMs: number
+  /** The role that prepared the transaction. Only that role and superusers can end it. */
+  readonly owner: string
+}
+
+/** The prepared transactions of a database, and the server that has listed them. */
+export interface PreparedListing {
+  /** Oldest first. */
+  readonly transactions: readonly PreparedTransaction[]
+  /** The value of `dialect.databaseId`. */
+  readonly database: string
+  /** The value of `dialect.serverRun`. */
+  readonly serverRun: number
+  readonly isStandby: boolean
 }
 
 /** The operations that a two-phase commit coordinator needs from a database. */
@@ -253,7 +271,7 @@ export interface PreparedTransactions {
   prepare<Result>(
     gid: string,
     work: (tx: OwnTransaction) => Promise<Result>,
-    options?: PrepareOptions,
+    options: PrepareOptions,
   ): Promise<PreparedWork<Result>>
 
   /**
@@ -263,8 +281,8 @@ export interface PreparedTransactions {
   commit(gid: string, options?: EndOptions): Promise<PreparedEnd>
   rollback(gid: string, options?: EndOptions): Promise<PreparedEnd>
 
-  /** Lists this role's prepared transactions in this database, oldest first. `prefix` filters by name. */
-  list(prefix: string, options?: EndOptions): Promise<PreparedTransaction[]>
+  /** Lists the prepared transactions of all roles in this database. `prefix` filters by name. */
+  list(prefix: string, options?: EndOptions): Promise<PreparedListing>
 
   /** Returns the problems that prevent prepared transactions on this server, each with its remedy. */
   obstacles(options?: EndOptions): Promise<string[]>

@@ -31,7 +31,7 @@ const busy: Status = {
     leftMs: 3_000,
   })),
   deadLetters: [{ source: 'outbox/default', topic: 'order.placed', count: 2, oldestAgeMs: 90_000 }],
-  twoPhase: [{ log: 'default', open: 1, oldestAgeMs: 4_000 }],
+  twoPhase: [{ log: 'default', open: 1, lost: 0, oldestAgeMs: 4_000 }],
   prepared: { count: 2, oldestAgeMs: 61_000 },
   unattended: [
     {

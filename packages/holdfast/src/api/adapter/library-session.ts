@@ -168,11 +168,12 @@ export class LibrarySession<Tx> implements Session {
   }
 
   /** After PREPARE the connection has no transaction, so the library's ROLLBACK in `release` does nothing. */
-  async prepare(gid: string): Promise<boolean> {
+  async prepare(gid: string, last: Statement): Promise<StatementResult> {
+    const result = await this.run(last)
     await this.#send({ text: `prepare transaction '${gid}'`, values: [] }).catch((error: unknown) =>
       Promise.reject(this.#translate(error, 'commit')),
     )
-    return true
+    return result
   }
 
   endPrepared(gid: string, how: 'commit' | 'rollback'): Promise<PreparedEnd> {

@@ -9,7 +9,12 @@ import {
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import type { Store } from '../../store/store.ts'
-import type { DecisionFilter, DecisionRow } from '../../workflows/two-phase/decision-log.ts'
+import {
+  type DecisionFilter,
+  type DecisionRow,
+  listDecisions,
+  markFinished,
+} from '../../workflows/two-phase/decision-log.ts'
 import { IN_DOUBT_MS } from '../../workflows/two-phase/options.ts'
 import type { RecoveryReport } from '../../workflows/two-phase/recover.ts'
 import { createTwoPhase, type TwoPhase } from '../../workflows/two-phase/two-phase.ts'
@@ -36,7 +41,7 @@ const LOG_OPTIONS: Readonly<Record<string, OptionSpec>> = {
 }
 
 const ABOUT_PARTICIPANTS =
-  'Write each participant as NAME=postgres://…, with the same name and database role as in your application.'
+  'Write each participant as NAME=postgres://…, with the same name as in your application.'
 
 const listCommand: Command = {
   name: 'two-phase list',
@@ -118,9 +123,10 @@ const recoverCommand: Command = {
   description: [
     'Applies recorded decisions, and rolls back undecided transactions that are older than --in-doubt.',
     'Safe to run while coordinators and other recoveries are running. Affects only transactions that belong',
-    "to this log and to the database and role of a participant's URL.",
+    "to this log and to the database of a participant's URL. The URL needs the role that prepared the",
+    'transaction, or a superuser.',
     ABOUT_PARTICIPANTS,
-    'Exits with 1 if a transaction remains unfinished, and with 2 if a participant cannot be reached.',
+    'Exits with 1 if a transaction remains unfinished or is partly lost, and with 2 if a participant cannot be reached.',
   ].join('\n'),
   positionals: ['PARTICIPANT', 'PARTICIPANT...?'],
   options: {
@@ -146,7 +152,11 @@ const recoverCommand: Command = {
       invocation,
       invocation.positionals,
       async ({ store, participants = {}, name: log, id }) => {
-        const twoPhase = createTwoPhase(store, { participants, name: log, owner: 'holdfast two-phase' })
+        const twoPhase = createTwoPhase(
+          store,
+          { participants, name: log, owner: 'holdfast two-phase' },
+          false,
+        )
         if (hasFlag(invocation, 'dry-run')) return reportDryRun(twoPhase, id, inDoubtTimeoutMs)
         const report = await audited(
           store,
@@ -159,13 +169,15 @@ const recoverCommand: Command = {
           () => twoPhase.recover({ inDoubtTimeoutMs }),
           ({ pending, unreachable }) => (pending.length + unreachable.length === 0 ? 'done' : 'unknown'),
         )
-        const isUnfinished = report.pending.some((p) => !report.unreachable.includes(p.participant))
+        const isUnfinished =
+          report.lost.length > 0 || report.pending.some((p) => !report.unreachable.includes(p.participant))
         const ifReachable = isUnfinished ? EXIT.problem : EXIT.ok
         return {
           exitCode: report.unreachable.length > 0 ? EXIT.unreachable : ifReachable,
           text: [
             `committed ${report.committed}, rolled back ${report.rolledBack}, waiting for a decision ${report.waiting}`,
             ...printPending(report),
+            ...report.lost.map(({ id, lostIn }) => `LOST: ${id} in ${lostIn.join(', ')}`),
             ...printUnreachable(report.unreachable),
           ],
           data: {
@@ -182,7 +194,44 @@ const recoverCommand: Command = {
   },
 }
 
-export const twoPhaseCommands: readonly Command[] = [listCommand, showCommand, recoverCommand]
+const forgetCommand: Command = {
+  name: 'two-phase forget',
+  summary: 'close open decisions that recovery cannot finish',
+  description: [
+    'Use it after you have repaired a lost transaction, or if the database of a branch has moved or is gone.',
+    'Changes no participant. If a branch is still prepared somewhere, you must commit or roll it back yourself.',
+  ].join('\n'),
+  positionals: ['ID', 'ID...?'],
+  options: LOG_OPTIONS,
+  examples: [
+    {
+      line: 'holdfast two-phase forget 3f0c5d1e9a7b42c68d10aa55',
+      does: 'take the id from "holdfast two-phase list"',
+    },
+  ],
+  run: (invocation) =>
+    withLog(invocation, [], async ({ store, name: log, id: logId = '' }) => {
+      const ids = invocation.positionals
+      const open = new Set((await listDecisions(store, logId, { ids })).map(({ id }) => id))
+      const unknown = ids.find((id) => !open.has(id))
+      if (unknown !== undefined)
+        throw new CliError(
+          'NOT_FOUND',
+          EXIT.problem,
+          `"${unknown}" is not an open decision; nothing was changed`,
+        )
+      const entry = {
+        actor: actorOf(invocation),
+        action: 'two-phase.forget',
+        item: log,
+        filter: { log, ids },
+      }
+      const forgotten = await audited(store, entry, () => markFinished(store, logId, ids, 'forget'))
+      return { exitCode: EXIT.ok, text: [`decisions closed: ${forgotten}`], data: { forgotten } }
+    }),
+}
+
+export const twoPhaseCommands: readonly Command[] = [listCommand, showCommand, recoverCommand, forgetCommand]
 
 async function reportDryRun(twoPhase: TwoPhase, logId: string | undefined, inDoubtTimeoutMs: number) {
   const { would, unreachable } = await previewRecovery(twoPhase, logId, inDoubtTimeoutMs)
@@ -247,11 +296,16 @@ function printDecisions(decisions: readonly DecisionRow[]): string[] {
     d.id,
     d.decision,
     d.participants.join(', ') || '-',
-    d.finishedAtMs === undefined ? 'open' : 'finished',
+    printState(d),
     printAge(d.ageMs),
     d.decidedBy,
   ])
   return alignColumns([['id', 'decision', 'participants', 'state', 'age', 'decided by'], ...rows])
+}
+
+function printState({ finishedAtMs, lostIn }: DecisionRow): string {
+  if (finishedAtMs !== undefined) return lostIn === undefined ? 'finished' : 'forgotten'
+  return lostIn === undefined ? 'open' : `LOST in ${lostIn.join(', ')}`
 }
 
 function printPrepared(shares: readonly BranchWithDecision[]): string[] {

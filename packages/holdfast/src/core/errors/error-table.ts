@@ -110,7 +110,7 @@ const storeErrors = {
     }) => {
       if (timeoutMs === undefined)
         return 'the database cancelled the statement because it exceeded a server timeout'
-      const text = `the transaction did not finish within ${timeoutMs} ms and was rolled back`
+      const text = `the transaction did not finish within ${Math.round(timeoutMs)} ms and was rolled back`
       if (waiting === 0) return text
       return `${text}; ${waiting} transactions waited for a connection: inside a transaction use its \`tx\` instead of the store, or enlarge the pool`
     },

@@ -1,7 +1,7 @@
 import type { Log } from '../../core/diagnostics/log.ts'
 import type { Dialect, Isolation, LockStrength, LockWait } from '../sql/dialect.ts'
 import type { Sql, SqlValue } from '../sql/sql.ts'
-import type { PreparedEnd, PreparedTransaction, Row } from '../store.ts'
+import type { PreparedEnd, PreparedListing, Row } from '../store.ts'
 import type { BorrowedClient, ClientOwner } from './borrowed-client.ts'
 import type { Deadline } from './deadline.ts'
 import type { StatementPromise } from './statement-promise.ts'
@@ -133,10 +133,10 @@ export interface Session extends Statements {
   /** If the last statement of a database library failed, this is its error as a HoldfastError. */
   readonly lentFailure?: unknown
   /**
-   * Prepares the transaction for two-phase commit. Returns false if the transaction is empty. The name `gid`
-   * is already validated, so it needs no escaping.
+   * Runs `last`, and prepares the transaction for two-phase commit. Does neither and returns undefined if the
+   * transaction is empty. The name `gid` is already validated, so it needs no escaping.
    */
-  prepare?(gid: string): Promise<boolean>
+  prepare?(gid: string, last: Statement): Promise<StatementResult | undefined>
   /** Commits or rolls back the transaction that this session prepared. */
   endPrepared?(gid: string, how: 'commit' | 'rollback'): Promise<PreparedEnd>
   /**
@@ -164,6 +164,6 @@ export interface RowLockRequest {
 /** The adapter's interface for prepared transactions. Each call acquires its own connection. */
 export interface PreparedEngine {
   end(gid: string, how: 'commit' | 'rollback', signal: AbortSignal): Promise<PreparedEnd>
-  list(prefix: string, signal: AbortSignal): Promise<PreparedTransaction[]>
+  list(prefix: string, signal: AbortSignal): Promise<PreparedListing>
   obstacles(signal: AbortSignal): Promise<string[]>
 }

@@ -48,11 +48,11 @@ export class DelayedBegin {
 
   /**
    * Sends BEGIN (unless it was already sent), the last statement and COMMIT in one round trip. If the driver
-   * cannot combine them, sends nothing and returns undefined.
+   * cannot combine them, sends nothing and returns undefined. `after` can replace COMMIT with PREPARE.
    */
-  sendWithCommit(statement: PgStatement): Promise<PgResultLike> | undefined {
+  sendWithCommit(statement: PgStatement, after = 'commit'): Promise<PgResultLike> | undefined {
     const before = this.#isSent ? undefined : this.#text
-    const together = sendTogether(this.#pool, this.#client, statement, { before, after: 'commit' })
+    const together = sendTogether(this.#pool, this.#client, statement, { before, after })
     if (together !== undefined) this.#isSent = true
     return together
   }

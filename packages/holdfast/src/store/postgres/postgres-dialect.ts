@@ -2,6 +2,10 @@ import type { Dialect, InsertColumn } from '../sql/dialect.ts'
 import { quoteName } from '../sql/quote-name.ts'
 import { Sql, type SqlValue, sql } from '../sql/sql.ts'
 
+export const SERVER_RUN = "(select date_part('microseconds', pg_postmaster_start_time())::integer)"
+export const DATABASE_ID =
+  "(select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database())"
+
 /** Needs PostgreSQL 13 or later. All tests run on 18; the store and lease tests have also run on 15. */
 export const postgresDialect: Dialect = {
   name: 'postgres',
@@ -84,7 +88,9 @@ export const postgresDialect: Dialect = {
     "(select case when current_setting('synchronous_commit') in ('off', 'local', 'remote_write') then set_config('synchronous_commit', 'on', true) end)",
   ),
   setIdleTimeout: (ms) => sql`select set_config('idle_in_transaction_session_timeout', ${String(ms)}, true)`,
-  serverRun: sql.raw("(select date_part('microseconds', pg_postmaster_start_time())::integer)"),
+  serverRun: sql.raw(SERVER_RUN),
+  xid: sql.raw('txid_current() % 4294967296'),
+  databaseId: sql.raw(DATABASE_ID),
   weakDurabilityQuery: undefined,
   notify: {
     send: (channel, payload) => sql`select pg_notify(${channel}, ${payload})`,

@@ -78,7 +78,12 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
       ? new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause })
       : new HoldfastError(
           'STATEMENT_FAILED',
-          { sqlState: '0A000', hint: 'PostgreSQL does not support it' },
+          {
+            sqlState: '0A000',
+            hint: /\bPREPARE\b/.test(cause.message)
+              ? 'a branch of a two-phase commit cannot use NOTIFY, LISTEN, temporary tables or cursors WITH HOLD; check its triggers too'
+              : 'PostgreSQL does not support it',
+          },
           { cause },
         ),
   '25006': (cause) =>

@@ -1,8 +1,9 @@
 import { expiryOf } from '../engine/deadline.ts'
 import type { PreparedEngine } from '../engine/engine.ts'
-import type { PreparedEnd, PreparedTransaction } from '../store.ts'
+import type { PreparedEnd, PreparedListing } from '../store.ts'
 import { awaitReply, isLateReply } from '../transaction/await-reply.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
+import { DATABASE_ID, SERVER_RUN } from './postgres-dialect.ts'
 import { translatePostgresError } from './postgres-errors.ts'
 import type { UrgentConnections } from './postgres-urgent.ts'
 
@@ -102,16 +103,21 @@ async function endWhenFree(
   }
 }
 
-/** Lists the prepared transactions of this database and role whose names start with `prefix`. */
-async function listPrepared(client: PgClientLike, prefix: string): Promise<PreparedTransaction[]> {
+/** Lists the prepared transactions of this database whose names start with `prefix`, whoever owns them. */
+async function listPrepared(client: PgClientLike, prefix: string): Promise<PreparedListing> {
   const { rows } = (await client.query(
-    `select gid, greatest(0, extract(epoch from clock_timestamp() - prepared) * 1000)::float8 as age_ms
-       from pg_prepared_xacts
-      where database = current_database() and owner = current_user and starts_with(gid, $1)
+    `select ${DATABASE_ID} as database, ${SERVER_RUN} as run, pg_is_in_recovery() as standby, gid, owner::text,
+            greatest(0, extract(epoch from clock_timestamp() - prepared) * 1000)::float8 as age_ms
+       from (select) as server
+       left join pg_prepared_xacts on database = current_database() and starts_with(gid, $1)
       order by prepared`,
     [prefix],
   )) as PgResultLike
-  return (rows as { gid: string; age_ms: number }[]).map((row) => ({ gid: row.gid, ageMs: row.age_ms }))
+  const { database, run, standby } = rows[0] as { database: string; run: number; standby: boolean }
+  const transactions = (rows as { gid: string | null; owner: string; age_ms: number }[]).flatMap(
+    ({ gid, owner, age_ms }) => (gid === null ? [] : [{ gid, owner, ageMs: age_ms }]),
+  )
+  return { database, serverRun: Number(run), isStandby: standby, transactions }
 }
 
 async function limitObstacles(client: PgClientLike): Promise<string[]> {

@@ -122,12 +122,16 @@ export class PostgresSession extends PostgresStatements implements Session {
     await this.#send('rollback', 'statement')
   }
 
-  async prepare(gid: string): Promise<boolean> {
-    if (!this.#begin.isSent) return false
-    // After a failed statement PostgreSQL answers PREPARE TRANSACTION with ROLLBACK, without an error.
-    const command = await this.#send(`prepare transaction '${gid}'`, 'commit')
-    if (command === 'ROLLBACK') throw new HoldfastError('TRANSACTION_ABORTED', undefined)
-    return true
+  async prepare(gid: string, last: Statement): Promise<StatementResult | undefined> {
+    if (!this.#begin.isSent) return undefined
+    // After a failed statement PostgreSQL would answer PREPARE TRANSACTION with ROLLBACK, but `last` fails.
+    const prepare = `prepare transaction '${gid}'`
+    const together = this.#begin.sendWithCommit(this.named(last), prepare)
+    if (together !== undefined)
+      return together.then(resultOf, (error) => Promise.reject(this.translate(error, 'commit')))
+    const result = await this.run(last)
+    await this.#send(prepare, 'commit')
+    return result
   }
 
   async endPrepared(gid: string, how: 'commit' | 'rollback'): Promise<PreparedEnd> {

@@ -101,6 +101,12 @@ export interface Dialect {
   /** An integer expression whose value changes after a server restart or a failover. Constant on SQLite. */
   readonly serverRun: Sql
 
+  /** A text expression that is the same on a database and its standbys, and differs on any other database. */
+  readonly databaseId: Sql
+
+  /** The value of `xmin` in the rows that this transaction writes, as an integer. Null on SQLite. */
+  readonly xid: Sql
+
   /** Makes the server end this transaction if the client is idle for `ms`. Undefined on SQLite. */
   readonly setIdleTimeout: ((ms: number) => Sql) | undefined
 

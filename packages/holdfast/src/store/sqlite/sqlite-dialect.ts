@@ -60,6 +60,8 @@ export const sqliteDialect: Dialect = {
   forKeyShare: sql.raw(''),
   lockIds: undefined,
   serverRun: sql.raw('0'),
+  xid: sql.raw('null'),
+  databaseId: sql.raw("''"),
   setIdleTimeout: undefined,
   forceDurableCommit: sql.raw('null'),
   weakDurabilityQuery: sql.raw('select 1 as weak from pragma_synchronous where synchronous < 2'),

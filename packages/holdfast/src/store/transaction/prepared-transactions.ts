@@ -4,11 +4,19 @@ import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
 import { Deadline } from '../engine/deadline.ts'
 import type { PreparedEngine, Session } from '../engine/engine.ts'
-import type { EndOptions, PreparedEnd, PreparedTransactions, PreparedWork, PrepareOptions } from '../store.ts'
+import type {
+  EndOptions,
+  PreparedEnd,
+  PreparedTransactions,
+  PreparedWork,
+  PrepareOptions,
+  Row,
+} from '../store.ts'
 import { runHooks } from './after-commit.ts'
 import { awaitReply } from './await-reply.ts'
 import type { OwnScope } from './own-scope.ts'
 import { runCallback, type StoreContext } from './run-callback.ts'
+import { toStatement } from './to-statement.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
 
 /** The timeout for COMMIT PREPARED and ROLLBACK PREPARED. After a timeout, the outcome is unknown. */
@@ -27,7 +35,7 @@ export function preparedTransactions(context: StoreContext, prepared: PreparedEn
     return withDeadline(options, (signal) => prepared.end(gid, how, signal))
   }
   return {
-    prepare: (gid, work, options = {}) => runPrepared(context, gid, work, options),
+    prepare: (gid, work, options) => runPrepared(context, gid, work, options),
     commit: (gid, options = {}) => end(gid, 'commit', options),
     rollback: (gid, options = {}) => end(gid, 'rollback', options),
     list: (like, options = {}) => withDeadline(options, (signal) => prepared.list(like, signal)),
@@ -43,7 +51,7 @@ async function runPrepared<T>(
   context: StoreContext,
   gid: string,
   work: (tx: OwnScope) => Promise<T>,
-  given: PrepareOptions,
+  { last, ...given }: PrepareOptions,
 ): Promise<PreparedWork<T>> {
   checkArguments('prepare', isFunction('the work', work))
   const { timeoutMs, signal } = resolveTransactionOptions(given)
@@ -64,30 +72,30 @@ async function runPrepared<T>(
       { mode: given, attempt: 1, deadline },
       async (tx) => {
         const result = await work(tx)
-        const last = await tx.flush()
-        if (last !== undefined) await tx.runLast(last)
+        const flushed = await tx.flush()
+        if (flushed !== undefined) await tx.runLast(flushed)
         return result
       },
     )
-    const kept = await prepare(session).catch((error: unknown) => {
+    const lastRows = await prepare(session).catch((error: unknown) => {
       session.release(true)
       throw error
     })
-    return preparedWork({ gid, session, scope, result, kept })
+    return preparedWork({ gid, session, scope, result, lastRows })
   } finally {
     deadline.clear()
   }
 
-  async function prepare(session: Session): Promise<boolean> {
+  async function prepare(session: Session): Promise<Row[] | undefined> {
     await failpoint('store.prepare.before')
-    const kept = await deadline.race(
-      session.prepare?.(gid) ??
+    const result = await deadline.race(
+      session.prepare?.(gid, toStatement(context.store, last, undefined)) ??
         Promise.reject(
           new HoldfastError('UNSUPPORTED', { reason: 'this store cannot prepare transactions' }),
         ),
     )
     await failpoint('store.prepare.after')
-    return kept
+    return result?.rows
   }
 }
 
@@ -106,19 +114,19 @@ function preparedWork<T>({
   session,
   scope,
   result,
-  kept,
+  lastRows,
 }: {
   gid: string
   session: Session
   scope: OwnScope
   result: T
-  kept: boolean
+  lastRows: Row[] | undefined
 }): PreparedWork<T> {
   const endPrepared = async (how: 'commit' | 'rollback'): Promise<PreparedEnd> =>
     (await session.endPrepared?.(gid, how)) ?? 'absent'
   const end = async (how: 'commit' | 'rollback'): Promise<PreparedEnd> => {
     try {
-      const ended = kept ? await awaitReply(END_WAIT_MS, endPrepared(how)) : 'done'
+      const ended = lastRows ? await awaitReply(END_WAIT_MS, endPrepared(how)) : 'done'
       session.release(false)
       return ended
     } catch (error) {
@@ -128,7 +136,7 @@ function preparedWork<T>({
   }
   return {
     result,
-    kept,
+    lastRows,
     async commit({ decided = false } = {}) {
       const ended = await end('commit')
       // If the prepared transaction no longer exists, another process might have rolled it back. In that

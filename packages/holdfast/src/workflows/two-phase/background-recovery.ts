@@ -36,6 +36,7 @@ export function startRecovery(
 ): Recovery {
   const { intervalMs, signal, autostart, ...limits } = resolveOptions('recovery', Options, given)
   let last: RecoveryReport | undefined
+  let reported = new Set<string>()
   const options = {
     name: 'two-phase recovery',
     fields: { twoPhase: name },
@@ -51,7 +52,14 @@ export function startRecovery(
       last = await recoverOnce({ ...limits, signal: life.aborting })
       life.started()
       const absent = last.unreachable[0] ?? last.pending[0]?.participant
-      if (absent === undefined) finishing.succeeded()
+      for (const { id, lostIn } of last.lost.filter(({ id }) => !reported.has(id)))
+        life.log.error('a database has lost its part of a two-phase transaction', { id, lostIn })
+      reported = new Set(last.lost.map(({ id }) => id))
+      if (reported.size > 0)
+        finishing.failed(
+          new Error(`${reported.size} transactions are partly lost; see "holdfast two-phase list"`),
+        )
+      else if (absent === undefined) finishing.succeeded()
       else {
         const cause = last.pending.find(({ participant }) => participant === absent)?.error
         const reason = `participant "${absent}" is not available or has unfinished transactions`

@@ -2,7 +2,8 @@
  * The coordinator of a two-phase commit. A "branch" is the part of the transaction in one participant.
  *
  * 1. Work: open a transaction on each store and run the application's callback.
- * 2. Prepare: run PREPARE TRANSACTION on all branches. If one fails, roll all of them back.
+ * 2. Prepare: insert a receipt (verify.ts) and run PREPARE TRANSACTION on all branches. If one fails, roll
+ *    all of them back.
  * 3. Decide: insert a `commit` row into the decision log. This insert is the commit point.
  * 4. Commit: run COMMIT PREPARED on all branches. Recovery finishes any branch that fails here.
  *
@@ -39,6 +40,7 @@ import {
 } from './decision-log.ts'
 import { formatGid, newTransactionId } from './gid.ts'
 import type { ResolvedTwoPhase } from './options.ts'
+import { insertReceipt } from './receipts.ts'
 import type { LogIdentity } from './setup.ts'
 
 /** The deadline for a commit decision is the transaction's timeout plus this time, by the log's clock. */
@@ -47,6 +49,9 @@ const DECISION_GRACE_MS = 60_000
 /** The limits for looking up a decision after its insert has failed or its reply was lost. */
 const LOOKUP_ATTEMPTS = 4
 const LOOKUP_TIMEOUT_MS = 5_000
+
+/** The time limit for rolling back a branch whose PREPARE was not answered. Recovery does the rest. */
+const DOUBTFUL_ROLLBACK_TIMEOUT_MS = 1_000
 
 export interface NamedStore {
   readonly name: string
@@ -61,8 +66,8 @@ interface RunContext {
   readonly timeoutMs: number
   readonly attemptOf: string | undefined
   readonly signal: AbortSignal | undefined
-  /** Called when all participants have committed, so that the decision can be deleted. */
-  finished(id: string): void
+  /** Called when all participants have committed, so that the decision is finished. */
+  finished(logId: string, id: string): void
 }
 
 /**
@@ -98,6 +103,7 @@ export async function runTwoPhase<Result>(
 class TwoPhaseAttempt {
   readonly #context: RunContext
   readonly #id: string
+  readonly #begunAtMs: number
   readonly #notAfterMs: number
   readonly #limits: {
     timeoutMs: number
@@ -109,14 +115,15 @@ class TwoPhaseAttempt {
   readonly #failed = deferred<never>()
   readonly #preparing: { member: NamedStore; running: Promise<PreparedWork<void>> }[] = []
   #deciding: Promise<void> | undefined
-  /** The participants that have a prepared transaction. Excludes participants that ran no statement. */
-  readonly #preparedNames: string[] = []
+  /** The database of each prepared branch. Excludes participants that ran no statement. */
+  readonly #databases = new Map<string, string>()
 
   constructor(context: RunContext) {
     const { logStore, identity, isolation, timeoutMs, attemptOf, signal } = context
     this.#context = context
     this.#id = newTransactionId(attemptOf)
-    this.#notAfterMs = logStore.clock.now() + identity.clockDifferenceMs + timeoutMs + DECISION_GRACE_MS
+    this.#begunAtMs = Math.floor(logStore.clock.now() + identity.clockDifferenceMs)
+    this.#notAfterMs = this.#begunAtMs + timeoutMs + DECISION_GRACE_MS
     this.#limits = { timeoutMs, ...(isolation && { isolation }), ...(signal && { signal }) }
   }
 
@@ -144,19 +151,25 @@ class TwoPhaseAttempt {
   }
 
   #runPreparing(member: NamedStore, arrive: (tx: OwnTransaction) => void): Promise<PreparedWork<void>> {
-    const gid = formatGid({ log: this.#context.identity.id, id: this.#id, participant: member.name })
-    const { prepared } = member.store
+    const { name: participant, store } = member
+    const { prepared } = store
     if (prepared === undefined)
       throw new TypeError(`participant "${member.name}" does not support prepared transactions`)
-    return prepared.prepare(
-      gid,
+    const last = insertReceipt({ store, log: this.#context.identity.id, participant }, this.#row())
+    const running = prepared.prepare(
+      this.#gidOf(member),
       async (tx) => {
         arrive(tx)
         await this.#worked.promise
         await failpoint('two-phase.preparing')
       },
-      { ...this.#limits, application: true },
+      { ...this.#limits, last, application: true },
     )
+    return running.catch((error: unknown) => Promise.reject(beforeDecision(error)))
+  }
+
+  #gidOf({ name }: NamedStore): string {
+    return formatGid({ log: this.#context.identity.id, id: this.#id, participant: name })
   }
 
   #runOnLog(arrive: (tx: OwnTransaction) => void): Promise<void> {
@@ -185,6 +198,11 @@ class TwoPhaseAttempt {
       this.#allPrepared.reject(error)
       await Promise.allSettled([this.#deciding])
       await this.#rollBackBranches(branches)
+      const doubtful = this.#preparing.filter((_, i) => mayBePrepared(ends[i]))
+      const limits = { timeoutMs: DOUBTFUL_ROLLBACK_TIMEOUT_MS }
+      await Promise.allSettled(
+        doubtful.map(({ member }) => member.store.prepared?.rollback(this.#gidOf(member), limits)),
+      )
       throw error
     }
   }
@@ -193,9 +211,10 @@ class TwoPhaseAttempt {
   async decide(branches: readonly PreparedWork<void>[]): Promise<void> {
     let hookError: unknown
     try {
-      this.#preparedNames.push(
-        ...branches.flatMap((branch, i) => (branch.kept ? [this.#preparing[i]?.member.name ?? ''] : [])),
-      )
+      for (const [i, { member }] of this.#preparing.entries()) {
+        const receipt = branches[i]?.lastRows?.[0]
+        if (receipt !== undefined) this.#databases.set(member.name, receipt.database as string)
+      }
       this.#allPrepared.resolve()
       await (this.#deciding ?? this.#decideSeparately())
     } catch (error) {
@@ -209,27 +228,29 @@ class TwoPhaseAttempt {
 
   /** Writes the commit decision in a single statement. Used if the log's store is not a participant. */
   async #decideSeparately(): Promise<void> {
-    if (this.#preparedNames.length === 0) return
+    if (this.#databases.size === 0) return
     await failpoint('two-phase.deciding')
     const { logStore, timeoutMs, signal } = this.#context
     const bound = { timeoutMs, ...(signal && { signal }) }
-    await logStore.autocommit(commitDecision(logStore, { ...this.#row(), notAfterMs: this.#notAfterMs }), {
+    await logStore.autocommit(commitDecision(logStore, this.#row()), {
       urgent: true,
       ...bound,
     })
   }
 
   async #decideCommit(tx: OwnTransaction): Promise<void> {
-    if (this.#preparedNames.length === 0) return
+    if (this.#databases.size === 0) return
     await failpoint('two-phase.deciding')
-    tx.beforeCommit(decideLast, { ...this.#row(), notAfterMs: this.#notAfterMs })
+    tx.beforeCommit(decideLast, this.#row())
   }
 
-  #row() {
+  #row(): CommitDecision {
     return {
       id: this.#id,
       log: this.#context.identity.id,
-      participants: this.#preparedNames,
+      begunAtMs: this.#begunAtMs,
+      notAfterMs: this.#notAfterMs,
+      databases: Object.fromEntries(this.#databases),
       decidedBy: this.#context.options.owner,
     }
   }
@@ -261,7 +282,7 @@ class TwoPhaseAttempt {
       throw await this.#translateDecisionError(error)
     }
     // The log cannot show the outcome, because a decision is written only if a branch has prepared.
-    if (this.#preparedNames.length === 0) throw error
+    if (this.#databases.size === 0) throw error
     let decision: Decision
     try {
       decision = await this.#resolveDecision()
@@ -293,10 +314,12 @@ class TwoPhaseAttempt {
 
   /** Commits all prepared branches. If a branch fails, keeps the decision so that recovery can retry. */
   async #commitBranches(branches: readonly PreparedWork<void>[]): Promise<void> {
+    // A branch is absent if recovery has committed it, or if a failover has lost it. Recovery tells which.
+    let isProven = this.#databases.size > 0
     const ends = await Promise.allSettled(
       branches.map(async (branch) => {
         await branchFailpoint([branch], 'two-phase.committing')
-        await branch.commit({ decided: true })
+        if ((await branch.commit({ decided: true })) === 'absent') isProven = false
         await failpoint('two-phase.committed')
       }),
     )
@@ -315,7 +338,8 @@ class TwoPhaseAttempt {
         },
       )
     }
-    if (incomplete.length === 0 && this.#preparedNames.length > 0) this.#context.finished(this.#id)
+    if (isProven && ends.every((end) => end.status === 'fulfilled'))
+      this.#context.finished(this.#context.identity.id, this.#id)
     const hook = ends.find((end) => end.status === 'rejected' && codeOf(end.reason) === 'AFTER_COMMIT_FAILED')
     if (hook?.status === 'rejected') throw hook.reason
   }
@@ -349,6 +373,18 @@ async function branchFailpoint(branches: readonly PreparedWork<void>[], name: st
     for (const branch of branches) branch.leave()
     throw error
   }
+}
+
+/** Without a decision nothing can commit, even if the outcome of a branch's own request is unknown. */
+function beforeDecision(error: unknown): unknown {
+  if (!isHoldfastError(error) || error.outcome !== 'unknown') return error
+  return new HoldfastError(error.code, error.details, { outcome: 'not-applied', cause: error.cause })
+}
+
+/** True if a branch has failed without a refusal by its server. */
+function mayBePrepared(end: PromiseSettledResult<unknown> | undefined): boolean {
+  if (end?.status !== 'rejected') return false
+  return ['STORE_UNAVAILABLE', 'TRANSACTION_TIMEOUT', undefined].includes(codeOf(end.reason))
 }
 
 /** True if the outcome is unknown, for example if the signal aborted after COMMIT was sent. */

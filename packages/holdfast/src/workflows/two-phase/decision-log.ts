@@ -6,14 +6,30 @@ import { newLogId } from './gid.ts'
 
 export type Decision = 'commit' | 'abort'
 
-export interface DecisionRow {
+/** Stands for the decision log in `lostIn`. No participant can have this name. */
+export const LOG = 'the decision log'
+
+/** Orders the transactions of a log. A decision and its receipts have the same key. */
+export interface TransactionKey {
   readonly id: string
+  /** When the transaction began, by the log's clock. For an abort, the time of the decision. */
+  readonly begunAtMs: number
+}
+
+export interface DecisionRow extends TransactionKey {
   readonly decision: Decision
   /** The participants with a prepared branch. The list can be incomplete if recovery made the decision. */
   readonly participants: readonly string[]
+  /** The database of each of those branches: the server's system identifier and the database's OID. */
+  readonly databases: Readonly<Record<string, string>>
+  /**
+   * The participants that have lost their part of the transaction, or "the decision log". Undefined unless a
+   * loss was found or `forget` was called.
+   */
+  readonly lostIn: readonly string[] | undefined
   readonly decidedBy: string
   readonly decidedAtMs: number
-  /** The time at which recovery saw the decision applied on all participants. Undefined until then. */
+  /** The time at which the decision was known to be applied on all participants. Undefined until then. */
   readonly finishedAtMs: number | undefined
   readonly ageMs: number
 }
@@ -21,7 +37,7 @@ export interface DecisionRow {
 interface NewDecision {
   readonly id: string
   readonly log: string
-  readonly participants: readonly string[]
+  readonly databases: DecisionRow['databases']
   readonly decidedBy: string
 }
 
@@ -53,20 +69,20 @@ export async function ensureLogId(store: Store, name: string): Promise<{ id: str
   )
 }
 
-const COLUMNS = ['id', 'log', 'decision', 'participants', 'decided_by', 'decided_at_ms']
+const COLUMNS = ['id', 'log', 'decision', 'participants', 'decided_by', 'begun_at_ms', 'decided_at_ms', 'xid']
 
 /**
  * Returns a SELECT that produces the decision's row. The SELECT also forces a durable commit, because
  * participants act on the decision immediately.
  */
-function decisionRow(store: Store, decision: Decision, row: NewDecision, atMs: Sql): Sql {
-  const { id, log, participants, decidedBy } = row
-  return sql`select ${id}, ${log}, ${decision}, ${JSON.stringify(participants)}, ${decidedBy}, ${atMs}
+function decisionRow(store: Store, decision: Decision, row: NewDecision, begunAtMs: Sql, atMs: Sql): Sql {
+  const { id, log, databases, decidedBy } = row
+  return sql`select ${id}, ${log}, ${decision}, ${JSON.stringify(databases)}, ${decidedBy}, ${begunAtMs}, ${atMs}, ${store.dialect.xid}
     from (select ${store.dialect.forceDurableCommit} as durable) as setting where coalesce(setting.durable, 'on') <> ''`
 }
 
 /** A commit decision. `notAfterMs` is its deadline, measured by the clock of the decision log's store. */
-export interface CommitDecision extends NewDecision {
+export interface CommitDecision extends NewDecision, TransactionKey {
   readonly notAfterMs: number
 }
 
@@ -83,7 +99,8 @@ export function commitDecision(store: Store, commit: CommitDecision): Sql {
   const { dialect, table } = store
   const inTime = sql`case when ${dialect.nowMs} <= ${Math.floor(commit.notAfterMs)} then 1 else 0 end`
   const atMs = sql`${dialect.nowMs} / (${inTime})`
-  return dialect.insertSelect(table('two_phase'), COLUMNS, decisionRow(store, 'commit', commit, atMs))
+  const row = decisionRow(store, 'commit', commit, sql`cast(${commit.begunAtMs} as bigint)`, atMs)
+  return dialect.insertSelect(table('two_phase'), COLUMNS, row)
 }
 
 /** Returns whether the statement of `commitDecision` failed because its deadline had passed. */
@@ -114,7 +131,7 @@ export async function decideAbort(
   return store.transaction(
     async (tx) => {
       const { dialect, table } = store
-      const select = decisionRow(store, 'abort', row, dialect.nowMs)
+      const select = decisionRow(store, 'abort', row, dialect.nowMs, dialect.nowMs)
       // If the conflicting row is deleted before the read, insert again instead of guessing the decision.
       for (;;) {
         const inserted = await tx.execute(
@@ -130,7 +147,7 @@ export async function decideAbort(
   )
 }
 
-interface LogRequestLimits {
+export interface LogRequestLimits {
   readonly timeoutMs?: number | undefined
   readonly signal?: AbortSignal | undefined
 }
@@ -142,83 +159,230 @@ export interface DecisionFilter {
   readonly limit?: number
 }
 
-export async function listDecisions(
+export function listDecisions(
   store: Store,
   log: string,
   { ids, finished = false, limit = 10_000 }: DecisionFilter,
   limits: LogRequestLimits = {},
 ): Promise<DecisionRow[]> {
-  const { dialect } = store
   const chosen = ids === undefined ? sql`` : sql` and ${hasId(store, ids)}`
   const open = finished ? sql`` : sql` and finished_at_ms is null`
-  type Found = {
-    id: string
-    decision: Decision
-    participants: string
-    decided_by: string
-    decided_at_ms: string | number
-    finished_at_ms: string | number | null
-    age_ms: string | number
-  }
-  const rows = await store.transaction(
-    (tx) =>
-      tx.query<Found>(sql`select id, decision, participants, decided_by, decided_at_ms, finished_at_ms, ${dialect.nowMs} - decided_at_ms as age_ms
-      from ${store.table('two_phase')} where log = ${log}${chosen}${open} order by decided_at_ms, id limit ${limit}`),
-    { readOnly: true, urgent: true, ...definedLimits(limits) },
+  return selectDecisions(
+    store,
+    sql`log = ${log}${chosen}${open} order by begun_at_ms, id limit ${limit}`,
+    limits,
   )
-  return rows.map((row) => ({
-    id: row.id,
-    decision: row.decision,
-    participants: JSON.parse(row.participants) as string[],
-    decidedBy: row.decided_by,
-    decidedAtMs: Number(row.decided_at_ms),
-    finishedAtMs: row.finished_at_ms === null ? undefined : Number(row.finished_at_ms),
-    ageMs: Math.max(0, Number(row.age_ms)),
-  }))
 }
 
-export async function markFinished(
+/** Lists the finished commit decisions that precede `before`, newest first. */
+export function listFinishedCommits(
   store: Store,
-  ids: readonly string[],
+  log: string,
+  before: TransactionKey,
+  limit: number,
   limits: LogRequestLimits,
-): Promise<void> {
-  if (ids.length === 0) return
-  const statement = sql`update ${store.table('two_phase')} set finished_at_ms = ${store.dialect.nowMs}
-      where finished_at_ms is null and ${hasId(store, ids)}`
-  await store.transaction((tx) => tx.execute(statement), definedLimits(limits))
+): Promise<DecisionRow[]> {
+  return selectDecisions(
+    store,
+    sql`${isFinished(log, 'commit')} and (begun_at_ms, id) < (${before.begunAtMs}, ${before.id})
+      order by begun_at_ms desc, id desc limit ${limit}`,
+    limits,
+  )
 }
 
-export async function deleteDecisions(store: Store, ids: readonly string[]): Promise<void> {
-  if (ids.length === 0) return
-  const statement = sql`delete from ${store.table('two_phase')} where ${hasId(store, ids)}`
-  await store.transaction((tx) => tx.execute(statement))
+type Time = string | number
+
+async function selectDecisions(store: Store, where: Sql, limits: LogRequestLimits): Promise<DecisionRow[]> {
+  type Found = Record<'id' | 'participants' | 'decided_by', string> &
+    Record<'begun_at_ms' | 'decided_at_ms' | 'age_ms', Time> & {
+      decision: Decision
+      finished_at_ms: Time | null
+      lost_in: string | null
+    }
+  const rows = await readUrgently<Found>(
+    store,
+    sql`select id, decision, participants, decided_by, begun_at_ms, decided_at_ms, finished_at_ms, lost_in,
+      ${store.dialect.nowMs} - decided_at_ms as age_ms from ${store.table('two_phase')} where ${where}`,
+    limits,
+  )
+  return rows.map((row) => {
+    const databases = JSON.parse(row.participants) as Record<string, string>
+    return {
+      id: row.id,
+      decision: row.decision,
+      participants: Object.keys(databases),
+      databases,
+      lostIn: row.lost_in === null ? undefined : (JSON.parse(row.lost_in) as string[]),
+      decidedBy: row.decided_by,
+      begunAtMs: Number(row.begun_at_ms),
+      decidedAtMs: Number(row.decided_at_ms),
+      finishedAtMs: row.finished_at_ms === null ? undefined : Number(row.finished_at_ms),
+      ageMs: Math.max(0, Number(row.age_ms)),
+    }
+  })
 }
 
 /**
- * Deletes finished decisions older than `retentionMs`. This is safe, because the deadline for inserting a
- * commit decision has passed by then.
+ * Marks open decisions as finished, and returns their number. `loss` says what happens to a recorded loss:
+ *
+ * - `keep`: such a decision stays open, because the caller's proof may be older than the loss.
+ * - `clear`: the receipts have turned up again.
+ * - `forget`: an operator has taken over. The loss stays in the row, so that it is not reported again.
  */
-export async function pruneDecisions(
+export async function markFinished(
+  store: Store,
+  log: string,
+  ids: readonly string[],
+  loss: 'keep' | 'clear' | 'forget',
+  limits: LogRequestLimits = {},
+): Promise<number> {
+  if (ids.length === 0) return 0
+  const lostIn = loss === 'forget' ? sql`coalesce(lost_in, '[]')` : sql`null`
+  const statement = sql`update ${store.table('two_phase')} set finished_at_ms = ${store.dialect.nowMs}, lost_in = ${lostIn}
+      where ${hasId(store, ids)} and log = ${log} and finished_at_ms is null${loss === 'keep' ? sql` and lost_in is null` : sql``}`
+  return store.transaction((tx) => tx.execute(statement), definedLimits(limits))
+}
+
+/**
+ * Records that `lostIn` (a participant or `LOG`) has lost its part of a committed transaction, and opens the
+ * decision again. Restores the decision if it is missing. If recovery has since aborted the transaction, the
+ * branches that it rolled back are lost as well.
+ */
+export async function recordLoss(
+  store: Store,
+  transaction: TransactionKey & Pick<NewDecision, 'log' | 'databases'>,
+  lostIn: string,
+  limits: LogRequestLimits,
+): Promise<void> {
+  const { id, log, begunAtMs, databases } = transaction
+  const table = store.table('two_phase')
+  await store.transaction(
+    async (tx) => {
+      // The update only locks the row.
+      const [row] = await tx.query<{ decision: Decision; participants: string; lost_in: string | null }>(
+        sql`insert into ${table} as stored (id, log, decision, participants, decided_by, begun_at_ms, decided_at_ms)
+          values (${id}, ${log}, 'commit', '{}', 'recovery', ${begunAtMs}, ${begunAtMs})
+          on conflict (id) do update set log = stored.log returning decision, participants, lost_in`,
+      )
+      const known = JSON.parse(row?.participants as string) as object
+      const rolledBack =
+        row?.decision === 'abort' ? Object.keys(known).filter((name) => !(name in databases)) : []
+      const losses = new Set([...(JSON.parse(row?.lost_in ?? '[]') as string[]), lostIn, ...rolledBack])
+      await tx.execute(sql`update ${table} set decision = 'commit', finished_at_ms = null, begun_at_ms = ${begunAtMs},
+        participants = ${JSON.stringify({ ...databases, ...known })}, lost_in = ${JSON.stringify([...losses])}
+        where id = ${id}`)
+    },
+    { isolation: 'read-committed', urgent: true, ...definedLimits(limits) },
+  )
+}
+
+export interface LogState {
+  /** Changes when the log's server restarts or is replaced. */
+  readonly server: string
+  /** For each participant, the servers on which all its finished transactions were last compared. */
+  readonly verified: Readonly<Record<string, string>>
+  /** Older commit decisions were verified and deleted. */
+  readonly prunedBeforeMs: number
+}
+
+export async function readLogState(store: Store, log: string, limits: LogRequestLimits): Promise<LogState> {
+  const { dialect, table } = store
+  const [row] = await readUrgently<{ verified: string; pruned_before_ms: Time; place: string; run: Time }>(
+    store,
+    sql`select verified, pruned_before_ms, ${dialect.databaseId} as place, ${dialect.serverRun} as run
+      from ${table('two_phase_log')} where id = ${log}`,
+    limits,
+  )
+  return {
+    server: `${row?.place} ${row?.run}`,
+    verified: JSON.parse(row?.verified ?? '{}'),
+    prunedBeforeMs: Number(row?.pruned_before_ms ?? 0),
+  }
+}
+
+export async function saveVerified(
+  store: Store,
+  log: string,
+  verified: LogState['verified'],
+  limits: LogRequestLimits,
+): Promise<void> {
+  const statement = sql`update ${store.table('two_phase_log')} set verified = ${JSON.stringify(verified)} where id = ${log}`
+  await store.transaction((tx) => tx.execute(statement), definedLimits(limits))
+}
+
+/** Returns when the oldest finished commit began, and the oldest open transaction without a known loss. */
+export async function readOldest(
+  store: Store,
+  log: string,
+  limits: LogRequestLimits,
+): Promise<Record<'nowMs' | 'finishedMs' | 'openMs', number>> {
+  const oldest = sql`select min(begun_at_ms) from ${store.table('two_phase')}`
+  const [row] = await readUrgently<{ now_ms: Time; finished_ms: Time | null; open_ms: Time | null }>(
+    store,
+    sql`select ${store.dialect.nowMs} as now_ms, (${oldest} where ${isFinished(log, 'commit')}) as finished_ms,
+      (${oldest} where log = ${log} and finished_at_ms is null and lost_in is null) as open_ms`,
+    limits,
+  )
+  return {
+    nowMs: Number(row?.now_ms),
+    finishedMs: Number(row?.finished_ms ?? Number.POSITIVE_INFINITY),
+    openMs: Number(row?.open_ms ?? Number.POSITIVE_INFINITY),
+  }
+}
+
+/** Deletes the finished commits that began before `beforeMs`, and records that time with them. */
+export async function deleteCommits(
+  store: Store,
+  log: string,
+  beforeMs: number,
+  limits: LogRequestLimits,
+): Promise<void> {
+  await store.transaction(async (tx) => {
+    await tx.execute(sql`update ${store.table('two_phase_log')} set pruned_before_ms = ${beforeMs}
+      where id = ${log} and pruned_before_ms < ${beforeMs}`)
+    await tx.execute(
+      sql`delete from ${store.table('two_phase')} where ${isFinished(log, 'commit')} and begun_at_ms < ${beforeMs}`,
+    )
+  }, definedLimits(limits))
+}
+
+/**
+ * Deletes finished abort decisions older than `retentionMs`. This is safe, because the deadline for inserting
+ * a commit decision has passed by then.
+ */
+export async function deleteAborts(
   store: Store,
   log: string,
   retentionMs: number,
-  limits: LogRequestLimits = {},
-): Promise<number> {
-  return store.transaction(
-    (tx) =>
-      tx.execute(
-        sql`delete from ${store.table('two_phase')} where log = ${log} and finished_at_ms is not null
-      and decided_at_ms < ${store.dialect.nowMs} - ${Math.floor(retentionMs)}`,
-      ),
-    definedLimits(limits),
-  )
+  limits: LogRequestLimits,
+): Promise<void> {
+  const statement = sql`delete from ${store.table('two_phase')} where ${isFinished(log, 'abort')}
+    and begun_at_ms < (select ${store.dialect.nowMs} - ${Math.floor(retentionMs)})`
+  await store.transaction((tx) => tx.execute(statement), definedLimits(limits))
+}
+
+function isFinished(log: string, decision: Decision): Sql {
+  return sql`log = ${log} and decision = ${decision} and finished_at_ms is not null`
+}
+
+/** The application's pool may be blocked by the locks of a prepared transaction, so the read is urgent. */
+export function readUrgently<Row extends object>(
+  store: Store,
+  query: Sql,
+  limits: LogRequestLimits,
+): Promise<Row[]> {
+  return store.transaction((tx) => tx.query<Row>(query), {
+    readOnly: true,
+    urgent: true,
+    ...definedLimits(limits),
+  })
 }
 
 function hasId({ dialect }: Store, ids: readonly string[]): Sql {
   return dialect.isOneOf(sql.ident('id'), 'text', ids)
 }
 
-function definedLimits({ timeoutMs, signal }: LogRequestLimits): {
+export function definedLimits({ timeoutMs, signal }: LogRequestLimits): {
   timeoutMs?: number
   signal?: AbortSignal
 } {

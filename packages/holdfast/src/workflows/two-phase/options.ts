@@ -34,9 +34,8 @@ export interface TwoPhaseOptions<
   /** A label that is stored with each decision, such as host and process id. Default: a random UUID. */
   readonly owner?: string
   /**
-   * How long recovery keeps finished decisions. It must exceed the longest `timeoutMs` by more than a minute.
-   * A coordinator deletes its own finished decisions without this delay. The default is 7 days, and the
-   * minimum is one hour.
+   * How long finished decisions and receipts are kept. A commit that a failover or a restore loses is found
+   * only within this time, so it must exceed the lag of your standbys. The default and minimum is one hour.
    */
   readonly retentionMs?: number
   readonly log?: Logger
@@ -121,6 +120,8 @@ export const recoverSchema = v.object({
   ids: v.optional(ids),
 } satisfies EntriesOf<RecoverOptions>)
 
+export const forgetSchema = v.object({ ids })
+
 export const decisionFilterSchema = v.object({
   ids: v.optional(ids),
   finished: v.optional(flag),
@@ -133,7 +134,7 @@ const Options = v.object({
   owner: v.optional(storedName(), () => randomUUID()),
   retentionMs: v.optional(
     valueThat<number>(`at least an hour (${HOUR_MS})`, (ms) => Number.isFinite(ms) && Number(ms) >= HOUR_MS),
-    7 * 24 * HOUR_MS,
+    HOUR_MS,
   ),
   log,
 } satisfies EntriesOf<TwoPhaseOptions>)

@@ -1,6 +1,7 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Store } from '../../store/store.ts'
 import { ensureLogId } from './decision-log.ts'
+import { findReceipts } from './receipts.ts'
 
 /** The time limit for checking one participant's configuration. */
 const CHECK_TIMEOUT_MS = 5_000
@@ -36,7 +37,14 @@ export async function checkCanPrepare(name: string, store: Store): Promise<boole
   if (store.prepared === undefined) return true
   let obstacles: string[]
   try {
-    obstacles = await store.prepared.obstacles({ timeoutMs: CHECK_TIMEOUT_MS })
+    const limits = { timeoutMs: CHECK_TIMEOUT_MS }
+    obstacles = await store.prepared.obstacles(limits)
+    await findReceipts({ store, log: '', participant: name }, [], limits).catch((error: unknown) => {
+      if (!isHoldfastError(error, 'SCHEMA_REVISION')) throw error
+      obstacles.push(
+        'its database lacks the tables of Holdfast: call migrate() or run "holdfast migrate" on it',
+      )
+    })
   } catch (error) {
     if (isHoldfastError(error) && ['STORE_UNAVAILABLE', 'TRANSACTION_TIMEOUT'].includes(error.code))
       return false

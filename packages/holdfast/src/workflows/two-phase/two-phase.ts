@@ -7,17 +7,18 @@ import { isStore } from '../../store/arguments.ts'
 import type { OwnTransaction, Store } from '../../store/store.ts'
 import { type Recovery, startRecovery } from './background-recovery.ts'
 import { canRetryTwoPhase, isLateDecision, type NamedStore, runTwoPhase } from './coordinator.ts'
-import { DecisionDeleter } from './decision-deleter.ts'
+import { DecisionFinisher } from './decision-finisher.ts'
 import {
   type DecisionFilter,
   type DecisionRow,
   findLogId,
   listDecisions,
-  pruneDecisions,
+  markFinished,
 } from './decision-log.ts'
 import { newLogId } from './gid.ts'
 import {
   decisionFilterSchema,
+  forgetSchema,
   type RecoverOptions,
   type RecoveryOptions,
   type RunOptions,
@@ -86,6 +87,13 @@ export interface TwoPhase extends AsyncDisposable {
   /** Starts periodic recovery in the background. At least one process must run it. */
   recovery(options?: RecoveryOptions): Recovery
 
+  /**
+   * Closes open decisions without proof, and returns their number. Call it after you have repaired a lost
+   * transaction, or if the database of a branch is gone for good. It changes no participant.
+   * @see X/Open, "Distributed Transaction Processing: The XA Specification" (1991), `xa_forget`
+   */
+  forget(ids: readonly string[]): Promise<number>
+
   /** Lists decisions, oldest first. */
   decisions(filter?: DecisionFilter): Promise<DecisionRow[]>
   /** Lists this log's prepared branches in all participants. */
@@ -94,21 +102,23 @@ export interface TwoPhase extends AsyncDisposable {
     readonly unreachable: readonly string[]
   }>
 
-  /** Deletes this coordinator's finished decisions now, instead of waiting for the next batch. */
+  /** Marks this coordinator's decisions as finished now, instead of waiting for the next batch. */
   close(): Promise<void>
 }
 
 /** Old decisions are pruned at most once in this interval. */
-const PRUNE_EVERY_MS = 600_000
+const PRUNE_EVERY_MS = 60_000
 
 /**
  * Creates a two-phase commit coordinator that stores its decisions in the store `log`. That store can be
- * SQLite, because it never has to prepare. Its own changes commit together with the decision.
+ * SQLite, because it never has to prepare. Its own changes commit together with the decision. An operator's
+ * tool turns `mayPrune` off, because it knows neither all participants nor the application's `retentionMs`.
  * @throws CONFIG_INVALID
  */
 export function createTwoPhase<const Participants extends Readonly<Record<string, Store>>>(
   log: Store,
   given: TwoPhaseOptions<Participants>,
+  mayPrune = true,
 ): TwoPhase {
   checkArguments(
     'createTwoPhase',
@@ -120,7 +130,7 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
   const options = resolveTwoPhase(given, log)
   const { participants } = given
   const names = new Map(Object.entries(participants).map(([name, store]) => [store, name]))
-  const deleter = new DecisionDeleter(log, options.log)
+  const finisher = new DecisionFinisher(log, options.log)
   const checked = new Set<string>()
   let opening: Promise<LogIdentity> | undefined
   let prunedAtMs = Number.NEGATIVE_INFINITY
@@ -177,7 +187,7 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
             timeoutMs: leftMs,
             attemptOf,
             signal,
-            finished: (id) => deleter.add(id),
+            finished: (logId, id) => finisher.add(logId, id),
           }),
         )
       } catch (error) {
@@ -233,13 +243,10 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
 
   async function recoverOnce(given: RecoverOptions = {}): Promise<RecoveryReport> {
     const own = await context(given)
-    const report = await recover(own)
     const nowMs = log.clock.monotonic()
-    if (nowMs - prunedAtMs >= PRUNE_EVERY_MS) {
-      prunedAtMs = nowMs
-      await pruneDecisions(log, own.logId, options.retentionMs, own)
-    }
-    return report
+    const prunes = mayPrune && nowMs - prunedAtMs >= PRUNE_EVERY_MS
+    if (prunes) prunedAtMs = nowMs
+    return recover({ ...own, prunes })
   }
 
   return Object.assign(run, {
@@ -250,6 +257,10 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
     },
     takeOver,
     recover: recoverOnce,
+    async forget(ids: readonly string[]) {
+      resolveOptions('twoPhase.forget', forgetSchema, { ids })
+      return markFinished(log, await knownId(), ids, 'forget')
+    },
     recovery: (given: RecoveryOptions = {}) => startRecovery(log, options, given, recoverOnce),
     async decisions(filter: DecisionFilter = {}) {
       resolveOptions('twoPhase.decisions', decisionFilterSchema, filter)
@@ -258,9 +269,9 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
     async prepared(given: { timeoutMs?: number; signal?: AbortSignal } = {}) {
       resolveOptions('recover', recoverSchema, given)
       const { branches, unreachable } = await listPreparedBranches(await context(given, await knownId()))
-      return { branches, unreachable: unreachable.map((u) => u.participant) }
+      return { branches, unreachable: [...unreachable.keys()] }
     },
-    close: () => deleter.flush(),
-    [Symbol.asyncDispose]: () => deleter.flush(),
+    close: () => finisher.flush(),
+    [Symbol.asyncDispose]: () => finisher.flush(),
   })
 }

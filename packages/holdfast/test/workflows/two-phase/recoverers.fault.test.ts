@@ -84,6 +84,6 @@ function bound<T extends object>(target: T, name: string | symbol): unknown {
 /** The decision of another recoverer for the transaction with this gid. */
 function decision(gid: string) {
   const [, log = '', id = ''] = gid.split(':')
-  return sql`insert into holdfast_two_phase (id, log, decision, participants, decided_by, decided_at_ms)
-    values (${id}, ${log}, 'abort', '["payments"]', 'another', 1)`
+  return sql`insert into holdfast_two_phase (id, log, decision, participants, decided_by, begun_at_ms, decided_at_ms)
+    values (${id}, ${log}, 'abort', '{"payments":""}', 'another', 1, 1)`
 }

@@ -2,12 +2,15 @@ import { expect, it, vi } from 'vitest'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
+import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
 import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 
 it('reports a participant that recovery cannot reach', async () => {
   await using opened = await freshStore('postgres')
   await using other = await freshPool()
+  await migrate(postgres(other.pool), [twoPhaseTables])
   let isUp = false
   const bank = postgres({ connect: () => (isUp ? other.pool.connect() : Promise.reject(new Error('down'))) })
   const warn = vi.fn()

@@ -48,7 +48,9 @@ describe.each(places)('log: %s', (place) => {
     await expect(move(twoPhase, world, 'a')).rejects.toMatchObject({ code: 'CONSTRAINT_VIOLATED' })
     expect(await world.audit()).toEqual(moved('a'))
     await twoPhase.close()
-    expect(await twoPhase.decisions({ finished: true })).toEqual([])
+    expect(await twoPhase.decisions({ finished: true })).toMatchObject([
+      { decision: 'commit', finishedAtMs: expect.any(Number) },
+    ])
   })
 
   it('rolls back all participants if one cannot prepare', async () => {
@@ -184,7 +186,7 @@ describe.each(places)('log: %s', (place) => {
   it('leaves nothing to recover after a successful transaction', async () => {
     await using twoPhase = world.coordinator()
     await move(twoPhase, world, 'a')
-    const nothing = { committed: 0, rolledBack: 0, waiting: 0, pending: [], unreachable: [] }
+    const nothing = { committed: 0, rolledBack: 0, waiting: 0, pending: [], unreachable: [], lost: [] }
     expect(await twoPhase.recover({ inDoubtTimeoutMs: 0 })).toEqual(nothing)
     expect(await world.audit()).toEqual(moved('a'))
   })
@@ -205,7 +207,7 @@ describe.each(places)('log: %s', (place) => {
 })
 
 describe('foreign prepared transactions', () => {
-  it('prepared transactions of another log, another database or another role are never touched', async () => {
+  it('prepared transactions of another log or of the application are never touched', async () => {
     await using world = await openWorld('apart')
     await using twoPhase = world.coordinator()
     failpoints.arm('two-phase.committing', 'throw', { times: 2 })
@@ -221,15 +223,6 @@ describe('foreign prepared transactions', () => {
         `begin; insert into moved values ('${name.slice(-20)}'); prepare transaction '${name}'`,
       )
     }
-    // This transaction id (gid) refers to our decision log, but another database role prepares it.
-    const role = `other_${world.at.payments.slice(-8)}`
-    await client.query(`create role ${role} login; grant all on moved to ${role}`)
-    const url = new URL(world.at.payments)
-    url.username = role
-    const theirs = new pg.Client({ connectionString: url.href })
-    await theirs.connect()
-    const named = (gid as string).replace(/:[0-9a-f]{24}:\w+$/, `:${'a'.repeat(24)}:payments`)
-    await theirs.query(`begin; insert into moved values ('theirs'); prepare transaction '${named}'`)
     try {
       expect(await twoPhase.recover({ inDoubtTimeoutMs: 0 })).toMatchObject({
         committed: 2,
@@ -238,12 +231,9 @@ describe('foreign prepared transactions', () => {
       })
       const { orders, prepared } = await world.audit()
       expect(orders).toEqual(['ours'])
-      expect(prepared.sort()).toEqual([...foreign, named].sort())
+      expect(prepared.sort()).toEqual([...foreign].sort())
     } finally {
-      await theirs.query(`rollback prepared '${named}'`)
-      await theirs.end()
       for (const name of foreign) await client.query(`rollback prepared '${name}'`)
-      await client.query(`drop owned by ${role}; drop role ${role}`)
       await client.end()
     }
   })
@@ -261,7 +251,7 @@ describe('foreign prepared transactions', () => {
   })
 })
 
-it('prunes a finished decision only after retentionMs', async () => {
+it('prunes an abort decision only after a week', async () => {
   await using world = await openWorld('orders')
   const armed = failpoints.arm('two-phase.prepared', 'pause', { times: 1 })
   const moving = move(world.coordinator(), world, 'a').catch((error: { code: string }) => error.code)
@@ -270,12 +260,12 @@ it('prunes a finished decision only after retentionMs', async () => {
   armed.resume()
   expect(await moving).toBe('TWO_PHASE_ABORTED')
   const left = async (agedMs: number) => {
-    await world.log.execute(sql`update holdfast_two_phase set decided_at_ms = decided_at_ms - ${agedMs}`)
+    await world.log.execute(sql`update holdfast_two_phase set begun_at_ms = begun_at_ms - ${agedMs}`)
     const twoPhase = world.coordinator({ retentionMs: 3_600_000 })
     await twoPhase.recover()
     return (await twoPhase.decisions({ finished: true })).map(({ decision }) => decision)
   }
-  expect(await left(3_000_000)).toEqual(['abort'])
+  expect(await left(7 * 86_400_000 - 600_000)).toEqual(['abort'])
   expect(await left(601_000)).toEqual([])
 })
 
@@ -419,7 +409,8 @@ describe('validation', () => {
 const newDecision = (id: string) => ({
   id,
   log: 'l',
-  participants: [],
+  databases: {},
+  begunAtMs: Date.now(),
   decidedBy: 'me',
   notAfterMs: Date.now() + 60_000,
 })

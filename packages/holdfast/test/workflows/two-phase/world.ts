@@ -37,7 +37,8 @@ export async function openWorld(place: Place): Promise<World> {
     log: apart?.url ?? '',
   }
   const stores = openStores(at)
-  await migrate(stores.log, [twoPhaseTables])
+  for (const store of new Set([stores.log, stores.orders, stores.payments]))
+    await migrate(store, [twoPhaseTables])
   for (const store of [stores.orders, stores.payments]) {
     await store.execute('create table moved (id text primary key)')
   }
@@ -46,7 +47,10 @@ export async function openWorld(place: Place): Promise<World> {
     ...stores,
     coordinator: (options) => coordinatorOf(stores, options),
     async empty() {
-      for (const store of [stores.orders, stores.payments]) await store.execute('delete from moved')
+      for (const store of [stores.orders, stores.payments]) {
+        await store.execute('delete from moved')
+        await store.execute('delete from holdfast_two_phase_receipt')
+      }
       await stores.log.execute('delete from holdfast_two_phase')
     },
     async audit() {

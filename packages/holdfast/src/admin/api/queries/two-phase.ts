@@ -17,30 +17,33 @@ export interface TwoPhaseStatus {
   readonly log: string
   /** The number of commit or abort decisions that at least one participant might not have applied yet. */
   readonly open: number
+  /** The number of open decisions of which a database has lost its part. */
+  readonly lost: number
   readonly oldestAgeMs: number
 }
 
 export interface PreparedStatus {
-  /** How many Holdfast transactions the current role has left prepared in this database. */
+  /** How many Holdfast transactions are prepared in this database. */
   readonly count: number
   readonly oldestAgeMs: number
 }
 
 export async function readTwoPhase(store: Store): Promise<TwoPhaseStatus[]> {
-  const rows = await store.read<{ log: string; open: unknown; oldest: unknown }>(
-    sql`select l.name as log, count(d.id) as open, max(${store.dialect.nowMs} - d.decided_at_ms) as oldest
+  const rows = await store.read<{ log: string; open: unknown; lost: unknown; oldest: unknown }>(
+    sql`select l.name as log, count(d.id) as open, count(d.lost_in) as lost, max(${store.dialect.nowMs} - d.decided_at_ms) as oldest
       from ${store.table('two_phase_log')} as l left join ${store.table('two_phase')} as d on d.log = l.id and d.finished_at_ms is null
       group by l.name order by l.name`,
   )
   return rows.map((row) => ({
     log: row.log,
     open: Number(row.open),
+    lost: Number(row.lost),
     oldestAgeMs: Math.max(0, Number(row.oldest ?? 0)),
   }))
 }
 
 export async function readPrepared({ prepared }: Store): Promise<PreparedStatus> {
-  const [oldest, ...others] = (await prepared?.list('holdfast:')) ?? []
+  const [oldest, ...others] = (await prepared?.list('holdfast:'))?.transactions ?? []
   return oldest === undefined
     ? { count: 0, oldestAgeMs: 0 }
     : { count: 1 + others.length, oldestAgeMs: Math.round(oldest.ageMs) }
@@ -74,10 +77,10 @@ export async function findPreparedBranches({
     ),
   )
   const shares = lists
-    .flatMap((list = []) => list)
-    .flatMap(({ gid, ageMs }) => {
-      const parsed = parseGid(gid)
-      return parsed === undefined ? [] : [{ ...parsed, gid, ageMs }]
+    .flatMap((list) => list?.transactions ?? [])
+    .flatMap((transaction) => {
+      const parsed = parseGid(transaction.gid)
+      return parsed === undefined ? [] : [{ ...parsed, ...transaction }]
     })
   // Remove duplicates, because two participants may use the same database.
   return { shares: [...new Map(shares.map((branch) => [branch.gid, branch])).values()], unreachable }
@@ -147,7 +150,7 @@ async function describeOpen(
     for (const id of new Set([...own.map((branch) => branch.id), ...decisions.keys()])) {
       const prepared = own.filter((branch) => branch.id === id)
       const preparedAt = [...new Set(prepared.map(({ participant }) => participant))]
-      const { decision = null, participants = preparedAt, ageMs = 0 } = decisions.get(id) ?? {}
+      const { decision = null, participants = preparedAt, ageMs = 0, lostIn } = decisions.get(id) ?? {}
       open.push({
         id,
         log: log.name,
@@ -155,14 +158,19 @@ async function describeOpen(
         participants,
         preparedAt,
         ageMs: Math.round(Math.max(0, ageMs, ...prepared.map((branch) => branch.ageMs))),
-        why:
-          decision === null
-            ? `The coordinator has not decided. Recovery rolls the transaction back once it is ${IN_DOUBT_MS / 1_000} seconds old.`
-            : `The decision is to ${decision}, but some participants might not have applied it yet.`,
+        why: explain(decision, lostIn),
       })
     }
   }
   return open.sort((a, b) => b.ageMs - a.ageMs).slice(0, SHOWN_MAX)
+}
+
+function explain(decision: Decision | null, lostIn: readonly string[] | undefined): string {
+  if (decision === null)
+    return `The coordinator has not decided. Recovery rolls the transaction back once it is ${IN_DOUBT_MS / 1_000} seconds old.`
+  return lostIn?.length
+    ? `The transaction has committed, but was lost in ${lostIn.join(' and ')}. Repair the data, then run "holdfast two-phase forget".`
+    : `The decision is to ${decision}, but some participants might not have applied it yet.`
 }
 
 export async function recoverTransaction(
@@ -170,8 +178,9 @@ export async function recoverTransaction(
   log: string,
   id: string,
 ): Promise<ItemResult> {
-  await using twoPhase = createTwoPhase(store, { participants, name: log, owner: 'operator' })
-  const { waiting, pending, unreachable } = await twoPhase.recover({ ids: [id] })
+  await using twoPhase = createTwoPhase(store, { participants, name: log, owner: 'operator' }, false)
+  const { waiting, pending, unreachable, lost } = await twoPhase.recover({ ids: [id] })
+  if (lost[0] !== undefined) return { id, outcome: 'failed', reason: explain('commit', lost[0].lostIn) }
   if (waiting > 0)
     return {
       id,

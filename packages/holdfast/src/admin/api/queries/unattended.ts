@@ -199,6 +199,12 @@ const OLD_TWO_PHASE_MS = 60_000
 export function findOldTwoPhase(logs: readonly TwoPhaseStatus[], prepared: PreparedStatus): Unattended[] {
   const open = logs.reduce((sum, log) => sum + log.open, 0)
   const oldestAgeMs = Math.max(prepared.oldestAgeMs, ...logs.map((log) => log.oldestAgeMs))
+  const lost = logs.reduce((sum, log) => sum + log.lost, 0)
+  if (lost > 0) {
+    const found = `a database has lost its part of ${plural(lost, 'two-phase transaction')}`
+    const advice = 'see "holdfast two-phase list", repair the data, and run "holdfast two-phase forget"'
+    return [{ kind: 'two-phase', level: 'warning', subject: 'two-phase commit', found, advice, oldestAgeMs }]
+  }
   if (oldestAgeMs < OLD_TWO_PHASE_MS) return []
   return [
     {

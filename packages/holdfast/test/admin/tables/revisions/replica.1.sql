@@ -17,6 +17,8 @@ create index "holdfast_replica_record_dead" on "holdfast_replica_record" (change
 create table "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
+  settings text,
+  uses_broker integer,
   count_floor bigint not null default 0,
   heard_at_ms bigint,
   pulled_at_ms bigint,
@@ -55,6 +57,8 @@ create index "holdfast_replica_record_dead" on "holdfast_replica_record" (change
 create table "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
+  settings text,
+  uses_broker integer,
   count_floor integer not null default 0,
   heard_at_ms integer,
   pulled_at_ms integer,
