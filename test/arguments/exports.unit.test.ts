@@ -36,7 +36,6 @@ const EVENTS = [
 ]
 const VERDICT = { verdict: 'valid', model: 'register', operations: 1, anomalies: [], seconds: 0 }
 const REPORT = { name: 'r', tasks: ['a', 'b'], ok: true }
-const STEP = { number: 1, task: 'a', text: 'select 1', values: [] }
 const RACE = defineRace('r', {
   store: driver as never,
   tasks: { a: async () => {}, b: async () => {} },
@@ -82,10 +81,8 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   },
   'holdfast-devtools': {
     'hunt.operation': [text('settle'), fn],
-    accessOf: [must(STEP)],
     assertSerializable: [must(RACE), options()],
     decodeSchedule: [must('r1:a'), must(2)],
-    diagnose: [must([], 'an array'), may([], 'an array')],
     encodeSchedule: [must([0], 'an array')],
     explore: [must(RACE), options()],
     defineRace: [must('r'), required({ tasks: { a: () => {}, b: () => {} } }, 'store')],

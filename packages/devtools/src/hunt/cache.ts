@@ -1,15 +1,25 @@
 /** Manages the folder `.holdfast`, which caches results and holds database backups during a search. */
+
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { digest, type RecordedCall, statementShape } from './model.ts'
+import { shapeOf } from '../sql/format.ts'
+import type { HuntFinding } from './finding.ts'
+import { digest, type RecordedCall } from './model.ts'
 import type { Pair } from './predict.ts'
 
-export type CachedPairResult =
-  | { readonly kind: 'race'; readonly difference: string; readonly remedy: string; readonly file: string }
+/** How far the search of a pair has got. */
+type Progress =
   | { readonly kind: 'clean'; readonly runs: number }
   | { readonly kind: 'apart' | 'unknown'; readonly reason: string }
   /** `variants` holds the results so far, one for each entry of `Pair.variants`. */
   | { readonly kind: 'untried'; readonly reason: string; readonly variants?: readonly CachedPairResult[] }
+
+/** A pair of any kind can have findings, because each of its variants is searched on its own. */
+export type CachedPairResult = Progress & {
+  readonly findings: readonly HuntFinding[]
+  /** Observations that are not findings. */
+  readonly remarks?: readonly string[]
+}
 
 interface Stored {
   /** The cached results, keyed by pair id. */
@@ -61,23 +71,25 @@ export class HuntCache {
   /** Returns the cached result, unless the code, the schema or the `settings` have changed. */
   recall(pair: Pair, settings: unknown): CachedPairResult | undefined {
     const { key, result } = this.#stored.pairs[pair.id] ?? {}
-    if (result === undefined || key !== this.#keyOf(pair, result, settings)) return undefined
-    return result.kind !== 'race' || existsSync(resolve(this.#root, result.file)) ? result : undefined
+    if (result?.findings === undefined || key !== this.#keyOf(pair, result, settings)) return undefined
+    const hasFiles = result.findings.every(({ file = '' }) => existsSync(resolve(this.#root, file)))
+    return hasFiles ? result : undefined
   }
 
   remember(pair: Pair, settings: unknown, result: CachedPairResult): void {
-    if (result.kind === 'unknown') delete this.#stored.pairs[pair.id]
+    if (result.kind === 'unknown' && result.findings.every(({ file }) => file === undefined))
+      delete this.#stored.pairs[pair.id]
     else this.#stored.pairs[pair.id] = { key: this.#keyOf(pair, result, settings), result }
     this.#write()
   }
 
   /**
    * Returns the cache key, which includes a hash of the source files. A file is left out if it sent SQL only
-   * for unrelated requests. For a confirmed race, all files are included, because the fix may be anywhere.
+   * for unrelated requests. For a finding, all files are included, because the fix may be anywhere.
    */
-  #keyOf({ variants }: Pair, { kind }: CachedPairResult, settings: unknown): string {
+  #keyOf({ variants }: Pair, { findings }: CachedPairResult, settings: unknown): string {
     const calls = variants.flat()
-    const needsAll = kind === 'race' || calls.some((call) => call.files.size === 0)
+    const needsAll = findings.length > 0 || calls.some((call) => call.files.size === 0)
     this.#sources ??= sourcesIn(this.#root)
     const files = [
       ...calls.flatMap((call) => [...call.files]),
@@ -89,7 +101,7 @@ export class HuntCache {
         call.status,
         call.obstacles.size,
         call.state?.schema,
-        call.statements.map(statementShape),
+        call.statements.map(({ text }) => shapeOf(text)),
       ]),
       [...new Set(files.map((file) => this.#digestOf(file)))].sort(),
     ])

@@ -7,31 +7,39 @@
  * A job is finished when it has a verdict, or when all of its own entries have been tried.
  */
 
-import type { RaceReport } from '../race/index.ts'
-import { headline } from '../race/report/difference-text.ts'
+import type { RaceFinding, RaceReport } from '../race/index.ts'
+import { byHarm } from '../race/oracle/harm.ts'
+import { EMPTY_CATALOG } from '../sql/catalog.ts'
+import { shapeOf } from '../sql/format.ts'
+import type { Accepted } from './accepted.ts'
 import type { CachedPairResult } from './cache.ts'
 import { usesIssued } from './credentials.ts'
 import type { DatabaseState } from './database-state.ts'
+import { covers, findingId, findingsIn, type HuntFinding, huntFindingOf, idPrefixOf } from './finding.ts'
 import { type Host, withHost } from './host.ts'
 import type { Project } from './launch.ts'
+import { minimize } from './minimize.ts'
 import {
   type Action,
   digest,
   type HuntScenario,
+  type PairVerdict,
   type RecordedCall,
   requestShape,
   type StopCondition,
-  statementShape,
 } from './model.ts'
-import { type Pair, type Variant, writtenTables } from './predict.ts'
+import { type Pair, pathOf, type Variant, writtenTables } from './predict.ts'
 import { writeRaceFile } from './race-file.ts'
 import type { HuntRecording } from './record.ts'
+import { standingOf } from './report/report.ts'
+import { withoutSecrets } from './secrets.ts'
 
 export interface ConfirmPairOptions {
   readonly seconds: number
   readonly schedules: number | undefined
   readonly remedies: boolean
   readonly out: string
+  readonly accepted: Accepted
   readonly signal: AbortSignal
   /** Results of earlier runs. */
   readonly known: ReadonlyMap<Pair, CachedPairResult | undefined>
@@ -47,8 +55,19 @@ interface Job {
   result: CachedPairResult
 }
 
+/** A confirmed race whose remedies are not tried yet. */
+interface Found {
+  readonly job: Job
+  readonly key: number
+  readonly schedule: string
+  readonly id: string
+}
+
+type Searched = Extract<PairVerdict, { kind: 'searched' }>
+
 const UNTRIED: CachedPairResult = {
   kind: 'untried',
+  findings: [],
   reason:
     'the time limit expired before the search of this pair finished; run the command again, or raise --seconds',
 }
@@ -61,6 +80,7 @@ export class Confirmation {
   readonly #recording: HuntRecording
   readonly #options: ConfirmPairOptions
   readonly #jobs: readonly Job[]
+  readonly #racedPaths = new Map<Pair, Set<string>>()
   readonly #beganMs = performance.now()
 
   constructor(
@@ -75,8 +95,9 @@ export class Confirmation {
     this.#jobs = pairs
       .flatMap((pair) =>
         pair.variants.map((variant, at): Job => {
-          // Later variants get lower scores. The score falls faster if a route is paired with itself.
-          const step = pair.names[0] === pair.names[1] ? 4 : 0.2
+          // Later variants get lower scores. The score falls fast for two calls of one route, because each of
+          // them is also searched against itself.
+          const step = pair.names[0] === pair.names[1] && variant[0] !== variant[1] ? 4 : 0.2
           const job = { pair, variant, score: pair.score / (1 + at * step) }
           const known = options.known.get(pair)
           const result = known?.kind === 'untried' ? known.variants?.[at] : undefined
@@ -86,7 +107,7 @@ export class Confirmation {
           )
           return reason === undefined
             ? { ...job, entries: entriesOf(variant, recording), result: UNTRIED }
-            : { ...job, entries: [], result: { kind: 'unknown', reason } }
+            : { ...job, entries: [], result: { kind: 'unknown', reason, findings: [] } }
         }),
       )
       .sort((a, b) => b.score - a.score)
@@ -106,71 +127,143 @@ export class Confirmation {
     }
   }
 
-  /** Returns the worst result among the pair's variants. For example, one `race` overrides any `clean`. */
+  /** Returns the least complete result among the pair's variants, with the findings of all variants. */
   resultOf(pair: Pair): CachedPairResult {
-    const results = this.#jobs.filter((job) => job.pair === pair).map(({ result }) => result)
-    const [worst] = ['race', 'unknown', 'untried'].flatMap((kind) =>
-      results.filter((one) => one.kind === kind),
+    const results = pair.variants.map(
+      (variant) => (this.#jobs.find((job) => job.variant === variant) as Job).result,
     )
+    const [worst] = ['unknown', 'untried'].flatMap((kind) => results.filter((one) => one.kind === kind))
     const runs = results.reduce((sum, one) => sum + (one.kind === 'clean' ? one.runs : 0), 0)
-    if (worst?.kind === 'untried') return { ...worst, variants: results }
-    return worst ?? (runs > 0 ? { kind: 'clean', runs } : (results[0] as CachedPairResult))
+    const all = {
+      findings: this.#findingsOf(pair),
+      remarks: [...new Set(results.flatMap(({ remarks = [] }) => remarks))],
+    }
+    if (worst?.kind === 'untried') return { ...worst, variants: results, ...all }
+    return { ...(worst ?? (runs > 0 ? { kind: 'clean', runs } : (results[0] as CachedPairResult))), ...all }
+  }
+
+  /** Returns the worst finding for each cause. Of the notes, only one is kept, and only if there is nothing else. */
+  #findingsOf(pair: Pair): HuntFinding[] {
+    const all = this.#jobs
+      .flatMap((job) => (job.pair === pair ? job.result.findings : []))
+      .sort((a, b) => byHarm(a.harm, b.harm))
+    return all.filter(
+      (finding, at) =>
+        at === 0 || (finding.harm !== 'body' && !all.slice(0, at).some((one) => covers(one, finding))),
+    )
   }
 
   async #useHost(host: Host, entry: StopCondition): Promise<void> {
     const { seconds: budget, remedies } = this.#options
-    const found = new Map<Job, string>()
+    const found: Found[] = []
     const hasStarted = host.isAlive
     for (const job of this.#jobs) {
-      const seconds = this.#secondsLeft() - (remedies && found.size > 0 ? budget * REMEDY_SHARE : 0)
+      const seconds = this.#secondsLeft() - (remedies && found.length > 0 ? budget * REMEDY_SHARE : 0)
       if (seconds <= 0 || (hasStarted && !host.isAlive)) break
       const race = await this.#tryJob(host, entry, job, seconds)
-      if (race !== undefined) found.set(job, race)
+      if (race !== undefined) found.push(race)
     }
     if (remedies) await this.#tryRemedies(host, found)
   }
 
-  /** Searches one job if it can run at `entry`. Returns the scenario's name if a race is confirmed. */
-  async #tryJob(host: Host, entry: StopCondition, job: Job, seconds: number): Promise<string | undefined> {
-    const { schedules, out, progress } = this.#options
+  /** Searches one job if it can run at `entry`. Returns the race if the search has confirmed a new one. */
+  async #tryJob(host: Host, entry: StopCondition, job: Job, seconds: number): Promise<Found | undefined> {
+    const { schedules, accepted } = this.#options
     const rest = job.entries.filter((one) => digest(one) !== digest(entry))
     const isOwn = rest.length < job.entries.length
     if (!isOwn && (rest.length === 0 || job.result !== UNTRIED || !canRunAt(job.variant, entry)))
       return undefined
     const scenario = scenarioOf(job.variant, this.#recording.calls)
     const verdict = await host.search({
+      key: this.#jobs.indexOf(job),
       scenario,
-      stopsEarly: true,
+      // An accepted finding must not end the search.
+      stopsEarly: acceptedIdsOf(job.pair, accepted).length === 0,
       options: { seconds, remedies: false, ...(schedules !== undefined && { schedules }) },
-      expected: isOwn ? undefined : job.variant[0].statements.map(statementShape),
+      expected: isOwn ? undefined : job.variant[0].statements.map(({ text }) => shapeOf(text)),
     })
     job.entries = verdict.kind === 'unknown' ? rest : []
-    if (verdict.kind !== 'searched') {
-      if (isOwn || verdict.kind === 'apart') job.result = verdict
-      return undefined
-    }
-    const { finding, tasks, name } = verdict.report
-    if (finding === undefined) {
-      job.result = verdict.isComplete ? resultWithoutRace(verdict.report) : UNTRIED
-      return undefined
-    }
-    const file = writeRaceFile(this.#project, out, job.pair.id, { entry, ...scenario })
-    job.result = {
-      kind: 'race',
-      difference: headline(finding, tasks),
-      remedy: `${finding.remedy} (not tried)`,
-      file,
-    }
-    for (const other of this.#jobs) if (other.pair === job.pair) other.entries = []
-    progress(`confirmed a race of ${job.pair.names.join(' and ')}`)
-    return name
+    if (verdict.kind === 'searched') return this.#keep(host, job, verdict, { entry, scenario })
+    // The first reason says more than the failure of a fallback entry.
+    if (verdict.kind === 'apart' || (isOwn && job.result === UNTRIED))
+      job.result = { kind: verdict.kind, reason: withoutSecrets(verdict.reason, host.secrets), findings: [] }
+    return undefined
   }
 
-  async #tryRemedies(host: Host, found: ReadonlyMap<Job, string>): Promise<void> {
-    for (const [job, name] of found) {
+  /** Stores the findings of a search, up to the worst one that is not accepted. Writes its race file. */
+  async #keep(
+    host: Host,
+    job: Job,
+    verdict: Searched,
+    { entry, scenario }: { readonly entry: StopCondition; readonly scenario: HuntScenario },
+  ): Promise<Found | undefined> {
+    const { out, accepted, progress } = this.#options
+    const { report, isComplete } = verdict
+    const { secrets } = host
+    const pairId = job.pair.id
+    const all = findingsIn(report)
+    const open = all.find((one) => !accepted.has(findingId(pairId, one)))
+    const kept = open === undefined ? all : all.slice(0, all.indexOf(open) + 1)
+    if (
+      report.finding !== undefined &&
+      report.finding.difference === undefined &&
+      (open === undefined || this.#isReported(job, open))
+    ) {
+      const reason = `the search cannot start before the fault "${report.finding.anomaly}" is fixed`
+      job.result = { kind: 'unknown', reason, findings: [] }
+      return undefined
+    }
+    const known = this.#findingsOf(job.pair)
+    const findings = kept
+      .map((one) =>
+        huntFindingOf(withoutSecrets(one, secrets), { pairId, scenario, root: this.#project.root }),
+      )
+      .filter((finding) => !known.some((one) => covers(one, finding)))
+    const isRace = open !== undefined && open.harm !== 'body'
+    const progressed = isRace || isComplete ? progressOf(report, isRace) : UNTRIED
+    job.result = {
+      ...progressed,
+      findings,
+      remarks: report.notes.map((note) => note.replace(/^[AB] /, 'a request ')),
+    }
+    if (open?.harm === 'rows') this.#skipSamePaths(job)
+    const race = findings.find((one) => standingOf(one, accepted) === 'race')
+    if (open === undefined || race === undefined) return undefined
+    const needed = await neededPartOf(scenario, verdict, open, host)
+    const file = writeRaceFile(this.#project, { out, id: race.id, secrets }, { pairId, entry, ...needed })
+    update(job, race.id, { file })
+    progress(`confirmed a race of ${job.pair.names.join(' and ')}`)
+    return { job, key: this.#jobs.indexOf(job), schedule: open.schedule, id: race.id }
+  }
+
+  /** A fault that needs no concurrency shows in every pair of its route. One report per route is enough. */
+  #isReported({ pair }: Job, { anomaly }: RaceFinding): boolean {
+    return this.#jobs.some(({ result }) =>
+      result.findings.some(
+        (one) => one.anomaly === anomaly && one.pair.some((name) => pair.names.includes(name)),
+      ),
+    )
+  }
+
+  /** Ends the pair's other jobs if they take only paths through the code that already have wrong rows. */
+  #skipSamePaths(job: Job): void {
+    const raced = this.#racedPaths.get(job.pair) ?? new Set()
+    this.#racedPaths.set(job.pair, raced)
+    for (const call of job.variant) raced.add(pathOf(call))
+    for (const other of this.#jobs) {
+      if (other.pair !== job.pair || other.result.kind === 'clean') continue
+      if (!other.variant.every((call) => raced.has(pathOf(call)))) continue
+      other.entries = []
+      other.result = { kind: 'clean', runs: 0, findings: other.result.findings }
+    }
+  }
+
+  async #tryRemedies(host: Host, found: readonly Found[]): Promise<void> {
+    for (const { job, key, schedule, id } of found) {
+      if (!this.#findingsOf(job.pair).some((one) => one.id === id)) continue
       const seconds = Math.min(this.#secondsLeft(), this.#options.seconds * REMEDY_SHARE)
-      const remedy = seconds > 0 ? await host.remedy(name, seconds) : undefined
-      if (remedy !== undefined && job.result.kind === 'race') job.result = { ...job.result, remedy }
+      const remedy = seconds > 0 ? await host.remedy({ key, schedule, seconds }) : undefined
+      if (remedy !== undefined) update(job, id, { remedy })
     }
   }
 
@@ -180,13 +273,38 @@ export class Confirmation {
   }
 }
 
-/** Returns the result of a complete search that has not confirmed a race. */
-function resultWithoutRace({ coverage, untested }: RaceReport): CachedPairResult {
+export function acceptedIdsOf(pair: Pair, accepted: Accepted): string[] {
+  return [...accepted.keys()].filter((id) => id.startsWith(idPrefixOf(pair.id)))
+}
+
+function update(job: Job, id: string, fields: Partial<HuntFinding>): void {
+  const findings = job.result.findings.map((one) => (one.id === id ? { ...one, ...fields } : one))
+  job.result = { ...job.result, findings }
+}
+
+/** Returns the result of a search that has ended by itself, without its findings. */
+function progressOf({ coverage, untested }: RaceReport, isRace: boolean): CachedPairResult {
   const [reason] =
     coverage.unrepeated > 0
       ? ['one run did not match any serial order, but a replay did not reproduce it']
       : untested
-  return reason === undefined ? { kind: 'clean', runs: coverage.schedules } : { kind: 'unknown', reason }
+  return reason === undefined || isRace
+    ? { kind: 'clean', runs: coverage.schedules, findings: [] }
+    : { kind: 'unknown', reason, findings: [] }
+}
+
+/** Returns the part of a scenario that belongs in its race file. */
+function neededPartOf(
+  scenario: HuntScenario,
+  { needsLogin, tables }: Searched,
+  { steps }: RaceFinding,
+  host: Host,
+): Promise<HuntScenario> {
+  const [a, b] = scenario.actions.map((action) =>
+    needsLogin ? action : { ...action, login: undefined },
+  ) as [Action, Action]
+  const used = new Set([...tables, ...steps.flatMap(({ reads, writes }) => [...reads, ...writes])])
+  return minimize({ ...scenario, actions: [a, b] }, used, host.observe)
 }
 
 /** The callback of `hunt.operation` exists only in the script that created it, so it cannot run elsewhere. */
@@ -232,5 +350,12 @@ function actionOf(
     issued: issuer.issued ?? {},
     state: (issuer.state ?? state) as DatabaseState,
   }
-  return { name, request, operation, status, writes: writtenTables(statements), login }
+  return {
+    name,
+    request,
+    operation,
+    status,
+    writes: writtenTables(statements, state?.catalog ?? EMPTY_CATALOG),
+    login,
+  }
 }

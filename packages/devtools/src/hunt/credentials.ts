@@ -13,6 +13,11 @@ export function credentialHeaders(request: HttpRequest | undefined): Record<stri
   )
 }
 
+/** Returns a text that is equal for requests of one session, or '' for a request without credentials. */
+export function userOf(request: HttpRequest | undefined): string {
+  return Object.values(credentialHeaders(request)).join('\n')
+}
+
 /** Returns a copy of `request` with the credentials of `other`. */
 export function withCredentialsOf(request: HttpRequest, other: HttpRequest): HttpRequest {
   const own = credentialHeaders(request)
@@ -32,7 +37,7 @@ export function issuedBy(headers: Readonly<Record<string, unknown>>, body: strin
 }
 
 export function usesIssued(request: HttpRequest | undefined, issued: IssuedCredentials = {}): boolean {
-  const identity = Object.values(credentialHeaders(request)).join('\n')
+  const identity = userOf(request)
   return Object.values(issued).some((token) => identity.includes(token))
 }
 

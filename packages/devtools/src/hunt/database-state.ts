@@ -2,8 +2,10 @@
  * Reads and writes all rows and sequences of a database. Values use PostgreSQL's text format, which is exact
  * for every type.
  */
+
 import { HoldfastError } from 'holdfast/internal'
 import type { RawClient } from '../race/postgres/intercept-pg.ts'
+import type { SqlCatalog } from '../sql/catalog.ts'
 
 export interface TableState {
   readonly columns: readonly string[]
@@ -15,8 +17,10 @@ export interface TableState {
 export interface DatabaseState {
   readonly tables: Readonly<Record<string, TableState>>
   readonly sequences: Readonly<Record<string, readonly [value: string, isCalled: boolean]>>
-  /** A hash of columns, indexes, constraints, triggers, functions and the default isolation level. */
-  readonly schema: string
+  /** A hash of columns, indexes, constraints, triggers, views, functions and the default isolation level. */
+  readonly schema?: string
+  /** Race files have neither this nor `schema`. */
+  readonly catalog?: SqlCatalog
 }
 
 /** The latest snapshot of each table. Database snapshots share unchanged tables to save memory. */
@@ -51,6 +55,7 @@ const CATALOG = `
       union all select pg_get_indexdef(indexrelid) from pg_index join own on own.oid = indrelid where indisunique
       union all select name || pg_get_constraintdef(c.oid) from pg_constraint c join own on own.oid = conrelid
       union all select pg_get_triggerdef(oid) from pg_trigger where not tgisinternal
+      union all select pg_get_viewdef(oid) from pg_class where oid >= 16384 and relkind = 'v'
       union all select prosrc from pg_proc where oid >= 16384
       union all select current_setting('default_transaction_isolation')) parts))`
 

@@ -1,4 +1,5 @@
 /** Checks which of the application's databases may be changed, and saves and restores their rows. */
+
 import type { EventEmitter } from 'node:events'
 import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -6,6 +7,7 @@ import { join } from 'node:path'
 import { HoldfastError, messageOf } from 'holdfast/internal'
 import type { RawClient } from '../race/postgres/intercept-pg.ts'
 import { dropIndex } from '../race/postgres/unique-index.ts'
+import { readSqlCatalog, type SqlCatalog } from '../sql/catalog.ts'
 import type { HuntCache } from './cache.ts'
 import {
   type DatabaseState,
@@ -186,6 +188,7 @@ class Database {
   readonly #create: () => Client
   readonly #cache: TableCache = new Map()
   #saved: { readonly state: DatabaseState; readonly objects: readonly string[] } | undefined
+  readonly #catalogs = new Map<string | undefined, SqlCatalog>()
   #client: Client | undefined
   #idle: NodeJS.Timeout | undefined
   #last: Promise<unknown> = Promise.resolve()
@@ -200,7 +203,10 @@ class Database {
   async read(): Promise<DatabaseState> {
     for (let attempt = 1; ; attempt += 1) {
       try {
-        return await this.#use((client) => readDatabaseState(client, this.#cache))
+        const state = await this.#use((client) => readDatabaseState(client, this.#cache))
+        const catalog = this.#catalogs.get(state.schema) ?? (await this.#use(readSqlCatalog))
+        this.#catalogs.set(state.schema, catalog)
+        return { ...state, catalog }
       } catch (error) {
         if (attempt === READ_ATTEMPTS || !hasCode(error, TRANSIENT)) throw error
       }

@@ -5,14 +5,20 @@
 import { messageOf } from 'holdfast/internal'
 import type { AgentChannel } from './channel.ts'
 import { launch, orUndefinedAfter, type Project } from './launch.ts'
-import type { PairVerdict, Search, StopCondition } from './model.ts'
+import type { Observe } from './minimize.ts'
+import type { PairVerdict, RemedySearch, Search, StopCondition } from './model.ts'
+import { type Secrets, secretsIn, secretsInFiles } from './secrets.ts'
 
 export interface Host {
   /** False once the process has ended or stopped replying. */
   readonly isAlive: boolean
   search(search: Search): Promise<PairVerdict>
-  /** Tries remedies for the named race. Returns undefined if no trial produced a result. */
-  remedy(name: string, seconds: number): Promise<string | undefined>
+  /** Tries remedies for a finding. Returns undefined if no trial produced a result. */
+  remedy(search: RemedySearch): Promise<string | undefined>
+  /** Repeats actions in the way that worked for the last search. */
+  observe: Observe
+  /** The secrets of the application's process, of this process, and of the project's `.env` files. */
+  readonly secrets: Secrets
 }
 
 interface HostOptions {
@@ -67,7 +73,10 @@ export async function withHost<T>(
         return undefined
       }
     }
+    const secrets = (await call<Secrets>('secrets', undefined)) ?? []
     return await use({
+      secrets: [...secrets, ...localSecrets(project)],
+      observe: (scenario) => call('observe', scenario),
       get isAlive() {
         return problem === undefined
       },
@@ -76,10 +85,14 @@ export async function withHost<T>(
           kind: 'unknown',
           reason: problem ?? '',
         },
-      remedy: (name, seconds) => call('remedy', { name, seconds }, seconds),
+      remedy: (search) => call('remedy', search, search.seconds),
     })
   } finally {
     await launched.stop()
     await project.databases.restore()
   }
+}
+
+export function localSecrets({ env, root }: Pick<Project, 'env' | 'root'>): Secrets {
+  return [...secretsIn(env), ...secretsInFiles(root)]
 }

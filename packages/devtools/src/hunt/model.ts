@@ -114,16 +114,34 @@ export interface HuntScenario {
 }
 
 export interface Search {
+  /** Identifies the search in later calls. */
+  readonly key: number
   readonly scenario: HuntScenario
   readonly options: RaceOptions
-  /** If true, the search stops as soon as a race changes the stored rows or the thrown errors. */
+  /** If true, the search stops as soon as a race changes the stored rows. */
   readonly stopsEarly?: boolean
   /** The first action must send these statements. This shows that the process runs the recorded code. */
   readonly expected?: readonly string[] | undefined
 }
 
+export interface RemedySearch {
+  /** The key of the search that has found the race. */
+  readonly key: number
+  /** The schedule of the finding. */
+  readonly schedule: string
+  readonly seconds: number
+}
+
 export type PairVerdict =
-  | { readonly kind: 'searched'; readonly report: RaceReport; readonly isComplete: boolean }
+  | {
+      readonly kind: 'searched'
+      readonly report: RaceReport
+      readonly isComplete: boolean
+      /** True if the actions worked only after their logins were repeated. */
+      readonly needsLogin: boolean
+      /** The tables that the actions use, including those that the application has read into a cache. */
+      readonly tables: readonly string[]
+    }
   /** `apart` means that the two actions need different test data, so they cannot run together. */
   | { readonly kind: 'apart' | 'unknown'; readonly reason: string }
 
@@ -135,13 +153,6 @@ export function databaseName({ database, host, port }: DatabaseAddress): string 
 export function requestShape({ method, url }: Pick<HttpRequest, 'method' | 'url'>): string {
   const segments = url.replace(/\?.*/s, '').split('/')
   return `${method} ${segments.map((one) => (/^\d+$|^(?=.*\d).{12,}$/.test(one) ? '*' : one)).join('/')}`
-}
-
-export function statementShape({ text }: Pick<StepStatement, 'text'>): string {
-  return text
-    .replace(/'(?:[^']|'')*'|\$?\b\d+\b/g, '?')
-    .replace(/\?(\s*,\s*\?)+/g, '?')
-    .trim()
 }
 
 export function digest(value: unknown): string {

@@ -11,10 +11,20 @@
  */
 
 import type { StepStatement } from '../race/scheduler/task.ts'
-import { accessesOf, mayTouchSameRow, type TableAccess } from '../race/search/suggest-preemptions.ts'
-import { PURE_FUNCTIONS } from '../sql/sql-words.ts'
-import { credentialHeaders, withCredentialsOf } from './credentials.ts'
-import { digest, type RecordedCall, requestShape, statementShape } from './model.ts'
+import { type StepAccess, stepAccessesOf } from '../race/search/step-accesses.ts'
+import {
+  ANY_TABLE,
+  accessesOf,
+  changesColumnsOf,
+  isBookkeeping,
+  isWrite,
+  mayTouchSameRow,
+} from '../sql/accesses.ts'
+import { statementsOf } from '../sql/analyze.ts'
+import { EMPTY_CATALOG, type SqlCatalog } from '../sql/catalog.ts'
+import { shapeOf } from '../sql/format.ts'
+import { userOf as senderOf, withCredentialsOf } from './credentials.ts'
+import { digest, type RecordedCall, requestShape } from './model.ts'
 
 /** Two calls to interleave. The search starts from the rows that were recorded before the first call. */
 export type Variant = readonly [RecordedCall, RecordedCall]
@@ -31,7 +41,8 @@ export interface Pair {
 const CALLS_MAX = 12
 /** The maximum number of call combinations that are searched per pair of routes. */
 const COMBINATIONS_MAX = 3
-const HOUSEKEEPING = /^(updated_?at|last_?\w*(at|login|seen))$/
+/** If a route has several paths through its code, this many of them are each searched against themselves. */
+const PATHS_MAX = 8
 
 /** Returns the suspected pairs of routes, the most likely first. */
 export function predict(calls: readonly RecordedCall[]): Pair[] {
@@ -40,7 +51,7 @@ export function predict(calls: readonly RecordedCall[]): Pair[] {
   const profiles = routes.map(([route, all]) => ({
     route,
     all: varied(all, pathOf, CALLS_MAX)
-      .map((call) => ({ call, path: pathOf(call), uses: usesOf(call.statements) }))
+      .map((call) => ({ call, path: pathOf(call), uses: usesOf(call) }))
       // A call with a 4xx status matters only if it writes, for example to count failed logins.
       .filter(({ call, uses }) => call.status < 400 || (call.status < 500 && uses.some((use) => use.writes))),
   }))
@@ -53,15 +64,16 @@ export function predict(calls: readonly RecordedCall[]): Pair[] {
     .sort(byScore)
 }
 
-export function writtenTables(statements: readonly StepStatement[]): string[] {
-  return [...new Set(usesOf(statements).flatMap(({ writes, table }) => (writes ? table : [])))]
+export function writtenTables(statements: readonly StepStatement[], catalog: SqlCatalog): string[] {
+  const writes = statements.flatMap((statement) => accessesOf(statement, catalog)).filter(isWrite)
+  return [...new Set(writes.map(({ table }) => table))].filter((table) => table !== ANY_TABLE)
 }
 
-interface Use extends TableAccess {
+interface Use extends StepAccess {
+  readonly writes: boolean
   readonly inserts: boolean
   /** False if the statement only joins this table, or only sets columns such as `updated_at`. */
   readonly isMain: boolean
-  readonly words: ReadonlySet<string>
 }
 
 interface Profile {
@@ -92,11 +104,17 @@ function pairOf(
   const kinds = grouped(suspects, ({ a, b }) =>
     digest([a.path, b.path, a === b, userOf(a.call) === userOf(b.call)]),
   )
-  const chosen = varied(
-    [...kinds.values()].flatMap((all) => all.slice(0, 1)),
-    ({ a, b }) => String(a === b),
-    COMBINATIONS_MAX,
-  )
+  const examples = [...kinds.values()].flatMap((all) => all.slice(0, 1))
+  const chosen = [
+    ...new Set([
+      ...varied(examples, ({ a, b }) => String(a === b), COMBINATIONS_MAX),
+      ...examples.filter(({ a, b }) => a === b).slice(0, PATHS_MAX),
+      // The last call of a series is the closest to a limit, such as the number of failed logins.
+      ...[...kinds.values()]
+        .flatMap((all) => all.slice(-1).filter(({ a, b }) => a === b))
+        .slice(0, PATHS_MAX),
+    ]),
+  ]
   const [best] = chosen
   if (best === undefined) return []
   const variants = chosen.flatMap(({ a: { call: a }, b: { call: b } }): Variant[] => {
@@ -179,53 +197,17 @@ function pointsOf({
 
 function conflicts(a: Use, b: Use): boolean {
   if (!mayTouchSameRow(a, b)) return false
-  if (a.inserts && b.inserts) return a.words.has('conflict') || b.words.has('conflict')
-  return (a.locks && b.locks) || changes(a, b) || changes(b, a)
+  if (a.inserts && b.inserts) return a.yields || b.yields
+  return (a.locks && b.locks) || (a.writes && changesColumnsOf(a, b)) || (b.writes && changesColumnsOf(b, a))
 }
 
-function changes({ writes, sets }: Use, { words }: Use): boolean {
-  return writes && (!sets?.length || words.has('*') || sets.some((column) => words.has(column)))
-}
-
-function usesOf(statements: readonly StepStatement[]): Use[] {
-  const accesses = [...accessesOf(statements), ...statements.flatMap(hiddenAccesses)]
-  return accesses.flatMap((access, index) => {
-    const text = access.text.toLowerCase()
-    const words = new Set(text.match(/\w+|\*/g))
-    // Conditions such as `id = 7` identify a row, unless the statement contains OR or changes that column.
-    const keys = new Map(
-      words.has('or') ? [] : [...access.keys].filter(([column]) => !access.sets?.includes(column)),
-    )
-    const isMain =
-      accesses[index - 1]?.at !== access.at && !access.sets?.every((column) => HOUSEKEEPING.test(column))
-    const writes = text.startsWith('with') ? /\b(insert|update|delete)\b/.test(text) : access.writes
-    const use = { ...access, keys, words, isMain, writes, inserts: writes && text.startsWith('insert') }
-    // INSERT … WHERE NOT EXISTS and stored functions may read before they write, so count both accesses.
-    if (!writes || !(words.has('select') || text.startsWith('call'))) return [use]
-    return [{ ...use, at: use.at - 0.5, writes: false, locks: false, inserts: false }, use]
-  })
-}
-
-/**
- * We do not know which tables a stored function uses. Every call of a stored function therefore counts as a
- * write to the same imaginary table.
- */
-function hiddenAccesses({ text }: StepStatement, at: number): TableAccess[] {
-  const name = /^(?:call|select(?:\s+\*\s+from)?)\s+([\w."]+)\(/i.exec(text)?.[1]?.toLowerCase()
-  if (name === undefined || PURE_FUNCTIONS.includes(name)) return []
-  if (/^(pg_|current_|(now|exists|distinct|set_config|nextval|version)$)/.test(name)) return []
-  return [
-    {
-      at,
-      table: 'functions()',
-      keys: new Map(),
-      sets: undefined,
-      text,
-      writes: true,
-      locks: false,
-      unit: `s${at}`,
-    },
-  ]
+function usesOf({ statements, state }: RecordedCall): Use[] {
+  return stepAccessesOf(statements, state?.catalog ?? EMPTY_CATALOG).map((access, index, all) => ({
+    ...access,
+    writes: isWrite(access),
+    inserts: access.kind === 'insert',
+    isMain: all[index - 1]?.at !== access.at && !access.sets?.every(isBookkeeping),
+  }))
 }
 
 function isSerializable(profile: Profile): boolean {
@@ -234,9 +216,7 @@ function isSerializable(profile: Profile): boolean {
 }
 
 function hasLevel({ call }: Profile, level: string): boolean {
-  return call.statements.some((one) =>
-    (one.with?.before ?? one.text).toLowerCase().includes(`isolation level ${level}`),
-  )
+  return call.statements.flatMap(statementsOf).some(({ isolation }) => isolation === level)
 }
 
 function routeOf({ name, request }: RecordedCall): string {
@@ -246,12 +226,12 @@ function routeOf({ name, request }: RecordedCall): string {
 }
 
 /** Returns a digest that is equal for calls that took the same path through the code. */
-function pathOf({ status, statements }: RecordedCall): string {
-  return digest([status, [...new Set(statements.map(statementShape))]])
+export function pathOf({ status, statements }: RecordedCall): string {
+  return digest([status, [...new Set(statements.map(({ text }) => shapeOf(text)))]])
 }
 
 function userOf({ request }: RecordedCall): string {
-  return Object.values(credentialHeaders(request)).join('\n')
+  return senderOf(request)
 }
 
 function distance(a: RecordedCall, b: RecordedCall): number {

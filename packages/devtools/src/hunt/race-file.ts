@@ -2,9 +2,12 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, relative, resolve } from 'node:path'
 import type { Project } from './launch.ts'
-import { digest, type HuntScenario, type StopCondition } from './model.ts'
+import type { HuntScenario, StopCondition } from './model.ts'
+import { type Secrets, withoutSecrets } from './secrets.ts'
 
 export interface RecordedRace extends HuntScenario {
+  /** Identifies the two routes. The ids of findings are derived from it. */
+  readonly pairId: string
   readonly command: readonly string[]
   /** The working directory of the command, relative to the race file. */
   readonly root: string
@@ -12,63 +15,28 @@ export interface RecordedRace extends HuntScenario {
   readonly entry: StopCondition
 }
 
-export const SECRETS_WARNING =
-  'Race files contain the command line, the requests with their credentials (cookies, tokens, passwords), and all rows. Read them before you commit them.'
-
-const SECRET_NAME = /^(?!\d)\w*(SECRET|TOKEN|PASSWORD|KEY|DATABASE_URL)\w*$/
-/** Shorter secrets stay in the race file. A password such as `postgres` could match unrelated text. */
-const SECRET_LENGTH_MIN = 16
-
 export function isRecordedRace(file: string): boolean {
   return file.endsWith('.mjs') && /^export const recordedByHunt = /m.test(readFileSync(file, 'utf8'))
 }
 
 /** Writes the race file and returns its path, relative to the project. */
 export function writeRaceFile(
-  { command, root, allow, env }: Project,
-  out: string,
-  id: string,
-  race: HuntScenario & { readonly entry: StopCondition },
+  { command, root, allow }: Project,
+  { out, id, secrets }: { readonly out: string; readonly id: string; readonly secrets: Secrets },
+  race: Omit<RecordedRace, 'command' | 'root' | 'allow'>,
 ): string {
   const folder = resolve(root, out)
-  const words =
-    [...new Set(id.split(' × '))]
-      .join(' ')
-      .toLowerCase()
-      .match(/[a-z0-9]+/g) ?? []
-  const file = join(folder, `${[words.join('-').slice(0, 80), digest(id).slice(0, 4)].join('-')}.race.mjs`)
+  const file = join(folder, `${id}.race.mjs`)
   const recorded: RecordedRace = { command, root: relative(folder, root), allow, ...race }
-  const { text, names } = withoutSecrets(printed(recorded, ''), env)
   mkdirSync(folder, { recursive: true })
   writeFileSync(
     file,
     `// Written by "holdfast hunt". Run this file with "npx holdfast race FILE", which fails until the race is fixed.
-// The search starts "command", pauses it at "entry", loads the rows in "state", and interleaves the
-// "actions". ${SECRETS_WARNING}
-${names.length > 0 ? 'const { env } = process\n' : ''}${names.map((name) => `if (!env.${name}) throw new Error('this race needs the variable ${name}')\n`).join('')}export const recordedByHunt = ${text}\n`,
-    { mode: 0o600 },
+// The search starts "command", pauses it at "entry", loads the rows in "state", and interleaves the "actions".
+// The file holds only the tables and headers that this needs. {{env.NAME}} stands for a secret of the application.
+export const recordedByHunt = ${printed(withoutSecrets(recorded, secrets), '')}\n`,
   )
   return relative(root, file)
-}
-
-/** Replaces secrets from the environment with `env.NAME` in all string values of `source`. */
-function withoutSecrets(source: string, env: Project['env']): { text: string; names: string[] } {
-  const secrets = Object.entries(env)
-    .flatMap(([name, value = '']) =>
-      SECRET_NAME.test(name) && value.length >= SECRET_LENGTH_MIN ? { name, value } : [],
-    )
-    .sort((a, b) => b.value.length - a.value.length)
-  const names = new Set<string>()
-  const expressionOf = (text: string): string => {
-    const secret = secrets.find(({ value }) => text.includes(value))
-    if (secret === undefined) return JSON.stringify(text)
-    names.add(secret.name)
-    return text.split(secret.value).map(expressionOf).join(` + env.${secret.name} + `)
-  }
-  const text = source.replace(/"[^"\\]*(?:\\.[^"\\]*)*":?/g, (one) =>
-    one.endsWith(':') ? one : expressionOf(JSON.parse(one)),
-  )
-  return { text, names: [...names] }
 }
 
 /** Formats a value as a JavaScript literal, with one line per database row. */

@@ -2,8 +2,11 @@
  * Records one ordinary run of the user's command. Calls run one at a time across all processes, so that the
  * database state before each call can be saved.
  */
+
 import { messageOf } from 'holdfast/internal'
 import type { StepStatement } from '../race/scheduler/task.ts'
+import { withoutComments } from '../sql/format.ts'
+import { loadSqlParser } from '../sql/parser.ts'
 import type { DatabaseState } from './database-state.ts'
 import { launch, orUndefinedAfter, type Project } from './launch.ts'
 import type { CallEnd, CallStart, RecordedCall } from './model.ts'
@@ -44,6 +47,7 @@ const TURN_MS = 1_000
 const SHUTDOWN_MS = 5_000
 
 export async function recordRun(project: Project, signal: AbortSignal): Promise<HuntRecording> {
+  await loadSqlParser()
   const open: Open[] = []
   const beganMs = performance.now()
   let turn: Promise<unknown> = Promise.resolve()
@@ -96,7 +100,9 @@ function callOf({ begun, ended, atMs, states, notes, problem }: Open, id: number
   if (second !== undefined) obstacles.add('uses more than one database')
   if (state === undefined)
     obstacles.add(`has no recorded rows (${problem ?? 'its database was not known yet'})`)
-  const statements = notes.flatMap((note) => note.statement ?? [])
+  const statements = notes.flatMap(({ statement }) =>
+    statement ? { ...statement, text: withoutComments(statement.text) } : [],
+  )
   const files = new Set(notes.flatMap((note) => note.files ?? []))
   return [{ ...begun, ...ended, id, atMs, statements, files, obstacles, database, state }]
 }

@@ -1,7 +1,7 @@
 import type { StepStatement } from '../race/scheduler/task.ts'
+import { writesRows } from '../sql/analyze.ts'
 
-const isWrite = (step: StepStatement | undefined): boolean =>
-  /^(insert|update|delete|with)\b/i.test(step?.text ?? '')
+const isWrite = (step: StepStatement | undefined): boolean => writesRows(step?.text ?? '')
 
 /** Limits the interruption points per request, so that a long loop does not use all the search time. */
 const WINDOWS_MAX = 20

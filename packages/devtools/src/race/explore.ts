@@ -29,13 +29,14 @@ export async function exploreWithin(
   remedySeconds?: number,
 ): Promise<RaceReport> {
   const began = realNow()
-  const { report, serial } = await exploreOnce(race, options)
+  const found = await exploreOnce(race, options)
+  const { report } = found
   if (!wantsRemedies(report, options)) return report
   if (remedySeconds === undefined)
-    return withRemedies(report, await tryRemedies(race, report, serial, options, exploreOnce))
+    return withRemedies(report, await tryRemedies(race, found, options, exploreOnce))
   const left = remedySeconds - (realNow() - began) / 1_000
   const seconds = Math.min(options.seconds, report.coverage.seconds + left)
-  return withRemedies(report, await tryRemedies(race, report, serial, { ...options, seconds }, exploreOnce))
+  return withRemedies(report, await tryRemedies(race, found, { ...options, seconds }, exploreOnce))
 }
 
 export async function exploreOnce(race: Race, given: RaceOptions, trial?: Trial): Promise<Exploration> {
@@ -44,13 +45,7 @@ export async function exploreOnce(race: Race, given: RaceOptions, trial?: Trial)
     const backend = await openPgBackend(race, options, trial?.rewriter)
     try {
       const runner = new ScheduleRunner(race, options, backend)
-      return await new Explorer(
-        race.name,
-        Object.keys(race.definition.tasks),
-        options,
-        runner,
-        race.windows,
-      ).run()
+      return await new Explorer(race.name, Object.keys(race.definition.tasks), options, runner, race).run()
     } finally {
       await backend.end()
     }

@@ -151,6 +151,10 @@ export interface Race {
    * 5]` means after step 2 and after step 5.
    */
   readonly windows?: (steps: readonly StepStatement[]) => readonly number[]
+  /** @internal Set by `holdfast hunt`. Ends the search as soon as the stored rows differ. */
+  readonly stopsEarly?: boolean
+  /** @internal Set by `holdfast hunt`. A refusal by the database is a finding if it ends in status 500. */
+  readonly rejectsServerErrors?: boolean
   /** @internal Set by `holdfast hunt`. Returns the part of a row that is compared. */
   readonly compared?: (row: SnapshotRow) => SnapshotRow
 }

@@ -1,6 +1,6 @@
+import { analyze, type Statement } from './analyze.ts'
+import { cachedByText, findNodes, lastName } from './parser.ts'
 import type { Relation, Relations } from './relations.ts'
-import { maskLiterals } from './sql-text.ts'
-import { BEFORE_PARENTHESIS, CLOCK_TEXTS, ORDER_WORDS, PURE_FUNCTIONS, WRITING_WORDS } from './sql-words.ts'
 
 /**
  * The effect of a statement on other tasks, inferred from its SQL text and the catalog.
@@ -11,22 +11,22 @@ export type StatementEffect =
   | { readonly kind: 'begin' | 'end' | 'nothing' | 'opaque' | 'global' }
   | { readonly kind: 'access'; readonly reads: readonly string[]; readonly locks: readonly string[] }
 
-/**
- * Matches a plain BEGIN, or a BEGIN with READ COMMITTED. Higher isolation levels are not analyzed, because
- * unrelated commits can change the result of a statement there.
- */
-const BEGIN =
-  /^(begin|start\s+transaction)(\s+(work|transaction))?(\s+isolation\s+level\s+read\s+committed)?(\s+read\s+write)?$/i
-const END = /^(commit|end|rollback|abort)(\s+(work|transaction))?$/i
-const ACCESS = /^(select|insert|update|delete|values)\b/i
-/** Statements that may change the state of their connection, but not the schema. */
-const SESSION = /^(begin|start|commit|end|rollback|abort|set|show|reset|with|merge)\b/i
-/** Matches SQL that is too hard to analyze, such as dollar quotes, nested comments or `regclass` casts. */
-const TRICKY = /\\|\be'|\bu&|\$[a-z_]*\$|\/\*[\s\S]*\/\*|"[^"]*(--|\/\*|')[^"]*"|\breg[a-z]+\b|;\s*\S/i
-const CLOCK_VALUE = new RegExp(String.raw`^\s*(${CLOCK_TEXTS})\s*$`, 'i')
-const CLOCK_LITERAL = new RegExp(String.raw`'\s*(${CLOCK_TEXTS})\s*'`, 'i')
+/** Functions that have no side effects and do not read tables or the clock. */
+export const PURE_FUNCTIONS: readonly string[] =
+  `abs array_agg avg bool_and bool_or btrim ceil ceiling concat concat_ws count div every floor gen_random_uuid
+   json_agg json_build_array json_build_object jsonb_agg jsonb_build_array jsonb_build_object jsonb_set left length lower
+   lpad ltrim max md5 min mod rank replace right round row_number row_to_json rpad rtrim sign split_part sqrt string_agg
+   strpos substr sum to_json to_jsonb trunc unnest upper`.split(/\s+/)
 
-const PURE = new Set(PURE_FUNCTIONS)
+/** Functions and system columns whose values reveal the order of transactions or writes. */
+const REVEALS_ORDER: ReadonlySet<string> = new Set(
+  'clock_timestamp cmax cmin ctid now statement_timestamp timeofday transaction_timestamp txid_current xmax xmin'.split(
+    ' ',
+  ),
+)
+
+/** Matches the strings that PostgreSQL interprets relative to the current time. */
+const CLOCK_VALUE = /^\s*(now|today|tomorrow|yesterday)\s*$/i
 
 /** Classifies a statement. Unrecognized statements are `opaque` or `global`. */
 export function classifyStatement(
@@ -34,19 +34,36 @@ export function classifyStatement(
   values: readonly unknown[],
   relations: Relations,
 ): StatementEffect {
-  const whole = text.replace(/[\s;]+$/, '').trim()
-  if (BEGIN.test(whole)) return { kind: 'begin' }
-  if (END.test(whole)) return { kind: 'end' }
-  if (/^(savepoint|release)\b/i.test(whole)) return { kind: 'nothing' }
-  if (readsClock(whole, values)) return { kind: 'global' }
-  if (!ACCESS.test(whole)) return { kind: SESSION.test(whole) && !/;/.test(whole) ? 'opaque' : 'global' }
-  if (TRICKY.test(whole)) return { kind: /;\s*\S|\$[a-z_]*\$/i.test(whole) ? 'global' : 'opaque' }
-  const words = wordsOf(maskLiterals(whole))
-  if (words.some((word) => ORDER_WORDS.has(word))) return { kind: 'global' }
-  if (!isKnown(words, relations)) return { kind: 'opaque' }
-  const reads = [...new Set(words)].filter((word) => relations.has(word))
+  const [statement, ...others] = analyze(text)
+  if (statement === undefined) return { kind: 'nothing' }
+  if (others.length > 0 || readsClock(text) || values.some(isClockValue)) return { kind: 'global' }
+  const { kind, isolation = 'read committed', chains, tree } = statement
+  switch (kind) {
+    case 'begin':
+      // At higher isolation levels, unrelated commits can change the result of a statement.
+      return { kind: isolation === 'read committed' ? 'begin' : 'opaque' }
+    case 'commit':
+    case 'rollback':
+      return { kind: chains ? 'opaque' : 'end' }
+    case 'savepoint':
+    case 'release':
+      return { kind: 'nothing' }
+    case 'query':
+      return (tree.CallStmt ?? tree.DoStmt) === undefined
+        ? classifyQuery(statement, relations)
+        : { kind: 'global' }
+    default:
+      return { kind: kind === 'unknown' || kind === 'prepare' ? 'global' : 'opaque' }
+  }
+}
+
+function classifyQuery({ text, references, functions }: Statement, relations: Relations): StatementEffect {
+  const reads = [...new Set(references.map(({ table }) => table.toLowerCase()))]
+  const { locksRows, isOpaque } = traitsOf(text)
+  if (isOpaque || !reads.every((name) => relations.has(name))) return { kind: 'opaque' }
+  if (!functions.every((name) => PURE_FUNCTIONS.includes(name))) return { kind: 'opaque' }
   const named = relationsOf(reads, relations)
-  const written = words.some((word) => WRITING_WORDS.has(word)) ? named : []
+  const written = locksRows || references.some(({ kind }) => kind !== 'read') ? named : []
   const changed = relationsOf(
     written.flatMap(({ changes }) => changes),
     relations,
@@ -56,36 +73,54 @@ export function classifyStatement(
   return { kind: 'access', reads, locks: written.flatMap(({ writes }) => writes) }
 }
 
+const traitsOf = cachedByText((text) => {
+  const tree = analyze(text)[0]?.tree
+  const locks = findNodes(tree, 'LockingClause')
+  // A cast such as `::regclass` reads the catalog, and NOWAIT turns another task's lock into an error.
+  const readsCatalog = findNodes(tree, 'typeName').some(({ names }) => lastName(names).startsWith('reg'))
+  return {
+    locksRows: locks.length > 0,
+    isOpaque: readsCatalog || locks.some(({ waitPolicy }) => waitPolicy === 'LockWaitError'),
+  }
+})
+
 function relationsOf(names: readonly string[], relations: Relations): Relation[] {
   return names.flatMap((name) => relations.get(name) ?? [])
 }
 
-function readsClock(text: string, values: readonly unknown[]): boolean {
-  return (
-    values.some((value) => typeof value === 'string' && CLOCK_VALUE.test(value)) || CLOCK_LITERAL.test(text)
-  )
+function isClockValue(value: unknown): boolean {
+  return typeof value === 'string' && CLOCK_VALUE.test(value)
 }
 
-/** Splits SQL into lowercase tokens and removes the quotes from identifiers. */
-function wordsOf(text: string): string[] {
-  const words = text.match(/"(?:[^"]|"")*"|[\p{L}_][\p{L}\p{N}_$]*|\S/gu) ?? []
-  return words.map((word) =>
-    (word.length > 2 && word.startsWith('"') ? word.slice(1, -1) : word).toLowerCase(),
-  )
+const readsClock = cachedByText((text) =>
+  analyze(text).some(
+    ({ tree, functions }) =>
+      [...functions, ...findNodes(tree, 'ColumnRef').map(({ fields }) => lastName(fields))].some((name) =>
+        REVEALS_ORDER.has(name),
+      ) ||
+      findNodes(tree, 'SQLValueFunction').some(({ op }) => /TIME|DATE/.test(op)) ||
+      findNodes(tree, 'A_Const').some(({ sval }) => isClockValue(sval?.sval)),
+  ),
+)
+
+interface DefaultEffect {
+  readonly sequences: readonly string[]
+  readonly readsClock: boolean
+  /** True unless the default is a constant, a sequence value, a random UUID or the current time. */
+  readonly isOpaque: boolean
 }
 
-/** True if the statement calls only known functions and uses only tables that are in the catalog. */
-function isKnown(words: readonly string[], relations: Relations): boolean {
-  return words.every((word, at) => {
-    if (word.startsWith('pg_') || word === 'information_schema' || word === 'nowait') return false
-    if (words[at + 1] === '(' && /^[\p{L}_]/u.test(word))
-      return BEFORE_PARENTHESIS.has(word) || PURE.has(word) || (relations.has(word) && words.includes('into'))
-    const names = /^(from|into|join)$/.test(word) || (word === 'update' && at === 0)
-    return !names || words[at + 1] === '(' || relations.has(tableAt(words, at + 1))
-  })
-}
-
-function tableAt(words: readonly string[], at: number): string {
-  const start = words[at] === 'only' ? at + 1 : at
-  return (words[start + 1] === '.' ? words[start + 2] : words[start]) ?? ''
+/** Classifies the default expression of a column. */
+export function classifyDefault(expression: string): DefaultEffect {
+  const text = `select ${expression}`
+  const [{ kind, tree, functions }] = analyze(text) as [Statement]
+  const isKnown = (name: string): boolean =>
+    ['nextval', 'gen_random_uuid', 'uuid_generate_v4'].includes(name) || REVEALS_ORDER.has(name)
+  return {
+    sequences: functions.includes('nextval')
+      ? findNodes(tree, 'A_Const').flatMap(({ sval }) => sval?.sval ?? [])
+      : [],
+    readsClock: readsClock(text),
+    isOpaque: kind === 'unknown' || !functions.every(isKnown),
+  }
 }

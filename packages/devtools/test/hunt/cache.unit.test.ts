@@ -24,6 +24,6 @@ it.each([
     cache.attribute([own, callIn('other-route.js')])
     return cache
   }
-  cacheWith('before').remember(pair, [], { kind: 'clean', runs: 1 })
+  cacheWith('before').remember(pair, [], { kind: 'clean', runs: 1, findings: [] })
   expect(cacheWith('after').recall(pair, [])?.kind).toBe(kind)
 })

@@ -1,6 +1,9 @@
-import { expect, it } from 'vitest'
+import { beforeAll, expect, it } from 'vitest'
 import type { RecordedCall } from '../../src/hunt/model.ts'
 import { predict } from '../../src/hunt/predict.ts'
+import { loadSqlParser } from '../../src/sql/parser.ts'
+
+beforeAll(loadSqlParser)
 
 let id = 0
 function call(url: string, texts: readonly string[], { row = 1, cookie = 'ada' } = {}): RecordedCall {
@@ -28,7 +31,7 @@ it.each([
   [1, [READ, WRITE]],
   [1, ['begin', `${READ} for update`, 'insert into t (id) values ($1)', 'commit']],
   [1, ['insert into t (id) select $1 where not exists (select from t where id = $1)']],
-  [1, ['select withdraw($1)']],
+  [1, ['execute withdraw']],
   [0, [READ, READ]],
   [0, ['update t set n = n + 1 where id = $1']],
   [0, ['begin isolation level serializable', READ, WRITE, 'commit']],

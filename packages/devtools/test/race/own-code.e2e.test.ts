@@ -151,7 +151,7 @@ const guarantees: Record<string, Guarantee> = {
       find: /^insert into "holdfast_idempotency_record" (.*) on conflict do nothing$/,
       put: 'insert into keyless $1 and not exists (select from keyless where id = $$2)',
     },
-    breaks: 'not serializable',
+    breaks: 'check-then-insert',
   },
   'a fence rejects a lower token after it has accepted a higher token': {
     tasks: (store) => {
@@ -192,7 +192,7 @@ const guarantees: Record<string, Guarantee> = {
       return { ann: move, ben: move }
     },
     without: FOR_UPDATE,
-    breaks: 'lost update',
+    breaks: 'check-then-delete',
   },
   'a refusal by the broker is counted once': {
     tasks: (store) => {

@@ -78,13 +78,13 @@ it('tries remedies on statements with comments', async () => {
 it('reports a row lock as not tried if it cannot be added to the stale read', async () => {
   const tasks = two(async () => {
     await query('select name from member')
-    await run('update counter set n = $1', [Number(await read('counter left join member using (id)')) + 1])
+    await run('update counter set n = $1', [Number(await read('(select) one left join counter on true')) + 1])
   })
   const { finding } = await runSearch(tasks, { remedies: true })
   expect(finding?.remedies[0]).toMatchObject({
     remedy: 'row lock',
     result: 'not tried',
-    reason: expect.stringContaining('the join at step 2'),
+    reason: expect.stringContaining('the outer join at step 2'),
   })
 })
 

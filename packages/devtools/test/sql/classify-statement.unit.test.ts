@@ -2,9 +2,12 @@
  * Tests how statements are classified to skip equivalent schedules. A statement that cannot be analyzed
  * either conflicts with all statements or disables the skipping.
  */
-import { describe, expect, it } from 'vitest'
+import { beforeAll, describe, expect, it } from 'vitest'
 import { classifyStatement } from '../../src/sql/classify-statement.ts'
+import { loadSqlParser } from '../../src/sql/parser.ts'
 import type { Relation, Relations } from '../../src/sql/relations.ts'
+
+beforeAll(loadSqlParser)
 
 const plain = (name: string, ...tied: string[]): Relation => ({
   writes: [name, ...tied],
@@ -30,12 +33,18 @@ describe('statements that can be analyzed', () => {
     ['select balance from public.account for update', access(['account'], ['account'])],
     ['select balance from account for key share', access(['account'], ['account'])],
     ['select 1', access([])],
+    [
+      'with moved as (delete from account returning id) select * from moved',
+      access(['account'], ['account']),
+    ],
+    [`select * from account where id = e'\\''`, access(['account'])],
+    ['select "a--b" from account, "order"', access(['account', 'order'])],
     [`insert into account (id, note) values ('delete from "order"', 1)`, access(['account'], ['account'])],
     ['insert into "order" (id) values ($1) returning id;', access(['order'], ['order', 'account'])],
     ['update account set balance = greatest(balance - $1, 0)', access(['account'], ['account'])],
     [
       'update account set balance = (select max(id) from "order")',
-      access(['account', 'order'], ['account', 'order', 'account']),
+      access(['order', 'account'], ['order', 'account', 'account']),
     ],
   ])('%s', (text, expected) => expect(meaning(text)).toEqual(expected))
 
@@ -62,10 +71,7 @@ describe('statements that conflict with all others', () => {
     'select * from unknown',
     'select * from account join unknown using (id)',
     'update unknown set n = 1',
-    'with moved as (delete from account returning id) select * from moved',
-    `select * from account where id = e'\\''`,
     `select 'account'::regclass`,
-    'select "a--b" from account, "order"',
     'select balance from account for update nowait',
   ])('%s', (text) => expect(meaning(text)).toEqual({ kind: 'opaque' }))
 })

@@ -1,5 +1,5 @@
 import { PIPELINED_CONTROL, type PipelinedControl } from 'holdfast/internal'
-import { type StatementKind, statementKindOf } from './statement-kind.ts'
+import { analyze, type StatementKind } from '../../sql/analyze.ts'
 
 /** The fields of a pg result that the recorder uses. */
 export interface RecordedResult {
@@ -35,6 +35,10 @@ export function describeQuery(query: unknown): SentQuery | undefined {
     before: optionalKind(pipelined?.before),
     after: optionalKind(pipelined?.after),
   }
+}
+
+function statementKindOf(text: string): StatementKind {
+  return analyze(text)[0]?.kind ?? 'unknown'
 }
 
 interface QueryObject {

@@ -1,5 +1,7 @@
 import { checkArguments, hasMethods, isName, isObject, resolveOptions, valueThat } from 'holdfast/internal'
 import * as v from 'valibot'
+import { analyze, type StatementKind } from '../../sql/analyze.ts'
+import { loadSqlParser } from '../../sql/parser.ts'
 import type { HistoryEvent } from '../event.ts'
 import {
   describeQuery,
@@ -70,6 +72,7 @@ export async function record(pool: RecordedPool, options: RecordOptions): Promis
     ...names.map((name) => isName('a table', name)),
   )
   const tables = await readTrackedTables(pool, options.versions)
+  await loadSqlParser()
   const recorder = new Recorder(tables)
   const acquire = (client: RecordedClient): void => recorder.watch(client)
   pool.on('acquire', acquire)
@@ -106,10 +109,19 @@ interface Entry {
   dropped: boolean
 }
 
+const CONTROL: readonly StatementKind[] = [
+  'begin',
+  'commit',
+  'rollback',
+  'prepare',
+  'savepoint',
+  'rollback to',
+]
+
 class Recorder {
   unrecordedWrites = 0
   readonly #tables: ReadonlyMap<number, TrackedTable>
-  readonly #mentions: RegExp
+  readonly #names: ReadonlySet<string>
   readonly #entries: Entry[] = []
   readonly #original = new Map<RecordedClient, RecordedClient['query']>()
   readonly #open = new WeakMap<RecordedClient, RecordedTransaction>()
@@ -118,8 +130,7 @@ class Recorder {
 
   constructor(tables: ReadonlyMap<number, TrackedTable>) {
     this.#tables = tables
-    const names = [...tables.values()].map((t) => t.bare.replace(/[.*+?^${}()|[\]\\]/g, '\\$&'))
-    this.#mentions = new RegExp(`\\b(${names.join('|')})\\b`, 'i')
+    this.#names = new Set([...tables.values()].map(({ bare }) => bare))
   }
 
   watch(client: RecordedClient): void {
@@ -139,9 +150,12 @@ class Recorder {
     if (sent === undefined) return original.apply(client, args)
     if (sent.before === 'begin' || sent.kind === 'begin') this.#begin(client)
     const inTransaction = this.#open.has(client)
-    const mentionsTable = sent.kind === 'statement' && this.#mentions.test(sent.text)
+    const isControl = CONTROL.includes(sent.kind)
+    const mentionsTable =
+      !isControl &&
+      analyze(sent.text).some(({ references }) => references.some(({ table }) => this.#names.has(table)))
     const endsTransaction = sent.after !== undefined
-    if (sent.kind === 'statement' && !mentionsTable && !endsTransaction) return original.apply(client, args)
+    if (!isControl && !mentionsTable && !endsTransaction) return original.apply(client, args)
     if (mentionsTable && !inTransaction) this.#begin(client)
     const onResult: QueryCallback = (error, result) =>
       this.#onResult(
@@ -196,10 +210,10 @@ class Recorder {
         this.#end(client, 'info')
         return
       case 'savepoint':
-        open.savepoints.push({ name: lastWord(sent.text), length: open.operations.length })
+        open.savepoints.push({ name: savepointOf(sent.text), length: open.operations.length })
         return
-      case 'rollback-to': {
-        const at = open.savepoints.findLast((s) => s.name === lastWord(sent.text))
+      case 'rollback to': {
+        const at = open.savepoints.findLast((s) => s.name === savepointOf(sent.text))
         if (at !== undefined) open.operations.length = at.length
         return
       }
@@ -263,7 +277,7 @@ class Recorder {
     open.invoke.dropped = dropped
     this.#entries.push({ type, process: open.invoke.process, operations: open.operations, dropped })
     if (type === 'info') this.#process.delete(client)
-    if (/\band\s+chain\b/i.test(text)) this.#begin(client)
+    if (analyze(text).some(({ chains }) => chains)) this.#begin(client)
   }
 
   #processOf(client: RecordedClient): number {
@@ -307,12 +321,6 @@ interface ObservedQuery extends SentQuery {
   readonly autocommit: boolean
 }
 
-function lastWord(text: string): string {
-  return (
-    text
-      .trim()
-      .replace(/;+\s*$/, '')
-      .split(/\s+/)
-      .at(-1) ?? ''
-  ).toLowerCase()
+function savepointOf(text: string): string {
+  return analyze(text)[0]?.savepoint ?? ''
 }

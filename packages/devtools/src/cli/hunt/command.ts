@@ -1,19 +1,19 @@
+import { join } from 'node:path'
 import { plural } from 'holdfast/internal'
 import { type Command, EXIT, hasFlag, textValue, usageError, wholeNumber } from 'holdfast/internal/cli'
+import { ACCEPTED_FILE, readAccepted } from '../../hunt/accepted.ts'
 import type { CachedPairResult } from '../../hunt/cache.ts'
-import { Confirmation, type ConfirmPairOptions } from '../../hunt/confirm.ts'
-import { predict } from '../../hunt/predict.ts'
+import { acceptedIdsOf, Confirmation, type ConfirmPairOptions } from '../../hunt/confirm.ts'
+import { type Pair, predict } from '../../hunt/predict.ts'
 import { type HuntRecording, recordRun } from '../../hunt/record.ts'
-import {
-  confirmedRaces,
-  type HuntReport,
-  isComplete,
-  junitOf,
-  raceLines,
-  summaryLines,
-} from '../../hunt/report.ts'
-import { writePage } from '../write-page.ts'
+import { findingsOf, type HuntReport, isComplete } from '../../hunt/report/report.ts'
+import { findingLines, summaryLines } from '../../hunt/report/terminal.ts'
 import { type HuntSession, withProject } from './with-project.ts'
+import { writeReports } from './write-reports.ts'
+
+const MIN_WIDTH = 60
+/** The width of the report if the output is not a terminal. */
+const DEFAULT_WIDTH = 100
 
 export const huntCommand: Command = {
   name: 'hunt',
@@ -21,6 +21,7 @@ export const huntCommand: Command = {
   description: [
     'Runs COMMAND and records its HTTP requests with their statements (PostgreSQL, through pg). Stop a server with Ctrl-C.',
     'It then starts COMMAND again, interleaves the suspected pairs, and writes a race file for each confirmed race.',
+    'A race changes rows or the class of a status. If only a body differs, that is a note. FOLDER/accepted.json accepts a race.',
     'Use a separate database: the search changes rows and restores them. If the database has rows, name it with --store.',
   ].join('\n'),
   exitCodes:
@@ -37,7 +38,11 @@ export const huntCommand: Command = {
       value: 'N',
       summary: 'runs per search; default 16 to 56, depending on the number of writes',
     },
-    out: { type: 'string', value: 'FOLDER', summary: 'the folder for race files; default races' },
+    out: {
+      type: 'string',
+      value: 'FOLDER',
+      summary: 'the folder for race files and accepted.json; default races',
+    },
     fresh: { type: 'boolean', summary: 'ignore the cached results of earlier runs' },
     'no-remedies': { type: 'boolean', summary: 'suggest remedies without trying them' },
     allow: {
@@ -45,6 +50,8 @@ export const huntCommand: Command = {
       value: 'HOST:PORT,…',
       summary: 'outside servers that the application may call during the search',
     },
+    html: { type: 'string', value: 'OUT', summary: 'write the report as one page' },
+    sarif: { type: 'string', value: 'OUT', summary: 'write the findings as SARIF, for code scanning' },
     junit: { type: 'string', value: 'OUT', summary: 'write the results as JUnit XML' },
     store: {
       type: 'string',
@@ -60,34 +67,42 @@ export const huntCommand: Command = {
   async run(invocation) {
     const { positionals: command, io } = invocation
     if (command.length === 0) throw usageError('COMMAND is missing: run "holdfast hunt -- npm test"')
+    const out = textValue(invocation, 'out') ?? 'races'
     const options = {
       seconds: wholeNumber(invocation, 'seconds', { min: 1, max: 86_400 }) ?? 300,
       schedules: wholeNumber(invocation, 'schedules', { min: 10, max: 100_000 }),
       remedies: !hasFlag(invocation, 'no-remedies'),
-      out: textValue(invocation, 'out') ?? 'races',
+      out,
+      accepted: readAccepted(out),
       fresh: hasFlag(invocation, 'fresh'),
       progress: (text: string) => io.err(`holdfast: ${text}\n`),
     }
     const allow = textValue(invocation, 'allow')?.split(',') ?? []
-    const xml = textValue(invocation, 'junit')
-    // Write a failing report first, so that CI does not read an old report if this run crashes or is killed.
-    if (xml !== undefined)
-      writePage(xml, junitOf({ requests: 0, results: [], problems: ['the hunt did not finish'] }))
-    const report = await withProject(invocation, { command, root: process.cwd(), allow }, (session) =>
+    const base = { accepted: options.accepted, acceptedFile: join(out, ACCEPTED_FILE) }
+    // Write failing reports first, so that CI does not read an old report if this run crashes or is killed.
+    writeReports(invocation, { ...base, requests: 0, results: [], problems: ['the hunt did not finish'] })
+    const hunted = await withProject(invocation, { command, root: process.cwd(), allow }, (session) =>
       runHunt(session, options),
     )
-    if (xml !== undefined) writePage(xml, junitOf(report))
-    if (hasFlag(invocation, 'json')) for (const line of summaryLines(report)) options.progress(line)
-    const races = confirmedRaces(report).map(({ pair, difference, remedy, file }) => ({
-      pair,
-      difference,
-      remedy,
-      file,
-    }))
+    const report: HuntReport = { ...base, ...hunted }
+    writeReports(invocation, report)
+    const width = Math.max(MIN_WIDTH, process.stdout.columns ?? (Number(io.env.COLUMNS) || DEFAULT_WIDTH))
+    const summary = summaryLines(report, width)
+    if (hasFlag(invocation, 'json')) for (const line of summary) options.progress(line)
+    const races = findingsOf(report, 'race')
     return {
       exitCode: races.length > 0 ? EXIT.problem : isComplete(report) ? EXIT.ok : EXIT.unreachable,
-      text: [...raceLines(report), ...summaryLines(report)],
-      data: { requests: report.requests, pairs: report.results.length, races },
+      text: [...findingLines(report, width), ...summary],
+      data: {
+        requests: report.requests,
+        pairs: report.results.length,
+        races,
+        notes: findingsOf(report, 'note'),
+        accepted: findingsOf(report, 'accepted').map((one) => ({
+          ...one,
+          reason: report.accepted.get(one.id),
+        })),
+      },
     }
   },
 }
@@ -95,15 +110,22 @@ export const huntCommand: Command = {
 async function runHunt(
   { project, cache, signal, untilCtrlC }: HuntSession,
   options: Omit<ConfirmPairOptions, 'signal' | 'known'> & { readonly fresh: boolean },
-): Promise<HuntReport> {
-  const { progress, schedules, remedies, out, fresh, seconds } = options
+): Promise<Pick<HuntReport, 'requests' | 'problems' | 'results'>> {
+  const { progress, schedules, remedies, out, fresh, seconds, accepted } = options
   progress('recording; if the command is a server, use the application and then press Ctrl-C')
   const recording = await untilCtrlC((stop) => recordRun(project, stop))
   signal.throwIfAborted()
   const pairs = predict(recording.calls)
   cache.attribute(recording.calls)
-  const settings = [project.command, project.allow, schedules, remedies, out]
-  const known = new Map(pairs.map((pair) => [pair, fresh ? undefined : cache.recall(pair, settings)]))
+  const settingsOf = (pair: Pair) => [
+    project.command,
+    project.allow,
+    schedules,
+    remedies,
+    out,
+    acceptedIdsOf(pair, accepted),
+  ]
+  const known = new Map(pairs.map((pair) => [pair, fresh ? undefined : cache.recall(pair, settingsOf(pair))]))
   const open = pairs.filter((pair) => (known.get(pair)?.kind ?? 'untried') === 'untried')
   await project.databases.save()
   if (open.length > 0)
@@ -112,7 +134,7 @@ async function runHunt(
     )
   const confirmation = new Confirmation(project, recording, open, { ...options, signal, known })
   await confirmation.run()
-  for (const pair of open) cache.remember(pair, settings, confirmation.resultOf(pair))
+  for (const pair of open) cache.remember(pair, settingsOf(pair), confirmation.resultOf(pair))
   return {
     requests: recording.calls.length,
     problems: problemsOf(recording),

@@ -1,9 +1,14 @@
 import { dirname, resolve } from 'node:path'
 import { HoldfastError } from 'holdfast/internal'
 import { type Invocation, importModule, textValue } from 'holdfast/internal/cli'
-import { withHost } from '../../hunt/host.ts'
+import { type Accepted, readAccepted } from '../../hunt/accepted.ts'
+import { findingId, findingsIn } from '../../hunt/finding.ts'
+import { localSecrets, withHost } from '../../hunt/host.ts'
 import type { RecordedRace } from '../../hunt/race-file.ts'
+import { standingOf } from '../../hunt/report/report.ts'
+import { withoutSecrets, withSecrets } from '../../hunt/secrets.ts'
 import type { RaceOptions, RaceReport } from '../../race/index.ts'
+import { headline } from '../../race/report/difference-text.ts'
 import { withProject } from './with-project.ts'
 
 const START_MS = 300_000
@@ -16,27 +21,51 @@ export async function searchRecorded(
   invocation: Invocation,
 ): Promise<{ readonly report: RaceReport; readonly databases: readonly string[] } | undefined> {
   const { recordedByHunt } = (await importModule(file)) as { recordedByHunt: RecordedRace }
-  const { command, root, allow, entry, ...scenario } = recordedByHunt
+  const { command, root: relativeRoot, allow, entry, pairId = '', ...scenario } = recordedByHunt
   const name = scenario.actions.map((action) => action.name).join(' × ')
   if ((textValue(invocation, 'only') ?? name) !== name) return undefined
+  const root = resolve(dirname(file), relativeRoot)
+  const accepted = readAccepted(dirname(file))
   return withProject(
     invocation,
-    { command, allow, root: resolve(dirname(file), root) },
+    { command: withSecrets(command, localSecrets({ env: process.env, root })), allow, root },
     async ({ project, signal }) => {
       await project.databases.save()
       invocation.io.err(
         `holdfast: starting ${command[0]} for ${entry.script}; this repeats its start-up, with any calls to other services\n`,
       )
-      const verdict = await withHost(project, { entry, startMs: START_MS, signal }, (host) =>
-        host.search({ scenario, options: { schedules: SCHEDULES, ...options } }),
-      )
+      const verdict = await withHost(project, { entry, startMs: START_MS, signal }, async (host) => {
+        const filled = host.isAlive ? withSecrets(scenario, host.secrets) : scenario
+        const searched = await host.search({
+          key: 0,
+          scenario: filled,
+          options: { schedules: SCHEDULES, ...options },
+        })
+        return withoutSecrets(searched, host.secrets)
+      })
       signal.throwIfAborted()
       if (verdict.kind !== 'searched') throw new HoldfastError('HUNT_FAILED', { reason: verdict.reason })
-      if (!verdict.isComplete && verdict.report.finding === undefined)
+      const report = withRacesOnly(verdict.report, pairId, accepted)
+      if (!verdict.isComplete && report.finding === undefined)
         throw new HoldfastError('HUNT_FAILED', {
           reason: 'the time expired before the likely schedules had run: raise --seconds',
         })
-      return { report: verdict.report, databases: project.databases.names }
+      return { report, databases: project.databases.names }
     },
   )
+}
+
+/** Turns the findings that do not fail a hunt into notes. */
+function withRacesOnly(report: RaceReport, pairId: string, accepted: Accepted): RaceReport {
+  const all = findingsIn(report).map((one) => ({ one, id: findingId(pairId, one) }))
+  const races = all.filter(({ one, id }) => standingOf({ id, harm: one.harm }, accepted) === 'race')
+  const notes = all
+    .filter((entry) => !races.includes(entry))
+    .map(
+      ({ one, id }) =>
+        `${headline(one, report.tasks)} (${accepted.has(id) ? `accepted: ${accepted.get(id)}` : 'only a body differs'})`,
+    )
+  const [finding, ...others] = races.map(({ one }) => one)
+  const ok = finding === undefined && report.untested.length === 0
+  return { ...report, finding, others, ok, notes: [...report.notes, ...notes] }
 }

@@ -16,7 +16,9 @@ if (settingsJson !== undefined && isMainThread) {
   const socket = connect(settings.socket)
   // Exit when the `holdfast` process exits, so that this process is not left running.
   socket.on('close', () => process.kill(process.pid, 'SIGKILL'))
-  const handlers: Agent['handlers'] = {}
+  const handlers: Agent['handlers'] = {
+    secrets: async () => (await import('../secrets.ts')).secretsIn(process.env),
+  }
   const [, main = ''] = process.argv
   const testFile = (): string | undefined => (globalThis as Any).__vitest_worker__?.filepath
   const agent: Agent = {

@@ -3,7 +3,6 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { isUtf8 } from 'node:buffer'
 import { fileURLToPath } from 'node:url'
 import { isUsersFile, PIPELINED_CONTROL } from 'holdfast/internal'
-import { withoutComments } from '../../sql/statement-writes.ts'
 import { issuedBy } from '../credentials.ts'
 import { type CallEnd, type CallStart, databaseName, type HttpRequest } from '../model.ts'
 import { hooks, OPERATION } from '../operation.ts'
@@ -46,8 +45,8 @@ export function startRecorder(agent: Agent): void {
         files: callingFiles(),
         statement: {
           task: '',
-          text: withoutComments(String(config?.text ?? config?.cursor?.text ?? config)).trim(),
-          values: Array.from(Array.isArray(values) ? values : (config?.values ?? []), normalizedKey),
+          text: String(config?.text ?? config?.cursor?.text ?? config),
+          values: Array.from(Array.isArray(values) ? values : (config?.values ?? []), keyValue),
           ...(config?.[PIPELINED_CONTROL] && { with: config[PIPELINED_CONTROL] }),
         },
       }))
@@ -152,12 +151,9 @@ function observeArrival(
   response.once('finish', finish)
 }
 
-/**
- * Normalizes an SQL parameter, so that the hunt can guess whether two statements access the same row. All
- * objects count as equal. This can cause an unnecessary search, but cannot hide a race.
- */
-function normalizedKey(value: unknown): string {
-  return typeof value === 'object' ? '' : String(value).slice(0, 200).toLowerCase()
+/** Returns a parameter that may identify a row. Omitting the others can cause a needless search, but hides no race. */
+function keyValue(value: unknown): string | undefined {
+  return typeof value === 'object' || String(value).length > 200 ? undefined : String(value)
 }
 
 function callingFiles(): string[] {

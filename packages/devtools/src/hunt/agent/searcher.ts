@@ -11,7 +11,6 @@ import { isHoldfastError, messageOf } from 'holdfast/internal'
 import { exploreOnce } from '../../race/explore.ts'
 import type { SnapshotRow } from '../../race/oracle/outcome.ts'
 import type { PoolLike } from '../../race/postgres/intercept-pg.ts'
-import { openPgBackend } from '../../race/postgres/pg-backend.ts'
 import { openControl } from '../../race/postgres/pg-control-connection.ts'
 import { type Race, resolveRaceOptions } from '../../race/race.ts'
 import { propose } from '../../race/remedy/propose.ts'
@@ -19,25 +18,21 @@ import { tryRemedies } from '../../race/remedy/try-remedies.ts'
 import { type RemedyResult, recommended } from '../../race/report/remedy-result.ts'
 import { wantsRemedies, withRemedies } from '../../race/report/report.ts'
 import { realNow, wallClock } from '../../race/scheduler/real-time.ts'
-import type { Run } from '../../race/scheduler/scheduler.ts'
-import type { Step } from '../../race/scheduler/task.ts'
-import { Execution } from '../../race/search/execution.ts'
 import type { Exploration } from '../../race/search/explorer.ts'
-import { serially } from '../../race/search/preemption-search.ts'
 import { issuedBy, withRenewedCredentials } from '../credentials.ts'
 import { type DatabaseState, type TableCache, writeDatabaseState } from '../database-state.ts'
+import { findingsIn } from '../finding.ts'
 import {
   type Action,
   digest,
   type HuntScenario,
   type IssuedCredentials,
   type PairVerdict,
+  type RemedySearch,
   type Search,
-  statementShape,
 } from '../model.ts'
-import { writtenTables } from '../predict.ts'
 import { windowsOf } from '../windows.ts'
-import { exploreUntilFound } from './explore-until-found.ts'
+import { type Declined, observe, rehearse, STALL_MS, unknown } from './rehearse.ts'
 import { type Send, senderFor } from './send.ts'
 
 export interface RecordedOperation {
@@ -65,12 +60,6 @@ const SETTINGS = ['no cache', 'advancing clock', 'warm cache', 'new login', 'rec
 type Setting = (typeof SETTINGS)[number]
 
 const CACHE_MS = 10 * 60_000
-/** The number of runs to reserve for the serial orders and for the schedules that the explorer suggests. */
-const GUESSED_RUNS = 16
-/** Short requests are cheap to repeat. A pair with at most 40 steps gets a budget of at least 40 runs. */
-const SHORT = { steps: 40, runs: 40 }
-const STALL_MS = 10_000
-const UNAUTHORIZED = 401
 /**
  * Timestamp columns that are not compared. ORMs often write a stale value back into them. This is harmless,
  * and reporting it would hide more important findings.
@@ -86,7 +75,9 @@ interface Found extends Exploration {
 export class Searcher {
   readonly #application: Application
   readonly #cache: TableCache = new Map()
-  readonly #found = new Map<string, Found>()
+  readonly #found = new Map<number, Found>()
+  /** Tables that the application has read only at first. It probably keeps them in a cache. */
+  readonly #cachedTables = new Set<string>()
   #send: Send | undefined
   /** The entry of `SETTINGS` with which the last search succeeded. It is tried first. */
   #setting: Setting = 'no cache'
@@ -106,12 +97,13 @@ export class Searcher {
     const endMs = realNow() + resolveRaceOptions(search.options).seconds * 1_000
     const verdicts: Partial<Record<Setting, PairVerdict>> = {}
     let apart: PairVerdict | undefined
+    const used = new Set<string>()
     blocked.clear()
     for (const setting of new Set([this.#setting, ...SETTINGS])) {
       if (setting === 'new login' && search.scenario.actions.every(({ login }) => login === undefined))
         continue
       let isFinal = false
-      const verdict = await this.#attempt(search, setting, endMs).catch((error): SearchAttempt => {
+      const verdict = await this.#attempt(search, setting, endMs, used).catch((error): SearchAttempt => {
         isFinal = !isHoldfastError(error, 'RACE_SCHEDULE_DIVERGED')
         return unknown(messageOf(error))
       })
@@ -120,7 +112,7 @@ export class Searcher {
           `a call to ${[...blocked].join(', ')} was blocked, because calls to outside services are not repeated`,
         )
       if (verdict.kind === 'searched') this.#setting = setting
-      if (verdict.isUnauthorized) apart = verdict
+      if (verdict.kind === 'apart' && verdict.isUnauthorized) apart = verdict
       else if (verdict.kind !== 'unknown' || isFinal || realNow() > endMs) return verdict
       verdicts[setting] = verdict
     }
@@ -128,37 +120,47 @@ export class Searcher {
   }
 
   /** Tries remedies until one removes the race. */
-  async remedy(name: string, seconds: number): Promise<string | undefined> {
-    const { scenario, setting, report, serial, schedules } = this.#found.get(name) as Found
-    const { finding, tasks, coverage } = report
+  async remedy({ key, schedule, seconds }: RemedySearch): Promise<string | undefined> {
+    const { scenario, setting, schedules, ...found } = this.#found.get(key) as Found
+    const { tasks, coverage } = found.report
+    const finding = findingsIn(found.report).find((one) => one.schedule === schedule)
     if (finding === undefined) return undefined
     const endMs = realNow() + seconds * 1_000
     const race = await this.#prepare(scenario, setting)
     const results: RemedyResult[] = []
-    for (const proposal of propose(finding, tasks)) {
+    for (const proposal of propose(finding, tasks, found.catalog)) {
       const limits = {
         schedules: 1_000_000,
         seconds: coverage.seconds + (endMs - realNow()) / 1_000,
         stallTimeoutMs: STALL_MS,
       }
       const tried = await tryRemedies(
-        race,
-        report,
-        serial,
+        { ...race, stopsEarly: true },
+        { ...found, report: { ...found.report, finding } },
         limits,
         (treated, options, trial) => exploreOnce(treated, { ...options, schedules }, trial),
         [proposal],
       )
       results.push(...tried)
-      if (tried.some(({ result }) => result === 'removes')) return recommended(finding, results)
+      if (tried.some(({ result }) => result === 'removes')) return recommended(finding.advice, results)
     }
-    return results.every(({ result }) => result === 'not tried') ? undefined : recommended(finding, results)
+    return results.every(({ result }) => result === 'not tried')
+      ? undefined
+      : recommended(finding.advice, results)
   }
 
-  async #attempt(search: Search, setting: Setting, endMs: number): Promise<SearchAttempt> {
-    const { scenario } = search
+  async observe(scenario: HuntScenario): Promise<string[] | undefined> {
+    try {
+      return await observe(await this.#prepare(scenario, this.#setting), scenario)
+    } catch {
+      return undefined // The scenario lacks something that the actions need.
+    }
+  }
+
+  async #attempt(search: Search, setting: Setting, endMs: number, used: Set<string>): Promise<SearchAttempt> {
+    const { scenario, stopsEarly = false } = search
     const race = await this.#prepare(scenario, setting)
-    const needed = await rehearse(race, search, setting === 'no cache')
+    const needed = await rehearse(race, search, setting === 'no cache', used)
     if (typeof needed !== 'number') return needed
     const options = resolveRaceOptions({
       schedules: needed,
@@ -166,22 +168,28 @@ export class Searcher {
       ...search.options,
       seconds: Math.max(1, (endMs - realNow()) / 1_000),
     })
-    const { report, serial } = await (search.stopsEarly ? exploreUntilFound : exploreOnce)(race, options)
+    const found = await exploreOnce({ ...race, stopsEarly }, options)
+    const { report } = found
     const { finding, coverage } = report
     if (finding?.anomaly === 'state outlives setup') return unknown(finding.explanation)
     // Check that the requests still work. A token may have expired during the search, for example.
-    const afterwards = await rehearse(race, search, false)
+    const stillUsed = new Set<string>()
+    const afterwards = await rehearse(race, search, false, stillUsed)
     if (typeof afterwards !== 'number') return unknown(`after the search, ${afterwards.reason}`)
+    for (const table of used) if (!stillUsed.has(table)) this.#cachedTables.add(table)
     if (finding !== undefined)
-      this.#found.set(race.name, { scenario, setting, report, serial, schedules: options.schedules })
-    const remedies = wantsRemedies(report, options)
-      ? await tryRemedies(race, report, serial, options, exploreOnce)
-      : []
+      this.#found.set(search.key, { ...found, scenario, setting, schedules: options.schedules })
+    const remedies =
+      wantsRemedies(report, options) && finding?.harm !== 'body'
+        ? await tryRemedies(race, found, options, exploreOnce)
+        : []
     // Error responses are not failures here. `rehearse` has checked that they match the recording.
     const ok = finding === undefined && report.untested.length === 0
     return {
       kind: 'searched',
       report: { ...withRemedies(report, remedies), failing: [], ok },
+      needsLogin: setting === 'new login',
+      tables: [...new Set([...used, ...this.#cachedTables])],
       isComplete:
         coverage.seconds < options.seconds || coverage.schedules >= Math.min(needed, options.schedules),
     }
@@ -195,11 +203,7 @@ export class Searcher {
     const { store, operations } = this.#application
     const actions = setting === 'new login' ? await this.#logIn(recorded) : recorded
     const [first, second] = recorded
-    const names =
-      first.name === second.name
-        ? [`first ${first.name}`, `second ${second.name}`]
-        : [first.name, second.name]
-    const tasks = Object.fromEntries(actions.map((action, at) => [names[at], this.#taskOf(action)]))
+    const tasks = Object.fromEntries(actions.map((action, at) => ['AB'[at], this.#taskOf(action)]))
     await this.#load(operations.get(first.operation ?? '')?.state ?? state)
     const behindMs = setting === 'recorded clock' ? atMs - wallClock() : 0
     const aheadMs = (): number => {
@@ -213,6 +217,7 @@ export class Searcher {
       aheadMs,
       compared,
       windows: windowsOf,
+      rejectsServerErrors: true,
     }
   }
 
@@ -254,84 +259,7 @@ export class Searcher {
   }
 }
 
-type SearchAttempt = PairVerdict & { readonly isUnauthorized?: boolean }
-type Declined = Exclude<SearchAttempt, { kind: 'searched' }>
-
-function unknown(reason: string): Declined {
-  return { kind: 'unknown', reason }
-}
-
-/** Runs the actions serially. If both behave as recorded, returns how many runs the search needs. */
-async function rehearse(
-  race: Race,
-  { scenario, expected = [] }: Search,
-  twice: boolean,
-): Promise<number | Declined> {
-  const options = resolveRaceOptions({ stallTimeoutMs: STALL_MS })
-  const names = Object.keys(race.definition.tasks)
-  const stepsOf = (run: Run, task: number): Step[] => run.steps.filter((step) => step.task === names[task])
-  const deviation = (run: Run, task: 0 | 1): string | undefined =>
-    deviationOf(scenario.actions[task], run.results[task], stepsOf(run, task))
-  const backend = await openPgBackend(race, options)
-  try {
-    const execution = new Execution(race, options, backend)
-    const { run } = await execution.run(serially([0, 1]))
-    const reason = deviation(run, 0)
-    if (reason !== undefined) return unknown(reason)
-    const sent = new Set(stepsOf(run, 0).map(statementShape))
-    if (!expected.every((shape) => sent.has(shape)))
-      return unknown('this process did not send the recorded statements')
-    if (twice && (await execution.run(serially([0, 1]))).run.steps.length !== run.steps.length)
-      return unknown('two serial runs sent different statements')
-    const runsFor = (second: Run): number =>
-      Math.max(
-        run.steps.length > SHORT.steps ? 0 : SHORT.runs,
-        GUESSED_RUNS + windowsOf(stepsOf(run, 0)).length + windowsOf(stepsOf(second, 1)).length,
-      )
-    if (deviation(run, 1) === undefined) return runsFor(run)
-    const { run: reversed } = await execution.run(serially([1, 0]))
-    const other = deviation(reversed, 1)
-    if (other === undefined) return runsFor(reversed)
-    // The same request has just succeeded on the same rows, so the rows cannot explain this failure. The
-    // cause must be in the application's memory.
-    if (digest(scenario.actions[0]) === digest(scenario.actions[1])) return unknown(other)
-    return {
-      kind: 'apart',
-      reason: other,
-      isUnauthorized: responseStatusOf(scenario.actions[1], reversed.results[1]) === UNAUTHORIZED,
-    }
-  } finally {
-    await backend.end()
-  }
-}
-
-type Result = Run['results'][number] | undefined
-
-/**
- * Checks that a repeated action behaves like its recording. Returns the difference, or undefined
- * if it passes.
- *
- * The check is lenient, because a race file must still work after the user has fixed the code. The action may
- * send different SQL, and needs to write only half of the recorded tables.
- */
-function deviationOf(action: Action, result: Result, steps: readonly Step[]): string | undefined {
-  const { name, writes } = action
-  if (result !== undefined && 'error' in result)
-    return `${name} failed when it was repeated: ${messageOf(result.error)}`
-  const status = responseStatusOf(action, result)
-  if (status !== action.status && Math.max(status, action.status) >= 300)
-    return `${name} returned status ${status} when it was repeated, instead of ${action.status}`
-  const written = writtenTables(steps)
-  const missing = writes.filter((table) => !written.includes(table))
-  return missing.length > writes.length / 2
-    ? `${name} did not write ${missing.join(', ')} when it was repeated`
-    : undefined
-}
-
-function responseStatusOf({ request }: Action, result: Result): number {
-  if (result === undefined || 'error' in result) return 500
-  return request === undefined ? 200 : (result.value as { status: number }).status
-}
+type SearchAttempt = Extract<PairVerdict, { kind: 'searched' }> | Declined
 
 function compared({ t, r }: SnapshotRow): SnapshotRow {
   return { t, r: Object.fromEntries(Object.entries(r).filter(([name]) => !UPDATED_AT.test(name))) }

@@ -20,7 +20,15 @@ import promises from 'node:timers/promises'
 import { installVirtualGlobals } from '../../race/sandbox/virtual-globals.ts'
 import { currentTask } from '../../race/scheduler/task.ts'
 import type { DatabaseState } from '../database-state.ts'
-import { databaseName, OWN_SESSION, requestShape, type Search, type StopCondition } from '../model.ts'
+import {
+  databaseName,
+  type HuntScenario,
+  OWN_SESSION,
+  type RemedySearch,
+  requestShape,
+  type Search,
+  type StopCondition,
+} from '../model.ts'
 import { hooks, OPERATION } from '../operation.ts'
 import { type Agent, type Any, forever, wrap } from './agent.ts'
 import { Driver, databaseAddressOf } from './driver.ts'
@@ -105,8 +113,8 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
         }
         return searcher.search(search)
       })
-    handlers.remedy = ({ name, seconds }: { name: string; seconds: number }) =>
-      context.run('search', () => searcher?.remedy(name, seconds))
+    handlers.remedy = (search: RemedySearch) => context.run('search', () => searcher?.remedy(search))
+    handlers.observe = (scenario: HuntScenario) => context.run('search', () => searcher?.observe(scenario))
     await channel.call('arrive')
   }
 

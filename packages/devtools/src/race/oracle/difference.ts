@@ -1,4 +1,5 @@
 /** Compares the outcome of a schedule with the most similar outcome of a serial order. */
+import { byHarm, type Harm, statusClassOf } from './harm.ts'
 import type { RunOutcome } from './outcome.ts'
 
 /** Matches the placeholder name of a generated value, such as an id. */
@@ -31,69 +32,153 @@ export type OutcomeChange =
       readonly error: string | undefined
       readonly insteadValue: string | undefined
       readonly insteadError: string | undefined
+      /** The parts of a returned object that differ. */
+      readonly fields: readonly FieldChange[]
     }
+
+export interface FieldChange {
+  /** For example `body.items[0].price`. It is '' for the whole value. */
+  readonly path: string
+  readonly is: unknown
+  readonly instead: unknown
+}
 
 export interface Difference {
   /** The serial order with the most similar outcome. */
   readonly order: readonly string[]
   /** The changed rows, followed by the changed results of tasks. */
   readonly changes: readonly OutcomeChange[]
-  /** True if the rows or the failures differ, and not only the returned values. */
-  readonly costly: boolean
+  /** The harm of the worst change. */
+  readonly harm: Harm
   /** Groups similar findings by describing where they differ, as in `account: balance; returned`. */
   readonly kind: string
 }
 
-interface ComparedOutcomes {
+export interface OrderOutcome {
+  readonly order: readonly string[]
   readonly outcome: RunOutcome
-  readonly serial: readonly { readonly order: readonly string[]; readonly outcome: RunOutcome }[]
 }
 
-/** Returns the difference from the most similar serial order, or undefined if no serial order has run. */
+interface ComparedOutcomes {
+  readonly outcome: RunOutcome
+  readonly serial: readonly OrderOutcome[]
+  /** The serial orders of the tasks that were not refused. They count only if they show less harm. */
+  readonly partial?: readonly OrderOutcome[]
+  /** Places in which serial runs differ from each other, as `placesOf` names them. They are not compared. */
+  readonly unstable?: ReadonlySet<string>
+}
+
+/**
+ * Returns the difference from the serial order that shows the least harm and the fewest changes. Returns
+ * undefined if no serial order has run.
+ */
 export function differenceOf(
   tasks: readonly string[],
-  { outcome, serial }: ComparedOutcomes,
+  { outcome, serial, partial = [], unstable = new Set() }: ComparedOutcomes,
 ): Difference | undefined {
-  const all = serial.map(({ order, outcome: other }) => {
-    const more = minus(outcome.rows, other.rows)
-    const less = minus(other.rows, outcome.rows)
-    const failures = tasks.filter(
-      (_, i) => (outcome.errors[i] === undefined) !== (other.errors[i] === undefined),
-    )
-    const results = tasks.filter((_, i) => taskResultText(outcome, i) !== taskResultText(other, i))
-    return { order, other, more, less, failures, results }
+  const all = [...serial, ...partial].map(({ order, outcome: other }, at) => {
+    const [more, less] = [minus(outcome.rows, other.rows), minus(other.rows, outcome.rows)]
+    const stable = (change: OutcomeChange): OutcomeChange[] => withoutPlaces(change, unstable)
+    const rows = rowChanges(more.map(parsed), less.map(parsed)).flatMap(stable)
+    const significant = rows.filter((change) => harmOf(change) === 'rows')
+    const results = tasks.flatMap((task, index) => resultChange(task, index, outcome, other)).flatMap(stable)
+    const changes = [...(significant.length > 0 ? significant : rows), ...results]
+    const [harm = 'body'] = changes.map(harmOf).sort(byHarm)
+    const distance = [
+      Number(at >= serial.length),
+      rows.length === 0 ? 0 : more.length + less.length,
+      results.filter((change) => harmOf(change) === 'status').length,
+      results.length,
+    ]
+    return { order, changes, harm, distance }
   })
   const [nearest] = all.sort(
     (a, b) =>
-      a.more.length + a.less.length - b.more.length - b.less.length ||
-      a.failures.length - b.failures.length ||
-      a.results.length - b.results.length,
+      Number(a.changes.length > 0) - Number(b.changes.length > 0) ||
+      byHarm(b.harm, a.harm) ||
+      (a.distance.map((one, at) => one - (b.distance[at] as number)).find(Boolean) ?? 0),
   )
   if (nearest === undefined) return undefined
-  const { order, other, more, less, failures } = nearest
-  const results = tasks.flatMap((task, i): OutcomeChange[] =>
-    taskResultText(outcome, i) === taskResultText(other, i)
-      ? []
-      : [
-          {
-            kind: 'result',
-            task,
-            value: outcome.values[i],
-            error: outcome.errors[i],
-            insteadValue: other.values[i],
-            insteadError: other.errors[i],
-          },
-        ],
-  )
-  const rows = rowChanges(more.map(parsed), less.map(parsed))
-  const significant = rows.filter((change) => change.kind !== 'row' || change.columns.some(isRealChange))
-  const changes = [...(significant.length > 0 ? significant : rows), ...results]
-  return {
-    order,
-    changes,
-    costly: more.length + less.length + failures.length > 0,
-    kind: [...new Set(changes.map(kindOf))].sort().join('; '),
-  }
+  const { order, changes, harm } = nearest
+  return { order, changes, harm, kind: [...new Set(changes.map(kindOf))].sort().join('; ') }
+}
+
+export function harmOf(change: OutcomeChange): Harm {
+  if (change.kind === 'row') return change.columns.some(isRealChange) ? 'rows' : 'body'
+  if (change.kind !== 'result') return 'rows'
+  const classOf = (value: string | undefined, error: string | undefined): string =>
+    error === undefined ? statusClassOf(fromJson(value)).replace(GENERATED, '#') : 'failure'
+  return classOf(change.value, change.error) === classOf(change.insteadValue, change.insteadError)
+    ? 'body'
+    : 'status'
+}
+
+/** Returns a text that is equal for two differences if their worst changes have the same places and values. */
+export function signatureOf({ changes, harm }: Difference): string {
+  const worst = changes.filter((change) => harmOf(change) === harm)
+  const texts = worst.map((change) => {
+    const text = JSON.stringify(change.kind === 'result' ? resultEvidence(change, harm) : change)
+    // The distance to a fixed time changes from one replay to the next.
+    return text
+      .replace(GENERATED, '#')
+      .replace(change.kind === 'row' ? /<now [^<>]* s>/g : /<now[^<>]*>/g, '<time>')
+  })
+  return texts.sort().join('\n')
+}
+
+function resultEvidence({ task, fields, error, insteadError }: ResultChange, harm: Harm): unknown {
+  if (harm === 'body') return [task, fields, error, insteadError]
+  return [task, fields.filter(({ path }) => path.startsWith('status')), error === undefined]
+}
+
+type ResultChange = Extract<OutcomeChange, { kind: 'result' }>
+
+function resultChange(task: string, index: number, outcome: RunOutcome, other: RunOutcome): ResultChange[] {
+  if (taskResultText(outcome, index) === taskResultText(other, index)) return []
+  const [value, insteadValue] = [outcome.values[index], other.values[index]]
+  const [error, insteadError] = [outcome.errors[index], other.errors[index]]
+  const fields =
+    (error ?? insteadError) === undefined ? fieldChanges(fromJson(value), fromJson(insteadValue)) : []
+  return [{ kind: 'result', task, value, error, insteadValue, insteadError, fields }]
+}
+
+function fromJson(json: string | undefined): unknown {
+  return json === undefined || json === 'undefined' ? undefined : JSON.parse(json)
+}
+
+/** Lists the leaves in which two values differ. Omits differences between generated values if there are others. */
+export function fieldChanges(is: unknown, instead: unknown, path = ''): FieldChange[] {
+  if (same(is, instead)) return []
+  const isTree = (value: unknown): value is Record<string, unknown> =>
+    typeof value === 'object' && value !== null
+  if (!isTree(is) || !isTree(instead) || Array.isArray(is) !== Array.isArray(instead))
+    return [{ path, is, instead }]
+  if (Array.isArray(is) && is.length !== instead.length)
+    return [{ path: path === '' ? 'length' : `${path}.length`, is: is.length, instead: instead.length }]
+  const all = [...new Set([...Object.keys(is), ...Object.keys(instead)])].flatMap((name) => {
+    const inner = Array.isArray(is) ? `${path}[${name}]` : path === '' ? name : `${path}.${name}`
+    return fieldChanges(is[name], instead[name], inner)
+  })
+  if (all.length === 0) return [{ path, is, instead }] // only the order of the fields differs
+  return all.some(isRealChange) ? all.filter(isRealChange) : all
+}
+
+/** Names the columns and fields that a change concerns. Tasks that run the same code share their places. */
+export function placesOf(change: OutcomeChange): string[] {
+  if (change.kind === 'row') return change.columns.map(({ column }) => `${change.table}: ${column}`)
+  if (change.kind !== 'result') return [`rows of ${change.table}`]
+  return change.fields.length === 0
+    ? ['failure']
+    : change.fields.map(({ path }) => `result: ${path.replace(/\[\d+]/g, '[]')}`)
+}
+
+function withoutPlaces(change: OutcomeChange, ignored: ReadonlySet<string>): OutcomeChange[] {
+  const isKept = placesOf(change).map((place) => !ignored.has(place))
+  if (!isKept.includes(true)) return []
+  if (change.kind === 'row') return [{ ...change, columns: change.columns.filter((_, at) => isKept[at]) }]
+  return [
+    change.kind === 'result' ? { ...change, fields: change.fields.filter((_, at) => isKept[at]) } : change,
+  ]
 }
 
 function taskResultText({ values, errors }: RunOutcome, task: number): string {
@@ -106,7 +191,8 @@ function kindOf(change: OutcomeChange): string {
       return `${change.table}: ${change.columns.map(({ column }) => column).join()}`
     case 'result':
       // The task's name is omitted, because tasks that run the same code differ in the same way.
-      return change.error === undefined ? 'returned' : 'failed'
+      if (change.error !== undefined) return 'failed'
+      return harmOf(change) === 'status' ? 'status' : 'returned'
     default:
       return `${change.kind} of ${change.table}`
   }

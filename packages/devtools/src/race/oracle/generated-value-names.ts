@@ -14,6 +14,10 @@ export function mark(id: string): string {
   return `${BEGIN}${id}${END}`
 }
 
+export function unmarked(text: string): string {
+  return text.replace(MARK, '$1')
+}
+
 export function isMarked(text: string): boolean {
   return text.includes(BEGIN)
 }

@@ -230,8 +230,9 @@ function wordsOf(path: string, one: string, other: string, at: Snapshot, then: S
     isSameDistance(a, at.period, b, then.period) ? 'time' : 'chance'
   const [words, others] = [one.match(WORD) ?? [], other.match(WORD) ?? []]
   const isAligned = words.length === others.length && one.replace(WORD, '') === other.replace(WORD, '')
-  if (!isAligned) return [{ path, word: WHOLE_TEXT, kind: 'chance', one, other }]
-  return words.flatMap((word, index) => {
+  const whole: WordDifference[] = [{ path, word: WHOLE_TEXT, kind: 'chance', one, other }]
+  if (!isAligned) return whole
+  const differences = words.flatMap((word, index) => {
     const counterpart = others[index] as string
     if (word === counterpart || (isMarked(word) && isMarked(counterpart))) return []
     return [
@@ -244,6 +245,10 @@ function wordsOf(path: string, one: string, other: string, at: Snapshot, then: S
       },
     ]
   })
+  // A token or signature may have other separators in the next run, so its words cannot be counted on.
+  const isToken = ({ kind, one: word }: WordDifference): boolean =>
+    kind === 'chance' && !/^-?[\d.]+\p{L}{0,2}$/u.test(word)
+  return words.length > 1 && !/\s/.test(one) && differences.some(isToken) ? whole : differences
 }
 
 /**

@@ -12,7 +12,7 @@
  * - Only measurements, such as durations, are ignored.
  */
 
-import { isMarked, mark, nameMarks } from './generated-value-names.ts'
+import { isMarked, mark, nameMarks, unmarked } from './generated-value-names.ts'
 import type { RunOutcome, SnapshotRow } from './outcome.ts'
 import { distanceText, type Period } from './timestamps.ts'
 import { type Leaf, mapLeaves } from './value-tree.ts'
@@ -75,10 +75,10 @@ export class Noise implements NoiseData {
 
 /**
  * Matches one word. A word is a marked generated value, a timestamp, a time of day, a prefix such as `INV-`
- * in `INV-1767225600000`, or a sequence of letters, digits and hyphens with an optional fraction.
+ * in `INV-1767225600000`, a number with a fraction, or a sequence of letters, digits and hyphens.
  */
 export const WORD =
-  /\uE000[^\uE001]*\uE001|\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:\s?(?:Z|[+-]\d\d(?::?\d\d)?)(?!\d))?)?(?![\w-])|\d\d:\d\d:\d\d(?:\.\d+)?|\p{L}+[_-](?=\d{13}\b)|[\p{L}\p{N}_-]+(?:\.\d+)?/gu
+  /\uE000[^\uE001]*\uE001|\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:\s?(?:Z|[+-]\d\d(?::?\d\d)?)(?!\d))?)?(?![\w-])|\d\d:\d\d:\d\d(?:\.\d+)?|\p{L}+[_-](?=\d{13}\b)|-?\d+\.\d+(?![\p{L}\p{N}_-]{3})|[\p{L}\p{N}_-]+/gu
 /** Used instead of a word's position if the whole text varies between runs. */
 export const WHOLE_TEXT = 'all'
 /** The minimum length for recognizing copies of a random value. Shorter values could match by accident. */
@@ -142,7 +142,9 @@ function normalizeLeaf(
   const replace = (word: string, place: string): string => {
     const kind = noise.kinds.get(`${path}\n${place}`)
     if (kind === 'measured' && /^-?\d/.test(word)) return '<measured>'
-    if (kind === undefined || isMarked(word) || noise.constants.has(`${path}\n${place}\n${word}`)) return word
+    if (kind === undefined || noise.constants.has(`${path}\n${place}\n${word}`)) return word
+    // A random text may contain a generated id, as a link with a token does.
+    if (isMarked(word)) return place === WHOLE_TEXT ? mark(unmarked(word)) : word
     const distance = kind === 'time' ? distanceText(word, period) : undefined
     if (distance !== undefined) return `<${distance}>`
     if (word.length >= DISTINCTIVE_LENGTH) randomWords.add(word)

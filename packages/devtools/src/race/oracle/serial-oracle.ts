@@ -1,5 +1,6 @@
-import { isRefusal, isRefusingResponse } from '../refusal.ts'
+import { httpStatusOf, isRefusal, isRefusingResponse } from '../refusal.ts'
 import type { Run } from '../scheduler/scheduler.ts'
+import type { OrderOutcome } from './difference.ts'
 import { type RunOutcome, sameOutcome } from './outcome.ts'
 
 interface OracleParts {
@@ -8,6 +9,8 @@ interface OracleParts {
   readonly runSerially: (order: readonly number[]) => Promise<RunOutcome>
   /** The user's callback. See `RaceDefinition.refused`. */
   readonly refused: ((given: unknown) => boolean) | undefined
+  /** See `Race.rejectsServerErrors`. */
+  readonly rejectsServerErrors?: boolean
 }
 
 /** How a run compares with the serial orders. */
@@ -18,7 +21,12 @@ type SerialVerdict =
       readonly refused: readonly number[]
     }
   /** `explanation` is one sentence on how the run differs from every serial order. */
-  | { readonly serial: false; readonly explanation: string }
+  | {
+      readonly serial: false
+      readonly explanation: string
+      /** The outcomes that would be correct, given that some tasks were refused. */
+      readonly partial?: readonly OrderOutcome[]
+    }
 
 const SERIAL: SerialVerdict = { serial: true, refused: [] }
 
@@ -87,11 +95,44 @@ export class SerialOracle {
       if (serial.rows !== outcome.rows || done.some((i) => serial.values[i] !== outcome.values[i])) continue
       if (refused.length === 0) return this.#failTogether(failed) ? SERIAL : { serial: true, refused: failed }
       const needless = await Promise.all(refused.map((index) => this.#isRefusedSerially(index, outcome)))
-      return { serial: true, refused: refused.filter((_, at) => !needless[at]) }
+      return this.#judgeRefusals(
+        run,
+        outcome,
+        refused.filter((_, at) => !needless[at]),
+      )
     }
     const explanation =
       'the rows or returned values do not match any serial order of the tasks that succeeded'
-    return { serial: false, explanation }
+    const partial: OrderOutcome[] = []
+    for (const order of refused.length > 0 ? permutations(done) : []) {
+      const { rows, values, errors } = await this.serial(order)
+      const merged = <T>(own: readonly T[], seen: readonly T[]): T[] =>
+        all.map((index) => (done.includes(index) ? own : seen)[index] as T)
+      const expected = {
+        rows,
+        values: merged(values, outcome.values),
+        errors: merged(errors, outcome.errors),
+      }
+      partial.push({ order: this.#names(order), outcome: expected })
+    }
+    return { serial: false, explanation, partial }
+  }
+
+  /** Judges a run whose rows are right, and in which these tasks were refused only because of concurrency. */
+  #judgeRefusals(
+    { results }: Pick<Run, 'results'>,
+    { rows }: RunOutcome,
+    refused: readonly number[],
+  ): SerialVerdict {
+    const crashed = refused.find(
+      (index) => httpStatusOf((results[index] as { value?: unknown }).value) === 500,
+    )
+    if (crashed === undefined || !this.#parts.rejectsServerErrors) return { serial: true, refused }
+    return {
+      serial: false,
+      explanation: `task ${this.#parts.names[crashed]} failed with status 500, which does not happen in any serial order`,
+      partial: this.seen().map(({ order, outcome }) => ({ order, outcome: { ...outcome, rows } })),
+    }
   }
 
   /**

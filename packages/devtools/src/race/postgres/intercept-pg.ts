@@ -1,10 +1,18 @@
 /** Patches `pg` so that a task's queries and pool checkouts become steps. Other callers are not scheduled. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { PIPELINED_CONTROL, type PipelinedControl } from 'holdfast/internal'
-import { commitsItself, withoutComments } from '../../sql/statement-writes.ts'
+import { commitsItself } from '../../sql/accesses.ts'
+import { withoutComments } from '../../sql/format.ts'
 import { hasSqlState } from '../refusal.ts'
+import { callStack } from '../scheduler/call-stacks.ts'
 import { currentTask, type DriverClient, outsideTask, type Step, type Task } from '../scheduler/task.ts'
-import { bypassesOuterTransaction, outerTransactionClient, toSavepointCommand } from './one-transaction.ts'
+import {
+  bypassesOuterTransaction,
+  outerTransactionClient,
+  SpareConnections,
+  toSavepointCommand,
+} from './one-transaction.ts'
+import type { SessionStates } from './session-state.ts'
 import type { StatementRewriter, TaskStatement } from './statement-rewriter.ts'
 import { transactionStatus, watchTransactionStatus } from './transaction-status.ts'
 import { type Ordering, sortUnordered } from './unordered-rows.ts'
@@ -31,8 +39,7 @@ interface Interception extends Ordering {
   readonly taskCount: number
   /** Called for each statement of a task. */
   used(client: DriverClient): void
-  /** The lowercase names of user-defined SQL functions that may write. */
-  readonly volatileFunctions: ReadonlySet<string>
+  readonly sessions: SessionStates
   readonly rewriter: StatementRewriter | undefined
 }
 
@@ -49,13 +56,14 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
   const { query, connect, end: endClient } = client
   const { connect: take, end: endPool } = pools
   const asyncCommitClients = new Set<Any>()
+  const spares = new SpareConnections()
   const checkout = function asyncCommitCheckout(this: Any, callback?: Any): unknown {
     const taken = Promise.resolve(take.call(this)).then(async (taken: Any) => {
       if (!asyncCommitClients.has(taken)) {
         asyncCommitClients.add(taken)
         await query.call(taken, DISABLE_SYNC_COMMIT)
       }
-      watchRelease(taken)
+      watchRelease(taken, interception.sessions)
       return taken
     })
     if (typeof callback !== 'function') return taken
@@ -68,9 +76,13 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
   client.query = function patchedQuery(this: Any, ...args: Any[]) {
     watchTransactionStatus(this)
     const task = currentTask.getStore()
-    return task === undefined
-      ? query.apply(this, args)
-      : enqueueQuery({ interception, task, client: this, query }, args)
+    if (task === undefined) return query.apply(this, args)
+    const outer = bypassesOuterTransaction(task, this)
+      ? outerTransactionClient(task, this, () => takeSpare(task, spares, this))
+      : undefined
+    return outer === undefined
+      ? enqueueQuery({ interception, task, client: this, query }, args)
+      : redirect(task, outer, args)
   }
   client.connect = function patchedConnect(this: Any, callback?: Any) {
     const task = currentTask.getStore()
@@ -99,6 +111,7 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
   return async () => {
     Object.assign(client, { query, connect, end: endClient })
     Object.assign(pools, { connect: take, end: endPool })
+    await spares.end()
     const open = [...asyncCommitClients].filter((one) => one._ended !== true && one._ending !== true)
     const reset = Promise.allSettled(open.map((one) => query.call(one, 'reset synchronous_commit')))
     // A connection that a failed schedule left busy may never reply.
@@ -117,13 +130,35 @@ const ENDS_TRANSACTION = '2D000'
 /** For each connection, the last task that opened it or took it from a pool. */
 const takenBy = new WeakMap<object, Task>()
 
-/** Detects a connection that is released with an open transaction, which its next user would inherit. */
-function watchRelease(client: Any): void {
+function takeSpare(task: Task, spares: SpareConnections, client: Any): Promise<Any> {
+  const take = (done: (error: unknown, spare?: Any) => void) =>
+    spares.take(client).then((spare) => done(undefined, spare), done)
+  return driverWork(task, spares, take, undefined) as Promise<Any>
+}
+
+/** Sends a query on the connection of the task's outer transaction, and not on the client that the task used. */
+function redirect(task: Task, outer: Promise<Any>, args: Any[]): unknown {
+  const [config] = args
+  if (typeof config?.submit === 'function') {
+    outer.then((client) => client.query(...args)).catch((error) => config.callback?.(error))
+    return config
+  }
+  const callback = typeof args.at(-1) === 'function' ? args.pop() : undefined
+  return deliver(
+    task,
+    outer.then((client) => client.query(...args)),
+    callback,
+  )
+}
+
+/** Detects a connection that is released with an open transaction or other state, which its next user inherits. */
+function watchRelease(client: Any, sessions: SessionStates): void {
   const { release } = client
   client.release = (error?: unknown) => {
     const status = transactionStatus(client)
     const task = takenBy.get(client)
     if (task !== undefined && !error && (status === 'T' || status === 'E')) task.leftOpen ??= status
+    if (!error) sessions.released(client)
     return release(error)
   }
 }
@@ -168,13 +203,20 @@ class Autocommit {
    */
   send(step: Step, perform: () => Promise<unknown>): Promise<unknown> {
     const { client, interception } = this.#call
-    const isAlone =
-      transactionStatus(client) === 'I' && commitsItself(this.#text, interception.volatileFunctions)
+    const isAlone = transactionStatus(client) === 'I' && commitsItself(this.#text, interception.catalog())
     const sent = isAlone ? this.#sendWithBegin(step, perform) : promiseOf(perform)
     return sent.then((answer) => {
       sortUnordered(this.#text, answer, interception)
-      return answer
+      return this.#noteSession(step, answer)
     })
+  }
+
+  #noteSession(step: Step, answer: unknown): unknown {
+    const { task, client, query, interception } = this.#call
+    const noted = interception.sessions.answered(task, client, step, interception.catalog(), (text) =>
+      query.call(client, text),
+    )
+    return noted?.then(() => answer) ?? answer
   }
 
   async #sendWithBegin(step: Step, perform: () => Promise<unknown>): Promise<unknown> {
@@ -209,7 +251,9 @@ class Autocommit {
       enabled: () => true,
       send: (step) => {
         step.autocommit = true
-        return outsideTask(() => query.call(client, 'commit'))
+        return outsideTask(() =>
+          query.call(client, 'commit').then((answer: unknown) => this.#noteSession(step, answer)),
+        )
       },
     })
     try {
@@ -243,7 +287,7 @@ function enqueueQuery(call: Call, args: Any[]): unknown {
   const callback = typeof last === 'function' ? last : config?.callback
   const passed = typeof last === 'function' ? args.slice(0, -1) : args
   const given = {
-    text: withoutComments(typeof config === 'string' ? config : (config?.text ?? '')).trim(),
+    text: withoutComments(typeof config === 'string' ? config : (config?.text ?? '')),
     values: (Array.isArray(passed[1]) ? passed[1] : config?.values) ?? [],
   }
   const text = toSavepointCommand(task, rewriter?.rewrite(task, given) ?? given.text)
@@ -254,6 +298,7 @@ function enqueueQuery(call: Call, args: Any[]): unknown {
     text,
     values: given.values,
     client,
+    callStack: callStack(),
     own: takenBy.get(client) === task,
     enabled: () => true,
     send: (step) => outsideTask(() => autocommit.send(step, () => query.apply(client, sent))),
@@ -310,6 +355,7 @@ function enqueueSubmittable(call: Call, args: Any[]): unknown {
     kind: 'statement',
     ...sent,
     client,
+    callStack: callStack(),
     own: takenBy.get(client) === task,
     ...(pipelined && { with: pipelined }),
     lazy: !holds,

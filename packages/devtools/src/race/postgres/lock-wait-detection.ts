@@ -16,6 +16,7 @@
  */
 
 import { HoldfastError } from 'holdfast/internal'
+import { analyze, type Statement, type StatementKind } from '../../sql/analyze.ts'
 import { deadlockError, type LockWaitDetector } from '../scheduler/lock-wait-detector.ts'
 import { eventLoopTurn, realNow } from '../scheduler/real-time.ts'
 import { type DriverClient, type Op, outsideTask, type Task } from '../scheduler/task.ts'
@@ -164,7 +165,24 @@ export class LockCheckTiming {
 const TEXTS_MAX = 1_000
 
 /** Statements that do not release any lock if they succeed inside a transaction. */
-const KEEPS_LOCKS = /^\s*(select|insert|update|delete|merge|with|values|begin|start|savepoint|lock|set)\b/i
+const KEEPS_LOCKS: readonly StatementKind[] = ['query', 'begin', 'savepoint', 'set transaction', 'session']
+const NEVER_WAITS: readonly StatementKind[] = [
+  'begin',
+  'rollback',
+  'rollback to',
+  'savepoint',
+  'release',
+  'set transaction',
+]
+
+function isOneOf(text: string, kinds: readonly StatementKind[]): boolean {
+  return analyze(text).every(({ kind }) => kinds.includes(kind))
+}
+
+function mayKeepLocks({ kind, functions }: Statement): boolean {
+  return kind === 'prepare' || functions.some((name) => name.includes('advisory'))
+}
+
 /** These waits last until the blocking transaction ends. Waits for a tuple lock may end earlier. */
 const UNTIL_END = new Set(['transactionid', 'relation'])
 
@@ -198,7 +216,7 @@ class LockHolders {
     if (client === undefined) return
     this.#taskOf.set(client, task)
     this.#holding.add(client)
-    if (/advisory|prepare\s+transaction/i.test(text)) this.#keeps.add(client)
+    if (analyze(text).some(mayKeepLocks)) this.#keeps.add(client)
   }
 
   /** Records a reply. If the transaction status is unknown, the connection is assumed to hold locks. */
@@ -206,7 +224,7 @@ class LockHolders {
     if (client === undefined) return
     const status = transactionStatus(client)
     if (status === 'I' && !this.#keeps.has(client)) this.#holding.delete(client)
-    if (status !== 'T' || !KEEPS_LOCKS.test(text)) this.#releases += 1
+    if (status !== 'T' || !isOneOf(text, KEEPS_LOCKS)) this.#releases += 1
   }
 
   /** True if the statement is certainly still blocked: no lock was released since the last check. */
@@ -220,7 +238,7 @@ class LockHolders {
    * statements like BEGIN, which never wait.
    */
   mayWait({ client, text }: Op): boolean {
-    if (/^\s*(begin|start\s+transaction|rollback|savepoint|release|set)\b/i.test(text)) return false
+    if (isOneOf(text, NEVER_WAITS)) return false
     for (const other of this.#holding) if (other !== client) return true
     return false
   }

@@ -1,9 +1,11 @@
 /**
  * Wraps a whole task in one transaction, which some remedies need.
  *
- * All statements use the first connection that the task takes from any pool. The task's own transactions
+ * All statements use the first connection that the task takes from any `pg.Pool`. If the task starts with
+ * another client, as it does under Knex, they use a connection of the search. The task's own transactions
  * become savepoints, so ORMs and HTTP handlers keep working.
  */
+import { replaceStatements } from '../../sql/rewrite.ts'
 import { currentTask, type Task } from '../scheduler/task.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the driver's pool and client are passed through
@@ -59,16 +61,16 @@ export function inOneTransaction(body: () => unknown, begin: string): () => Prom
 
 /**
  * Returns the connection of the task's outer transaction. Returns undefined if the task is not wrapped, or if
- * the pool connects to another database.
+ * `source`, which is a pool or a client, connects to another database.
  */
 export function outerTransactionClient(
   task: Task,
-  pool: Any,
+  source: Any,
   take: () => Promise<Any>,
 ): Promise<Any> | undefined {
   const outer = outerTransactions.get(task)
   if (outer === undefined) return undefined
-  const address = addressOf(pool)
+  const address = addressOf(source)
   if (outer.shared !== undefined) return outer.address === address ? outer.shared : undefined
   outer.address = address
   outer.shared = take().then(
@@ -88,15 +90,20 @@ export function outerTransactionClient(
   return outer.shared
 }
 
-function addressOf({ options }: Any): string {
-  const { connectionString, host, port, database } = options
-  return JSON.stringify([connectionString, host, port, database])
+const addresses = new WeakMap<object, string>()
+
+function addressOf(source: Any): string {
+  if (!addresses.has(source)) {
+    const { host, port, database } = source.Client === undefined ? source : new source.Client(source.options)
+    addresses.set(source, JSON.stringify([host, port, database]))
+  }
+  return addresses.get(source) as string
 }
 
 /** True if the task should run in one transaction, but `client` is not that transaction's connection. */
 export function bypassesOuterTransaction(task: Task, client: object): boolean {
   const outer = outerTransactions.get(task)
-  return outer !== undefined && outer.client !== undefined && outer.client !== client
+  return outer !== undefined && outer.client !== client
 }
 
 const SAVEPOINT = 'holdfast_race'
@@ -105,17 +112,18 @@ const SAVEPOINT = 'holdfast_race'
 export function toSavepointCommand(task: Task, text: string): string {
   const outer = outerTransactions.get(task)
   if (outer === undefined || Number.isNaN(outer.savepoints)) return text
-  if (/^\s*(begin|start\s+transaction)\b/i.test(text)) {
-    outer.savepoints += 1
-    return `savepoint ${SAVEPOINT}_${outer.savepoints}`
-  }
-  // Ignore SET TRANSACTION, because the outer transaction determines the isolation level.
-  if (/^\s*set\s+(local\s+)?transaction\b/i.test(text)) return 'select 1'
-  const [, word = ''] = /^\s*(commit|end|rollback|abort)\b(?!\s+(to|prepared)\b)/i.exec(text) ?? []
-  if (word === '' || outer.savepoints === 0) return text
-  const name = `${SAVEPOINT}_${outer.savepoints}`
-  outer.savepoints -= 1
-  return /commit|end/i.test(word) ? `release savepoint ${name}` : `rollback to savepoint ${name}`
+  return replaceStatements(text, ({ kind }) => {
+    if (kind === 'begin') {
+      outer.savepoints += 1
+      return `savepoint ${SAVEPOINT}_${outer.savepoints}`
+    }
+    // Ignore SET TRANSACTION, because the outer transaction determines the isolation level.
+    if (kind === 'set transaction') return 'select 1'
+    if ((kind !== 'commit' && kind !== 'rollback') || outer.savepoints === 0) return undefined
+    const name = `${SAVEPOINT}_${outer.savepoints}`
+    outer.savepoints -= 1
+    return kind === 'commit' ? `release savepoint ${name}` : `rollback to savepoint ${name}`
+  })
 }
 
 function withoutRelease(client: Any, outer: OuterTransaction): Any {
@@ -149,5 +157,34 @@ export function withTaskRetry(
         if (attempt === ATTEMPTS_MAX || !isRetryable(error)) throw error
       }
     }
+  }
+}
+
+/** The connections for the outer transactions of tasks whose clients do not come from a `pg.Pool`. */
+export class SpareConnections {
+  readonly #all: Any[] = []
+  readonly #idle = new Set<Any>()
+
+  /**
+   * Returns a connection to the database of `client`, with the settings and type parsers of that client.
+   * Call this outside the task.
+   */
+  async take(client: Any): Promise<Any> {
+    const idle = [...this.#idle].find((one) => addressOf(one) === addressOf(client))
+    if (this.#idle.delete(idle)) return idle
+    const { connectionParameters: parameters, password, _types: types } = client
+    const spare = Object.assign(new client.constructor({ ...parameters, password }), { _types: types })
+    this.#all.push(spare.on('error', () => {}))
+    await spare.connect()
+    const { rows } = await client.query(
+      `select name, setting from pg_catalog.pg_settings where source = 'session'`,
+    )
+    for (const { name, setting } of rows)
+      await spare.query('select pg_catalog.set_config($1, $2, false)', [name, setting])
+    return Object.assign(spare, { release: () => this.#idle.add(spare) })
+  }
+
+  async end(): Promise<void> {
+    await Promise.allSettled(this.#all.map((spare) => spare.end()))
   }
 }

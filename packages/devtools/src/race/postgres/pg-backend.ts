@@ -1,4 +1,6 @@
 import { HoldfastError } from 'holdfast/internal'
+import { EMPTY_CATALOG, readSqlCatalog, type SqlCatalog } from '../../sql/catalog.ts'
+import { loadSqlParser } from '../../sql/parser.ts'
 import type { Relations } from '../../sql/relations.ts'
 import type { SnapshotRow, Tables } from '../oracle/outcome.ts'
 import type { Race, RaceDatabase, ResolvedOptions } from '../race.ts'
@@ -16,6 +18,7 @@ import { openControl, poolOf } from './pg-control-connection.ts'
 import { findTables, readSnapshotRows } from './pg-read-rows.ts'
 import { currentTransaction, PgRowRestorer } from './pg-restore-rows.ts'
 import { PgSequences } from './pg-sequences.ts'
+import { SessionStates } from './session-state.ts'
 import type { StatementRewriter } from './statement-rewriter.ts'
 import { dropIndex } from './unique-index.ts'
 
@@ -40,6 +43,8 @@ export interface PgBackend {
   restoreRows(): Promise<void>
   /** Finds the tables to compare. Called after the first `setup`. */
   findTables(): Promise<Tables>
+  /** Returns the views, functions and triggers that `findTables` has found. */
+  catalog(): SqlCatalog
   read(tables: Tables): Promise<MarkedRows>
   /**
    * Reads the foreign keys, triggers and defaults of the tables. The search needs them to decide which steps
@@ -60,6 +65,7 @@ export async function openPgBackend(
   rewriter?: StatementRewriter,
 ): Promise<PgBackend> {
   const pool = poolOf(race)
+  await loadSqlParser()
   const control = await openControl(pool, { stallTimeoutMs })
   try {
     await claimDatabase(race.name, control, seconds * 1_000)
@@ -69,14 +75,15 @@ export async function openPgBackend(
   }
   const tasks = Object.keys(race.definition.tasks).length
   const sequences = new PgSequences(control)
-  const [volatileFunctions, sortedViews] = [new Set<string>(), new Set<string>()]
+  const sessions = new SessionStates()
+  let catalog = EMPTY_CATALOG
   const databases = new Set<string>()
   const undo = [
     interceptPg(pool, {
       taskCount: tasks,
       used: (client) => databases.add(databaseOf(client)),
-      volatileFunctions,
-      sortedViews,
+      catalog: () => catalog,
+      sessions,
       isGeneratedId: (value) => sequences.isId(value),
       rewriter,
     }),
@@ -117,10 +124,10 @@ export async function openPgBackend(
     serialOrdersRan: () => sequences.skipUnused(),
     restoreRows: () => state.restore(),
     async findTables() {
-      for (const { name, kind } of await findFunctionsAndViews(control))
-        (kind === 'view' ? sortedViews : volatileFunctions).add(name)
+      catalog = await readSqlCatalog(control)
       return findTables(control)
     },
+    catalog: () => catalog,
     readRelations: () => readRelations(control),
     async read(tables) {
       checkDatabase(race, databaseOf(control), databases)
@@ -134,7 +141,10 @@ export async function openPgBackend(
       waits = new PgLockWaitDetector({ control, stallTimeoutMs, blockedAfterMs, timing })
       return waits
     },
-    settle: async () => waits?.rollBackOpenTransactions(),
+    async settle() {
+      await waits?.rollBackOpenTransactions()
+      await sessions.settle()
+    },
     end,
   }
 }
@@ -175,19 +185,4 @@ async function databaseClock(control: RawClient): Promise<number> {
     mostMs = Math.min(mostMs, Number(rows[0].ms) - askedMs)
   }
   return leastMs <= 0 && mostMs >= 0 ? 0 : mostMs
-}
-
-/**
- * Finds volatile user-defined functions and views with ORDER BY. The CASE skips system views, because reading
- * their definitions takes as long as 30 schedules.
- */
-async function findFunctionsAndViews(
-  control: RawClient,
-): Promise<{ name: string; kind: 'function' | 'view' }[]> {
-  const { rows } = await control.query(`
-    select lower(proname) as name, 'function' as kind from pg_catalog.pg_proc
-    where oid >= 16384 and provolatile = 'v' and prorettype <> 'trigger'::regtype
-    union select lower(relname), 'view' from pg_catalog.pg_class
-    where case when oid >= 16384 and relkind = 'v' then pg_catalog.pg_get_viewdef(oid) ~* 'order by' end`)
-  return rows
 }

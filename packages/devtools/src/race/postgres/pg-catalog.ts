@@ -1,7 +1,7 @@
 /** Reads from PostgreSQL's catalog which side effects a statement on each table can have. */
 
+import { classifyDefault, PURE_FUNCTIONS } from '../../sql/classify-statement.ts'
 import type { Relation, Relations } from '../../sql/relations.ts'
-import { CLOCK_TEXTS, PURE_FUNCTIONS } from '../../sql/sql-words.ts'
 import type { RawClient } from './intercept-pg.ts'
 
 /**
@@ -29,31 +29,16 @@ export async function readRelations(control: RawClient): Promise<Relations | und
   for (const { name, opaque, defaults } of found) {
     const key = name.toLowerCase()
     const before = relations.get(key)
+    const effects = defaults.map(classifyDefault)
+    const sequences = effects.flatMap((one) => one.sequences).map((sequence) => `sequence ${sequence}`)
     relations.set(key, {
-      writes: [...reached(key, tied), ...defaults.flatMap(sequencesOf), ...(before?.writes ?? [])],
+      writes: [...reached(key, tied), ...sequences, ...(before?.writes ?? [])],
       changes: reached(key, cascades),
-      opaque: opaque || before?.opaque === true || defaults.some((text) => !isKnown(text)),
-      clock: before?.clock === true || defaults.some((text) => CLOCK.test(text)),
+      opaque: opaque || before?.opaque === true || effects.some(({ isOpaque }) => isOpaque),
+      clock: before?.clock === true || effects.some(({ readsClock }) => readsClock),
     })
   }
   return relations
-}
-
-const CLOCK = new RegExp(
-  String.raw`\b(now|current_\w+|local(time|timestamp)|\w+_timestamp|timeofday)\b|'(${CLOCK_TEXTS})'`,
-  'i',
-)
-
-function sequencesOf(text: string): string[] {
-  return [...text.matchAll(/nextval\('([^']+)'/gi)].map(([, name]) => `sequence ${name}`)
-}
-
-/** True if a column default is a constant, a sequence value, a random UUID or the current time. */
-function isKnown(text: string): boolean {
-  const functions = [...text.matchAll(/([\w.]+)\s*\(/g)].map(([, name]) => (name as string).toLowerCase())
-  return functions.every(
-    (name) => /^(nextval|gen_random_uuid|uuid_generate_v4)$/.test(name) || CLOCK.test(name),
-  )
 }
 
 function join(to: Map<string, string[]>, name: string, others: readonly string[]): void {

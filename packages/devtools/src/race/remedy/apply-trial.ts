@@ -14,17 +14,17 @@ export function applyPgTrial(race: Race, trial: Trial): Race {
     const outer = wrapped.includes(name) ? inOneTransaction(body, begin) : body
     return [
       name,
-      again.includes(name) ? withTaskRetry(outer, isRetryable, () => clearRefusal(isRetryable)) : outer,
+      again.includes(name) ? withTaskRetry(outer, isRetryable, () => clearRetryable(isRetryable)) : outer,
     ]
   })
   return withIndex({ ...race, definition: { ...race.definition, tasks: Object.fromEntries(tasks) } }, trial)
 }
 
 /** Returns true if the current task got a retryable database error. Also clears that error. */
-function clearRefusal(isRetryable: (error: unknown) => boolean): boolean {
+function clearRetryable(isRetryable: (error: unknown) => boolean): boolean {
   const task = currentTask.getStore()
-  if (task === undefined || !isRetryable(task.refusal)) return false
-  task.refusal = undefined
+  if (task === undefined || !isRetryable(task.databaseError)) return false
+  task.clearErrors()
   return true
 }
 

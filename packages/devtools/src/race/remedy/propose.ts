@@ -1,21 +1,21 @@
-import {
-  bareColumn,
-  checkedKey,
-  comparableText,
-  comparedValues,
-  conditionOf,
-  insertTarget,
-  numberedColumn,
-  whyNotPlain,
-} from '../../sql/sql-text.ts'
+import { isWrite } from '../../sql/accesses.ts'
+import type { SqlCatalog } from '../../sql/catalog.ts'
+import { checkedKey, quotedName } from '../../sql/conditions.ts'
+import { isPlainSelect, outerJoinedTables, whyNotLockable } from '../../sql/rewrite.ts'
 import type { StatementRewriter } from '../postgres/statement-rewriter.ts'
 import { keyText, type UniqueKey } from '../postgres/unique-index.ts'
-import { accessOf, type RowAccess } from '../report/anomaly.ts'
 import type { RemedyName } from '../report/remedy-result.ts'
 import type { RaceFinding } from '../report/report.ts'
+import {
+  isIdentifiedBy,
+  numberedColumn,
+  type RowAccess,
+  rowAccessesOf,
+  whereOf,
+} from '../report/row-access.ts'
 import type { Step } from '../scheduler/task.ts'
 import { CheckedVersions, LockedReads, SerializableTransactions } from './statement-rewriters.ts'
-import { type TransactionUsage, transactionUsageOf, writes } from './transaction-usage.ts'
+import { type TransactionUsage, transactionUsageOf } from './transaction-usage.ts'
 
 /** One way to apply a remedy to the tasks. */
 export interface Trial {
@@ -43,49 +43,73 @@ export type FindingToRemedy = Pick<RaceFinding, 'anomaly' | 'steps' | 'responsib
 const EMPTY_TRIAL: Trial = { how: '', wrapped: [], begin: 'begin', again: [], againOn: [] }
 const NO_DEADLOCK = 'the finding is not a deadlock'
 
+/** The accesses of a finding's steps, and those of them that cause the race. */
+interface Accesses {
+  readonly all: readonly RowAccess[]
+  readonly responsible: readonly RowAccess[]
+}
+
+/** These faults are in the handling of connections or of state, which no trial changes. */
+const WITHOUT_TRIAL: readonly FindingToRemedy['anomaly'][] = [
+  'shared connection',
+  'transaction left open',
+  'session state left',
+  'state outlives setup',
+]
+
 /** Works out how to apply each standard remedy without changing the user's code. */
-export function propose(finding: FindingToRemedy, tasks: readonly string[]): Proposal[] {
+export function propose(finding: FindingToRemedy, tasks: readonly string[], catalog: SqlCatalog): Proposal[] {
+  if (WITHOUT_TRIAL.includes(finding.anomaly)) return []
   const facts = tasks.map((task) => transactionUsageOf(task, finding.steps))
+  const all = rowAccessesOf(finding.steps, catalog)
+  const accesses = { all, responsible: all.filter(({ step }) => finding.responsible.includes(step.number)) }
   return [
-    rowLock(finding, facts),
-    versionCheck(finding, facts),
-    uniqueConstraint(finding),
+    rowLock(accesses, facts),
+    versionCheck(all, facts),
+    uniqueConstraint(accesses),
     serializableTasks(facts),
-    orderedLocking(finding),
+    orderedLocking(finding, all),
     ...(finding.deadlock === undefined ? [] : [retryRemedy(facts, '40P01')]),
   ]
 }
 
-function rowLock(finding: FindingToRemedy, facts: readonly TransactionUsage[]): Proposal {
+function rowLock({ all, responsible }: Accesses, facts: readonly TransactionUsage[]): Proposal {
   const remedy = 'row lock'
-  const reads = finding.steps.filter((step) => accessOf(step)?.kind === 'read')
+  const reads = all.filter((access) => !isWrite(access))
   const writing = reads.filter((read) =>
-    finding.steps.some((s) => s.task === read.task && s.number > read.number && writes(s)),
+    all.some((own) => own.task === read.task && own.at > read.at && isWrite(own)),
   )
-  const tables = new Set(responsible(finding).map(({ table }) => table))
+  const tables = new Set(responsible.filter(isWrite).map(({ table }) => table))
   const near = reads.filter(
-    (read) =>
-      finding.responsible.includes(read.number) ||
-      (writing.includes(read) && tables.has(accessOf(read)?.table ?? '')),
+    (read) => responsible.includes(read) || (writing.includes(read) && tables.has(read.table)),
   )
-  const joined = near.find((step) => /\bjoin\b/i.test(step.text) && whyNotPlain(step.text) !== undefined)
-  const partly = joined && { incomplete: `FOR UPDATE cannot be added to the join at step ${joined.number}` }
+  const isLockable = ({ step }: RowAccess): boolean => whyNotLockable(step.text) === undefined
+  const joined = near.find(
+    ({ step, table }) => tables.has(table) && outerJoinedTables(step.text).includes(table),
+  )
+  const partly = joined && {
+    incomplete: `FOR UPDATE cannot be added to the outer join at step ${joined.step.number}`,
+  }
   // First try to lock only the reads involved in the race. Then try to lock every read before a write,
   // because the fix may be a lock on a parent row.
-  const trials = [near, writing].flatMap((steps) => {
-    const plain = steps.filter((step) => whyNotPlain(step.text) === undefined)
-    return plain.length === 0 ? [] : [{ ...lockTrial(plain, facts), ...partly }]
+  const trials = [near, writing].flatMap((some) => {
+    const steps = stepsOf(some.filter(isLockable))
+    return steps.length === 0 ? [] : [{ ...lockTrial(steps, facts), ...partly }]
   })
   if (trials.length > 0)
     return { remedy, trials: trials.filter(({ how }, at) => at === 0 || how !== trials[0]?.how) }
-  const [first] = near.length > 0 ? near : reads
+  const [first] = stepsOf(near.length > 0 ? near : writing)
   return {
     remedy,
     reason:
       first === undefined
         ? 'no task reads before it writes'
-        : `FOR UPDATE cannot be added to step ${first.number}: ${whyNotPlain(first.text)}`,
+        : `FOR UPDATE cannot be added to step ${first.number}: ${whyNotLockable(first.text)}`,
   }
+}
+
+function stepsOf(accesses: readonly RowAccess[]): Step[] {
+  return [...new Set(accesses.map(({ step }) => step))]
 }
 
 function lockTrial(steps: readonly Step[], facts: readonly TransactionUsage[]): Trial {
@@ -93,18 +117,25 @@ function lockTrial(steps: readonly Step[], facts: readonly TransactionUsage[]): 
   return {
     ...EMPTY_TRIAL,
     how: `FOR UPDATE at ${stepsText(steps)}${wrappedText(wrapped)}`,
-    rewriter: new LockedReads(new Set(steps.map((step) => step.text))),
+    rewriter: new LockedReads(steps.map((step) => step.text)),
     wrapped,
   }
 }
 
-function versionCheck(finding: FindingToRemedy, facts: readonly TransactionUsage[]): Proposal {
+function versionCheck(all: readonly RowAccess[], facts: readonly TransactionUsage[]): Proposal {
   const remedy = 'version check'
-  const updates = finding.steps.filter((step) => accessOf(step)?.kind === 'update')
-  const reads = finding.steps.filter((step) => {
-    const later = updates.filter((update) => update.task === step.task && update.number > step.number)
-    return whyNotPlain(step.text) === undefined && later.some((update) => isSameRow(step, update))
-  })
+  const updates = all.filter(({ kind, isDirect }) => kind === 'update' && isDirect)
+  const reads = stepsOf(
+    all.filter(
+      (read) =>
+        !isWrite(read) &&
+        read.isDirect &&
+        updates.some(
+          (update) => update.task === read.task && update.at > read.at && isSameRow(read, update),
+        ) &&
+        isPlainSelect(read.step.text),
+    ),
+  )
   if (reads.length === 0)
     return { remedy, reason: 'judging by the WHERE conditions, no task reads the row that it then updates' }
   const again = restartable(facts)
@@ -114,7 +145,7 @@ function versionCheck(finding: FindingToRemedy, facts: readonly TransactionUsage
       {
         ...EMPTY_TRIAL,
         how: `the update after ${stepsText(reads)} checks the row version${againText(again)}`,
-        rewriter: new CheckedVersions(new Set(reads.map((step) => step.text))),
+        rewriter: new CheckedVersions(reads.map((step) => step.text)),
         again,
         againOn: ['40001'],
       },
@@ -122,25 +153,20 @@ function versionCheck(finding: FindingToRemedy, facts: readonly TransactionUsage
   }
 }
 
-/**
- * Guesses whether both statements access the same row. This is assumed if their WHERE conditions are equal,
- * or if the UPDATE filters by a value from the SELECT's result, such as the id.
- */
-function isSameRow(read: Step, update: Step): boolean {
-  const [a, b] = [accessOf(read), accessOf(update)]
-  if (a?.kind !== 'read' || b === undefined || a.table !== b.table) return false
-  if (a.where === b.where) return true
-  const named = comparedValues(update.text, conditionOf(update.text), update.values)
-  const [row, ...others] = (read.result?.rows ?? []) as Record<string, unknown>[]
-  if (named === undefined || named.size === 0 || row === undefined || others.length > 0) return false
-  const known = new Map(
-    Object.entries(row).map(([column, value]) => [bareColumn(column), comparableText(value)]),
+/** Guesses whether the UPDATE changes the one row that the SELECT has returned. */
+function isSameRow(read: RowAccess, update: RowAccess): boolean {
+  const [row, ...others] = (read.step.result?.rows ?? []) as Record<string, unknown>[]
+  if (read.table !== update.table || row === undefined || others.length > 0) return false
+  return (
+    update.condition === undefined || isIdentifiedBy(update, { ...row, ...Object.fromEntries(read.keys) })
   )
-  return [...named].every(([column, value]) => known.get(column) === value)
 }
 
 function serializableTasks(facts: readonly TransactionUsage[]): Proposal {
-  const wrapped = inSeveralTransactions(facts)
+  // A statement outside a transaction would keep the default isolation level.
+  const wrapped = facts.flatMap(({ task, transactions, alone }) =>
+    alone > 0 || transactions > 1 ? task : [],
+  )
   const again = [...new Set([...wrapped, ...restartable(facts)])]
   return {
     remedy: 'serializable',
@@ -157,32 +183,27 @@ function serializableTasks(facts: readonly TransactionUsage[]): Proposal {
   }
 }
 
-function uniqueConstraint(finding: FindingToRemedy): Proposal {
+function uniqueConstraint({ responsible }: Accesses): Proposal {
   const remedy = 'unique constraint'
-  const accesses = responsible(finding)
-  const inserted = accesses.find(({ kind }) => kind === 'insert')
-  const insert = finding.steps.find((step) => step.number === inserted?.step)
-  const read = accesses.find(({ kind, table }) => kind === 'read' && table === inserted?.table)
+  const insert = responsible.find(({ kind }) => kind === 'insert')
+  const read = responsible.find(({ kind, table }) => kind === 'read' && table === insert?.table)
   if (insert === undefined || read === undefined)
     return { remedy, reason: 'no task inserts a row after checking whether it exists' }
-  const target = insertTarget(insert.text)
-  const numbered = numberedColumn(finding.steps.find((step) => step.number === read.step) as Step, insert)
-  const condition = conditionOf(finding.steps.find((step) => step.number === read.step)?.text ?? '')
-  const key = checkedKey(condition)
-  if (numbered !== undefined && target !== undefined)
+  const table = [insert.schema ?? [], insert.table].flat().map(quotedName).join('.')
+  const numbered = numberedColumn(read, insert)
+  const key = read.isDirect ? checkedKey(read.condition) : undefined
+  if (numbered !== undefined)
     return {
       remedy,
-      trials: [uniqueTrial({ ...key, table: target.table, columns: [...(key?.columns ?? []), numbered] })],
+      trials: [uniqueTrial({ ...key, table, columns: [...(key?.columns ?? []), quotedName(numbered)] })],
     }
   if (read.counts) return { remedy, reason: 'a unique key cannot limit the number of rows' }
-  if (target === undefined || key === undefined)
-    return { remedy, reason: `"${condition}" at step ${read.step} does not compare columns with values` }
-  const missing = key.columns.filter(
-    (column) =>
-      !column.endsWith(')') && target.columns?.includes(column.replaceAll('"', '').toLowerCase()) === false,
-  )
-  if (missing.length > 0) return { remedy, reason: `the INSERT does not set ${missing.join(', ')}` }
-  return { remedy, trials: [uniqueTrial({ ...key, table: target.table })] }
+  if (key === undefined)
+    return {
+      remedy,
+      reason: `"${whereOf(read)}" at step ${read.step.number} does not compare columns with values`,
+    }
+  return { remedy, trials: [uniqueTrial({ ...key, table })] }
 }
 
 function uniqueTrial(index: UniqueKey): Trial {
@@ -190,16 +211,15 @@ function uniqueTrial(index: UniqueKey): Trial {
 }
 
 /** Suggests a lock order. This remedy cannot be tested, because we cannot reorder a task's statements. */
-function orderedLocking(finding: FindingToRemedy): Proposal {
+function orderedLocking(finding: FindingToRemedy, all: readonly RowAccess[]): Proposal {
   const remedy = 'ordered locking'
   if (finding.deadlock === undefined) return { remedy, reason: NO_DEADLOCK }
   const stuck = new Set(finding.deadlock.map(({ task }) => task))
   const lockers = new Map<string, Set<string>>()
-  for (const step of finding.steps) {
-    const access = accessOf(step)
-    if (access === undefined || access.kind === 'insert' || !stuck.has(step.task)) continue
-    const row = `${access.table} where ${access.where}`
-    lockers.set(row, (lockers.get(row) ?? new Set()).add(step.task))
+  for (const access of all) {
+    if (access.kind === 'insert' || !stuck.has(access.task)) continue
+    const row = `${access.table} where ${whereOf(access)}`
+    lockers.set(row, (lockers.get(row) ?? new Set()).add(access.task))
   }
   const shared = [...lockers].flatMap(([row, by]) => (by.size > 1 ? row : [])).sort()
   return {
@@ -223,12 +243,6 @@ function retryRemedy(facts: readonly TransactionUsage[], on: string): Proposal {
     remedy: 'retry',
     trials: [{ ...EMPTY_TRIAL, how: `${again.join(', ')} run again on ${on}`, again, againOn: [on] }],
   }
-}
-
-function responsible(finding: FindingToRemedy): RowAccess[] {
-  return finding.steps
-    .filter((step) => finding.responsible.includes(step.number))
-    .flatMap((step) => accessOf(step) ?? [])
 }
 
 /** Finds the tasks with several transactions. Their locks may be released between a read and a write. */

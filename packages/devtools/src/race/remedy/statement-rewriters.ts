@@ -1,30 +1,26 @@
-import {
-  bareColumn,
-  comparableText,
-  comparedValues,
-  conditionOf,
-  forUpdate,
-  withColumn,
-  withCondition,
-} from '../../sql/sql-text.ts'
+import { accessesOf, type TableAccess } from '../../sql/accesses.ts'
+import { hasKind } from '../../sql/analyze.ts'
+import { EMPTY_CATALOG } from '../../sql/catalog.ts'
+import { shapeOf } from '../../sql/format.ts'
+import { withRowLocks, withSerializable, withVersionColumn, withVersionCondition } from '../../sql/rewrite.ts'
 import type { QueryResult, StatementRewriter, TaskStatement } from '../postgres/statement-rewriter.ts'
-import { accessOf } from '../report/anomaly.ts'
+import { isIdentifiedBy } from '../report/row-access.ts'
 import type { Task } from '../scheduler/task.ts'
 
-/** Adds FOR UPDATE to the given SELECT statements. */
+/** Adds FOR UPDATE to the given statements, whatever their values are. */
 export class LockedReads implements StatementRewriter {
   changed = 0
   bypassed = false
-  readonly #texts: ReadonlySet<string>
+  readonly #shapes: ReadonlySet<string>
 
-  constructor(texts: ReadonlySet<string>) {
-    this.#texts = texts
+  constructor(texts: readonly string[]) {
+    this.#shapes = new Set(texts.map(shapeOf))
   }
 
   rewrite(_: Task, { text }: TaskStatement): string {
-    if (!this.#texts.has(text)) return text
+    if (!this.#shapes.has(shapeOf(text))) return text
     this.changed += 1
-    return forUpdate(text)
+    return withRowLocks(text)
   }
 
   answered(_: Task, __: TaskStatement, result: QueryResult): QueryResult {
@@ -38,8 +34,8 @@ export class SerializableTransactions implements StatementRewriter {
   bypassed = false
 
   rewrite(_: Task, { text }: TaskStatement): string {
-    const treated = serializable(text)
-    if (treated !== text) this.changed += 1
+    const treated = withSerializable(text)
+    if (hasKind({ text }, 'begin')) this.changed += 1
     return treated
   }
 
@@ -48,89 +44,85 @@ export class SerializableTransactions implements StatementRewriter {
   }
 }
 
-const LEVEL = /\s*isolation\s+level\s+(serializable|repeatable\s+read|read\s+committed|read\s+uncommitted),?/i
-
-/** Rewrites BEGIN or SET TRANSACTION to use SERIALIZABLE. Returns other statements unchanged. */
-export function serializable(text: string): string {
-  if (/^(begin|start\s+transaction)\b/i.test(text)) {
-    return text
-      .replace(LEVEL, '')
-      .replace(/^(begin(\s+(work|transaction))?|start\s+transaction)/i, '$1 isolation level serializable')
-  }
-  return /^set\s+(local\s+)?transaction\b/i.test(text)
-    ? text.replace(LEVEL, ' isolation level serializable')
-    : text
-}
-
 const VERSION = 'holdfast_race_version'
 
 interface ReadRow {
   readonly table: string
-  readonly where: string
-  readonly values: ReadonlyMap<string, string>
+  /** The values that the SELECT returned or filtered by. */
+  readonly values: Readonly<Record<string, unknown>>
   readonly version: string
 }
 
 /**
  * Adds optimistic locking. An UPDATE fails if the row's version (`xmin`) has changed since the task's SELECT.
  *
- * The SELECT must be listed in `reads` and return one row. The UPDATE must repeat the WHERE condition of the
- * SELECT, or identify the row by a returned value such as its id.
+ * The SELECT must be listed in `reads` and return one row. The UPDATE must identify the row by values that the
+ * SELECT returned or filtered by, such as its id.
  */
 export class CheckedVersions implements StatementRewriter {
   changed = 0
   bypassed = false
   readonly #reads: ReadonlySet<string>
   readonly #rows = new WeakMap<Task, ReadRow[]>()
+  /** The UPDATE statements that have a check. */
+  readonly #checked = new Set<string>()
 
-  constructor(reads: ReadonlySet<string>) {
-    this.#reads = reads
+  constructor(reads: readonly string[]) {
+    this.#reads = new Set(reads.map(shapeOf))
   }
 
-  rewrite(task: Task, { text, values }: TaskStatement): string {
-    if (this.#reads.has(text)) return withColumn(text, `xmin::text as ${VERSION}`)
-    const access = accessOf({ text, values, number: 0, task: task.name })
+  rewrite(task: Task, statement: TaskStatement): string {
+    const { text } = statement
+    if (this.#reads.has(shapeOf(text))) return withVersionColumn(text, VERSION)
+    const access = mainAccessOf(statement)
     if (access?.kind !== 'update') return text
-    const named = comparedValues(text, conditionOf(text), values)
     const rows = this.#rows.get(task) ?? []
     const row = rows.findLast(
-      (one) =>
-        one.table === access.table &&
-        (one.where === access.where ||
-          (named !== undefined &&
-            named.size > 0 &&
-            [...named].every(([column, value]) => one.values.get(column) === value))),
+      ({ table, values }) =>
+        table === access.table && (access.condition === undefined || isIdentifiedBy(access, values)),
     )
+    if (row === undefined) return text
     // Check only the first UPDATE of the row, because that UPDATE changes the version itself.
-    if (row !== undefined) rows.splice(rows.indexOf(row), 1)
-    const checked = row === undefined ? undefined : withCondition(text, `xmin = '${row.version}'`)
-    if (checked === undefined) return text
+    rows.splice(rows.indexOf(row), 1)
+    const checked = withVersionCondition(text, row.version)
+    if (checked === text) return text
     this.changed += 1
+    this.#checked.add(checked)
     return checked
   }
 
-  answered(task: Task, { text, values }: TaskStatement, result: QueryResult): QueryResult {
+  answered(task: Task, statement: TaskStatement, result: QueryResult): QueryResult {
     if (result.fields?.some(({ name }) => name === VERSION)) {
-      const access = accessOf({ text, values, number: 0, task: task.name })
+      const access = mainAccessOf(statement)
       const versions = result.rows.map((row) => takeVersion(row))
       const [row] = result.rows
       const known = this.#rows.get(task) ?? []
       this.#rows.set(task, known)
       if (access !== undefined && row !== undefined && versions.length === 1) {
-        const names = result.fields.map(({ name }) => bareColumn(name))
-        const columns = Array.isArray(row) ? row : Object.values(row)
-        const read = new Map(columns.map((value, at) => [names[at] ?? '', comparableText(value)]))
-        known.push({ table: access.table, where: access.where, values: read, version: String(versions[0]) })
+        const returned = Array.isArray(row)
+          ? row.map((value, at) => [result.fields[at]?.name, value])
+          : Object.entries(row)
+        const values = Object.fromEntries([...returned, ...access.keys])
+        known.push({ table: access.table, values, version: String(versions[0]) })
       }
       return Object.assign(result, { fields: result.fields.filter(({ name }) => name !== VERSION) })
     }
-    if (/ xmin = '\d+'/.test(text) && result.rowCount === 0) {
-      const changed = new Error('the row has changed since it was read')
-      task.refusal = Object.assign(changed, { code: '40001', name: 'error' })
+    if (this.#checked.has(statement.text) && result.rowCount === 0) {
+      const changed = Object.assign(new Error('the row has changed since it was read'), {
+        code: '40001',
+        name: 'error',
+      })
+      task.refusal = changed
+      task.databaseError = changed
       throw changed
     }
     return result
   }
+}
+
+/** Returns the access of the outermost query. */
+function mainAccessOf(statement: TaskStatement): TableAccess | undefined {
+  return accessesOf(statement, EMPTY_CATALOG).at(-1)
 }
 
 function takeVersion(row: Record<string, unknown> | unknown[]): unknown {

@@ -1,5 +1,5 @@
-import { accessOf } from '../report/anomaly.ts'
-import type { Step } from '../scheduler/task.ts'
+import { hasKind, isOpenAfter } from '../../sql/analyze.ts'
+import type { ReportedStep } from '../report/report.ts'
 
 /** How a task used transactions in one schedule. */
 export interface TransactionUsage {
@@ -11,38 +11,20 @@ export interface TransactionUsage {
   readonly restartable: boolean
 }
 
-const BEGINS = /^(begin|start\s+transaction)\b/i
-const ENDS = /^(commit|end|rollback|abort)\b(?!\s+(to|prepared)\b)/i
-
-export function transactionUsageOf(task: string, steps: readonly Step[]): TransactionUsage {
+export function transactionUsageOf(task: string, steps: readonly ReportedStep[]): TransactionUsage {
   let [open, alone, transactions, commits] = [false, 0, 0, 0]
   for (const step of steps) {
     if (step.task !== task || step.kind !== 'statement') continue
-    if (step.autocommit) {
-      // Count only the write. Its COMMIT appears as a separate step.
-      if (writes(step)) {
-        alone += 1
-        commits += 1
-      }
-      continue
-    }
-    const { before, after } = step.with ?? {}
-    if (BEGINS.test(before ?? step.text)) {
-      open = true
-      transactions += 1
-    } else if (!open && !ENDS.test(step.text)) {
+    const ends = hasKind(step, 'commit', 'rollback')
+    // The COMMIT of a write outside a transaction appears as a separate step. Count only the write.
+    if (step.autocommit && ends) continue
+    if (hasKind(step, 'begin')) transactions += 1
+    else if (!open && !ends) {
       alone += 1
-      if (writes(step)) commits += 1
+      if (step.writes.length > 0) commits += 1
     }
-    if (ENDS.test(after ?? step.text)) {
-      open = false
-      commits += 1
-    }
+    if (ends) commits += 1
+    open = isOpenAfter(step, open)
   }
   return { task, alone, transactions, restartable: commits <= 1 }
-}
-
-export function writes(step: Step): boolean {
-  const kind = accessOf(step)?.kind
-  return kind !== undefined && kind !== 'read'
 }

@@ -23,18 +23,17 @@ const SCHEDULES_MAX = 200
  */
 export async function tryRemedies(
   race: Race,
-  found: RaceReport,
-  serial: readonly SerialOutcome[],
+  { report, serial, catalog }: Exploration,
   options: Required<Pick<RaceOptions, 'schedules' | 'seconds'>> & RaceOptions,
   explore: ExploreOnce,
   proposals?: readonly Proposal[],
 ): Promise<RemedyResult[]> {
-  const { finding, coverage, tasks } = found
+  const { finding, coverage, tasks } = report
   if (finding === undefined) return []
   let schedules = options.schedules - coverage.schedules
   let seconds = options.seconds - coverage.seconds
   const results: RemedyResult[] = []
-  for (const proposal of proposals ?? propose(finding, tasks)) {
+  for (const proposal of proposals ?? propose(finding, tasks, catalog)) {
     const { remedy } = proposal
     if ('reason' in proposal) {
       results.push({ remedy, result: 'not tried', reason: proposal.reason })
@@ -83,7 +82,13 @@ async function tryOne(
 ): Promise<[Tried, { schedules: number; seconds: number }]> {
   const { how, rewriter } = trial
   try {
-    const { report, serial: treated } = await explore(applyPgTrial(race, trial), options, trial)
+    // A remedy for wrong rows may make the database refuse a request. The code cannot handle that yet.
+    const rejectsServerErrors = race.rejectsServerErrors === true && before.finding.harm !== 'rows'
+    const { report, serial: treated } = await explore(
+      applyPgTrial({ ...race, rejectsServerErrors }, trial),
+      options,
+      trial,
+    )
     const { schedules, seconds, exhaustive } = report.coverage
     const used = { schedules, seconds }
     const other = before.serial.find(({ order, snapshot }) => {
@@ -97,19 +102,19 @@ async function tryOne(
       return [
         {
           result: 'not tried',
-          reason: 'a task bypasses the pool of `store`, so its statements cannot be put into one transaction',
+          reason: 'a task uses several databases, so its statements cannot be put into one transaction',
         },
         used,
       ]
-    if (rewriter !== undefined && rewriter.changed === 0 && trial.wrapped.length === 0)
+    // The BEGIN of an outer transaction passes through the rewriter too, so it counts as a change.
+    if (rewriter?.changed === 0)
       return [
         { result: 'not tried', reason: 'the remedy does not apply to any statement of the tasks' },
         used,
       ]
     // Accept a remedy that fixes the rows, even if the returned values still differ. A task may read those
     // values after its COMMIT, when the remedy no longer protects it.
-    const isHarmless =
-      report.finding?.difference?.costly === false && before.finding.difference?.costly !== false
+    const isHarmless = report.finding?.harm === 'body' && before.finding.harm !== 'body'
     if (report.finding !== undefined && !isHarmless) {
       if (trial.incomplete !== undefined) return [{ result: 'not tried', reason: trial.incomplete }, used]
       const { anomaly, explanation } = report.finding
@@ -123,6 +128,8 @@ async function tryOne(
     const description = isHarmless
       ? `${how}; only returned values may still differ from every serial order`
       : how
+    if (report.coverage.unrepeated > 0)
+      return [{ result: 'not tried', reason: 'a wrong outcome could not be reproduced' }, used]
     // A short trial may have missed the race. Require as many runs as it took to find the race originally.
     if (!exhaustive && schedules < before.finding.run)
       return [{ result: 'not tried', reason: `the search reached its limit after ${schedules} runs` }, used]

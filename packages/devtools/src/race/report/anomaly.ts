@@ -1,26 +1,31 @@
 /**
  * Names the anomaly in a schedule that is already known to be wrong, such as "lost update" or "write skew".
  *
- * The diagnosis is a heuristic that compares the text and order of the statements. It chooses the wording of
- * the report, but never decides whether a schedule is a race.
+ * The diagnosis is a heuristic that compares the tables and the order of the statements. It chooses the
+ * wording of the report, but never decides whether a schedule is a race.
  */
 
-import { checkArguments, isList, show } from 'holdfast/internal'
-import { conditionOf, numberedColumn } from '../../sql/sql-text.ts'
+import { changesColumnsOf, isBookkeeping, isWrite, mayTouchSameRow } from '../../sql/accesses.ts'
+import { analyze, isOpenAfter } from '../../sql/analyze.ts'
+import type { SqlCatalog } from '../../sql/catalog.ts'
+import type { OutcomeChange } from '../oracle/difference.ts'
 import type { WaitEdge } from '../scheduler/scheduler.ts'
 import type { Step } from '../scheduler/task.ts'
-import { valueText } from './value-text.ts'
+import type { Advice } from './remedy-result.ts'
+import { numberedColumn, type RowAccess, rowAccessesOf, touchSameRows } from './row-access.ts'
 
 export type RaceAnomaly =
   | 'lost update'
   | 'write skew'
   | 'check-then-insert'
+  | 'check-then-delete'
   | 'phantom'
   | 'dirty read'
   | 'deadlock'
   | 'error'
   | 'invariant violated'
   | 'transaction left open'
+  | 'session state left'
   | 'shared connection'
   | 'state outlives setup'
   | 'not serializable'
@@ -29,96 +34,289 @@ export interface Diagnosis {
   readonly anomaly: RaceAnomaly
   /** The numbers of the steps that cause the anomaly. */
   readonly responsible: readonly number[]
-  /** Describes the standard fixes for the anomaly. */
-  readonly remedy: string
+  /** The standard fixes for the anomaly, the best first. */
+  readonly advice: readonly Advice[]
+  /** Names the racing accesses without their values, as in `read account(id), update account(id) balance`. */
+  readonly cause: string
 }
 
-export interface RowAccess {
-  readonly step: number
-  /** Orders the accesses in time. Usually equals `step`, but is 7.5 if a lock wait ended after step 7. */
-  readonly at: number
-  readonly task: string
-  readonly kind: 'read' | 'update' | 'insert' | 'delete'
-  readonly table: string
-  /** The WHERE condition with its parameter values. We assume that equal conditions match the same rows. */
-  readonly where: string
-  /** True if the statement uses an aggregate such as `count` or `sum`. */
-  readonly counts: boolean
+export interface Evidence {
+  readonly steps: readonly Step[]
+  readonly deadlock: readonly WaitEdge[] | undefined
+  /** How the outcome differs from a serial order. */
+  readonly changes?: readonly OutcomeChange[] | undefined
+  /** The step after which a preemption causes the race. */
+  readonly decision?: number | undefined
 }
 
-const NAME = String.raw`((?:"[^"]+"|[\w$]+)(?:\.(?:"[^"]+"|[\w$]+))?)`
-const PATTERNS: readonly (readonly [RowAccess['kind'], RegExp])[] = [
-  ['insert', new RegExp(String.raw`\binsert\s+into\s+${NAME}`, 'i')],
-  ['update', new RegExp(String.raw`\bupdate\s+(?:only\s+)?${NAME}\s+(?:as\s+\S+\s+)?set\b`, 'i')],
-  ['delete', new RegExp(String.raw`\bdelete\s+from\s+(?:only\s+)?${NAME}`, 'i')],
-  ['read', new RegExp(String.raw`\bselect\b[\s\S]*?\bfrom\s+(?:only\s+)?${NAME}`, 'i')],
-]
+/** After `read`, another task's write `other` becomes visible, and the reader makes its `own` write. */
+interface StaleRead {
+  readonly read: RowAccess
+  readonly other: RowAccess
+  readonly own: RowAccess
+}
 
-/**
- * Infers from the SQL text how a statement accesses a table. Returns undefined for BEGIN, COMMIT and
- * statements that it does not recognize.
- */
-export function accessOf(
-  step: Pick<Step, 'number' | 'task' | 'text' | 'values' | 'wokenAfter'>,
-): RowAccess | undefined {
-  checkArguments(
-    'accessOf',
-    typeof step?.text === 'string' || `step must be an entry of finding.steps, got ${show(step)}`,
-  )
-  for (const [kind, pattern] of PATTERNS) {
-    const table = pattern.exec(step.text)?.[1]
-    if (table === undefined) continue
-    const where = withValues(conditionOf(step.text), step.values)
-      .replace(/["\s()]+/g, ' ')
-      .trim()
+const SERIALIZABLE: Advice = { remedy: 'serializable', text: 'SERIALIZABLE with retry' }
+const ROW_LOCK: Advice = {
+  remedy: 'row lock',
+  text: 'a row lock (SELECT … FOR UPDATE, or lockRows, inside one transaction)',
+}
+
+/** Names the anomaly, based on the order of the tasks' reads and writes. Does no I/O. */
+export function diagnose(evidence: Evidence, catalog: SqlCatalog): Diagnosis {
+  const { steps, deadlock } = evidence
+  if (deadlock !== undefined) {
+    const waiting = steps.filter(({ waitedFor }) => waitedFor !== undefined)
     return {
-      step: step.number,
-      at: step.wokenAfter === undefined ? step.number : step.wokenAfter + 0.5,
-      task: step.task,
-      kind,
-      table: table.replaceAll('"', '').replace(/^public\./, ''),
-      where,
-      counts: /\b(count|sum|avg|min|max)\s*\(/i.test(step.text),
+      ...diagnosisOf('deadlock', rowAccessesOf(waiting, catalog), [
+        {
+          text: 'ordered locking: let every task lock the rows in the same order (ORDER BY the key, FOR UPDATE)',
+        },
+        { remedy: 'retry', text: 'retry the transaction on 40P01' },
+      ]),
+      responsible: waiting.map(({ number }) => number),
     }
   }
+  const shared = sharedTransaction(steps)
+  if (shared !== undefined) {
+    const text =
+      'a connection for each request: the tasks share one connection, so they also share its transaction, and neither locks nor SERIALIZABLE help. Use pool.connect() for each transaction'
+    return { ...diagnosisOf('shared connection', [], [{ text }]), responsible: shared }
+  }
+  const all = rowAccessesOf(steps, catalog)
+  const isOnlyResult = evidence.changes?.every(({ kind }) => kind === 'result') === true
+  const refused = isOnlyResult ? unhandledRefusal(steps, all) : undefined
+  if (refused !== undefined) return refused
+  const accesses = all.filter(({ step }) => step.error === undefined)
+  const stale = staleReadsOf(accesses)
+  const explains = explainer(evidence.changes ?? [])
+  const decided = stale.filter(({ read }) => read.step.number === evidence.decision)
+  // Large applications have many stale reads. Try those first for which there is the most evidence.
+  for (const some of [decided.filter(explains), stale.filter(explains), decided, stale]) {
+    const found = fromStaleReads(some, accesses)
+    if (found !== undefined) return found
+  }
+  return dirtyRead(accesses) ?? repeatedRead(accesses) ?? unexplained(steps, decided[0] ?? stale[0])
+}
+
+function diagnosisOf(
+  anomaly: RaceAnomaly,
+  accesses: readonly RowAccess[],
+  advice: readonly Advice[],
+): Diagnosis {
+  const names = accesses.map(({ kind, table, keys, sets = [] }) => {
+    const columns = sets.filter((column) => !isBookkeeping(column)).sort()
+    return `${kind} ${table}${kind === 'insert' ? '' : `(${[...keys.keys()].sort()})`} ${columns}`.trim()
+  })
+  return {
+    anomaly,
+    responsible: [...new Set(accesses.map(({ step }) => step.number))],
+    advice,
+    cause: [...new Set(names)].sort().join(', ') || anomaly,
+  }
+}
+
+/** The advice for errors with which the database has protected the rows, keyed by SQLSTATE. */
+const REFUSALS: Readonly<Record<string, readonly [RaceAnomaly, string]>> = {
+  23505: [
+    'check-then-insert',
+    'INSERT … ON CONFLICT, or catch the unique violation and answer as for a duplicate',
+  ],
+  23503: ['error', 'catch the foreign key violation, and answer as if the row had never existed'],
+  40001: ['error', 'retry the transaction on 40001'],
+}
+
+function unhandledRefusal(steps: readonly Step[], all: readonly RowAccess[]): Diagnosis | undefined {
+  const failed = steps.find(({ error = '' }) => error.slice(0, 5) in REFUSALS)
+  const [anomaly, text] = REFUSALS[failed?.error?.slice(0, 5) ?? ''] ?? []
+  if (failed === undefined || anomaly === undefined || text === undefined) return undefined
+  const stale = staleReadsOf(all).find(
+    ({ own, other }) => own.step === failed && (anomaly === 'error' || own.table === other.table),
+  )
+  const accesses =
+    stale === undefined ? all.filter(({ step }) => step === failed) : [stale.read, stale.other, stale.own]
+  const diagnosis = diagnosisOf(anomaly, accesses, [{ text, isAlternative: true }])
+  return { ...diagnosis, responsible: [...new Set([...diagnosis.responsible, failed.number])] }
+}
+
+function staleReadsOf(accesses: readonly RowAccess[]): StaleRead[] {
+  const writes = accesses.filter(isWrite)
+  const all = accesses
+    .filter((read) => !isWrite(read))
+    .flatMap((read) =>
+      writes
+        .filter(
+          (other) =>
+            other.task !== read.task &&
+            other.visibleAt > read.at &&
+            mayTouchSameRow(other, read) &&
+            !isInVain(other),
+        )
+        .flatMap((other) =>
+          writes
+            .filter((own) => own.task === read.task && own.at > read.at)
+            .map((own) => ({ read, other, own })),
+        ),
+    )
+  const doubts = ({ read, other, own }: StaleRead): boolean[] => [
+    other.sets?.every(isBookkeeping) || !changesColumnsOf(other, read),
+    own.sets?.every(isBookkeeping) === true,
+    // A write without keys, such as the deletion of expired rows, rarely follows from one read.
+    own.keys.size === 0 && read.keys.size > 0,
+    own.kind !== other.kind,
+    other.at < read.at,
+  ]
+  const weight = (stale: StaleRead): number =>
+    doubts(stale).reduce((sum, doubt) => 2 * sum + Number(doubt), 0)
+  return all.sort((a, b) => weight(a) - weight(b))
+}
+
+/** True if the server has reported that the write changed no row. */
+function isInVain({ step, isDirect }: RowAccess): boolean {
+  return (
+    isDirect &&
+    step.result?.rowCount === 0 &&
+    step.result.command !== 'SELECT' &&
+    analyze(step.text).length === 1
+  )
+}
+
+/** Returns a test for stale reads after which the task writes something that ends up wrong. */
+function explainer(changes: readonly OutcomeChange[]): (stale: StaleRead) => boolean {
+  return ({ own, other }) =>
+    own.table === other.table &&
+    changes.some((change) => {
+      if (change.kind === 'result' || change.table.replace(/^.*\./, '') !== own.table) return false
+      if (change.kind !== 'row') return own.kind !== 'update'
+      return change.columns.some(({ column }) => own.sets?.includes(column) ?? own.kind === 'upsert')
+    })
+}
+
+function fromStaleReads(stale: readonly StaleRead[], accesses: readonly RowAccess[]): Diagnosis | undefined {
+  const named = (anomaly: RaceAnomaly, { read, other, own }: StaleRead, ...advice: Advice[]): Diagnosis =>
+    diagnosisOf(anomaly, [read, other, own], advice)
+  const lost = stale.find(
+    ({ other, own }) =>
+      own.at > other.at && own.kind !== 'insert' && other.kind !== 'insert' && touchSameRows(own, other),
+  )
+  if (lost !== undefined && [lost.own.kind, lost.other.kind].every((kind) => kind === 'delete'))
+    return named(
+      'check-then-delete',
+      lost,
+      { text: 'DELETE … RETURNING first, and go on only if it returned the row', isAlternative: true },
+      ROW_LOCK,
+    )
+  if (lost !== undefined) {
+    // An UPDATE like `SET n = n - 1` only needs a condition.
+    const text = lost.own.computes
+      ? 'the condition in the UPDATE itself (such as WHERE balance >= amount) with a check of the affected row count'
+      : 'one UPDATE that computes the new value'
+    return named(
+      'lost update',
+      lost,
+      ROW_LOCK,
+      { remedy: 'version check', text: 'a version check' },
+      { text, isAlternative: true },
+    )
+  }
+  const inserted = stale.find(
+    ({ other, own }) => other.kind === 'insert' && own.kind === 'insert' && own.table === other.table,
+  )
+  if (inserted !== undefined) {
+    const numbered = numberedColumn(inserted.read, inserted.own)
+    if (numbered !== undefined)
+      return named(
+        'check-then-insert',
+        inserted,
+        {
+          remedy: 'unique constraint',
+          text: `a unique constraint on ${numbered} with a retry after a violation`,
+        },
+        { text: 'a sequence', isAlternative: true },
+      )
+    if (inserted.read.counts)
+      return named(
+        'phantom',
+        inserted,
+        {
+          remedy: 'row lock',
+          text: 'a lock on the row that defines the limit (SELECT … FOR UPDATE on the parent)',
+        },
+        SERIALIZABLE,
+      )
+    return named(
+      'check-then-insert',
+      inserted,
+      { remedy: 'unique constraint', text: 'a unique constraint with INSERT … ON CONFLICT' },
+      { remedy: 'row lock', text: 'a lock on the parent row' },
+      SERIALIZABLE,
+    )
+  }
+  const skew = stale.find(({ other, own }) =>
+    accesses.some(
+      (read) =>
+        !isWrite(read) && read.task === other.task && read.at < own.visibleAt && read.table === own.table,
+    ),
+  )
+  const text = 'a lock on every row that the decision depends on (SELECT … FOR UPDATE)'
+  return skew && named('write skew', skew, SERIALIZABLE, { remedy: 'row lock', text })
+}
+
+/** Finds a read between two writes of another task that are not in one transaction. */
+function dirtyRead(accesses: readonly RowAccess[]): Diagnosis | undefined {
+  const writes = accesses.filter(isWrite)
+  const text = 'one transaction around both writes, so that other tasks cannot read the intermediate state'
+  for (const read of accesses.filter((one) => !isWrite(one)))
+    for (const first of writes.filter(
+      (one) => one.task !== read.task && one.visibleAt < read.at && touchSameRows(one, read),
+    )) {
+      const last = writes.find(
+        (one) =>
+          one.task === first.task &&
+          one.visibleAt > read.at &&
+          one.kind !== 'insert' &&
+          touchSameRows(one, first),
+      )
+      if (last !== undefined) return diagnosisOf('dirty read', [first, read, last], [{ text }])
+    }
   return undefined
 }
 
-/** Replaces the placeholders in the condition (`$1`) with their values. */
-function withValues(condition: string, values: readonly unknown[]): string {
-  return condition.replace(/\$(\d+)/g, (_, n) => valueText(values[Number(n) - 1]))
+/** Finds two reads of one table, between which another task has changed it. */
+function repeatedRead(accesses: readonly RowAccess[]): Diagnosis | undefined {
+  const reads = accesses.filter((one) => !isWrite(one))
+  const text = 'REPEATABLE READ or SERIALIZABLE with retry, so that both reads see one snapshot'
+  for (const first of reads)
+    for (const again of reads.filter(
+      ({ task, table, at }) => task === first.task && table === first.table && at > first.at,
+    )) {
+      const write = accesses.find(
+        (one) =>
+          isWrite(one) &&
+          one.task !== first.task &&
+          one.table === first.table &&
+          one.visibleAt > first.at &&
+          one.visibleAt < again.at,
+      )
+      if (write !== undefined)
+        return diagnosisOf('phantom', [first, write, again], [{ remedy: 'serializable', text }])
+    }
+  return undefined
 }
 
-/** True if both accesses appear to touch the same rows. An access without a condition matches every row. */
-function touchSameRows(write: RowAccess, other: RowAccess): boolean {
-  if (write.table !== other.table) return false
-  return write.where === other.where || write.where === '' || other.where === ''
-}
-
-/** True if both writes are in one transaction, so that no other task sees the first without the second. */
-function inSameTransaction(steps: readonly Step[], first: RowAccess, second: RowAccess): boolean {
-  let open = false
-  for (const { task, number, text, with: pipelined } of steps) {
-    if (task !== first.task || number >= second.step) continue
-    if (/^\s*(begin|start\s+transaction)\b/i.test(text) || pipelined?.before !== undefined) open = true
-    if (/^\s*(commit|rollback(?!\s+to)|end|abort)\b/i.test(text) || pipelined?.after !== undefined)
-      open = false
-    if (number >= first.step && !open) return false
-  }
-  return open
-}
-
-/** Suggests a fix for a lost update. An UPDATE like `SET n = n - 1` only needs a condition. */
-function updateRemedy(update: string): string {
-  const computes = /\bset\b[\s\S]*?("?\w+"?)\s*=\s*(?:\w+\.)?\1\s*[-+*/]/i.test(update)
-  return computes
-    ? 'the condition in the UPDATE itself (such as WHERE balance >= amount) with a check of the affected row count'
-    : 'one UPDATE that computes the new value'
-}
-
-function numberedBy(steps: readonly Step[], read: RowAccess, insert: RowAccess): string | undefined {
-  const [from, to] = [read, insert].map(({ step }) => steps.find(({ number }) => number === step))
-  return from && to && numberedColumn(from, to)
+function unexplained(steps: readonly Step[], stale: StaleRead | undefined): Diagnosis {
+  const outside =
+    'the race is outside the database: move the shared state into the database, or protect it with a lock'
+  return diagnosisOf(
+    'not serializable',
+    stale === undefined ? [] : [stale.read, stale.other, stale.own],
+    steps.every(({ kind }) => kind !== 'statement')
+      ? [{ text: outside }]
+      : [
+          SERIALIZABLE,
+          { remedy: 'row lock', text: 'a lock on the rows that the task reads before it writes' },
+        ],
+  )
 }
 
 /**
@@ -128,161 +326,12 @@ function numberedBy(steps: readonly Step[], read: RowAccess, insert: RowAccess):
 function sharedTransaction(steps: readonly Step[]): number[] | undefined {
   const open = new Map<number, Step>()
   for (const step of steps) {
-    const { connection, text, with: pipelined, autocommit } = step
+    const { connection, autocommit } = step
     if (connection === undefined || autocommit) continue
     const begun = open.get(connection)
     if (begun !== undefined && begun.task !== step.task) return [begun.number, step.number]
-    if (/^\s*(begin|start\s+transaction)\b/i.test(pipelined?.before ?? text)) open.set(connection, step)
-    if (/^\s*(commit|rollback(?!\s+to)|end|abort)\b/i.test(pipelined?.after ?? text)) open.delete(connection)
+    if (isOpenAfter(step, begun !== undefined)) open.set(connection, begun ?? step)
+    else open.delete(connection)
   }
   return undefined
-}
-
-/** Names the anomaly, based on the order of the tasks' reads and writes. Does no I/O. */
-export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] | undefined): Diagnosis {
-  checkArguments('diagnose', isList('steps', steps), deadlock === undefined || isList('deadlock', deadlock))
-  if (deadlock !== undefined) {
-    return {
-      anomaly: 'deadlock',
-      responsible: steps.filter((s) => s.waitedFor !== undefined).map((s) => s.number),
-      remedy:
-        'ordered locking: let every task lock the rows in the same order (ORDER BY the key, FOR UPDATE), or retry the transaction on 40P01',
-    }
-  }
-  const shared = sharedTransaction(steps)
-  if (shared !== undefined) {
-    return {
-      anomaly: 'shared connection',
-      responsible: shared,
-      remedy:
-        'a connection for each request: the tasks share one connection, so they also share its transaction, and neither locks nor SERIALIZABLE help. Use pool.connect() for each transaction',
-    }
-  }
-  const accesses = steps.filter((s) => s.error === undefined).flatMap((step) => accessOf(step) ?? [])
-  const writes = accesses.filter((a) => a.kind !== 'read')
-  // Find reads that may be stale. After `read`, another task writes to the same table (`w`), and the reader
-  // makes its own write (`own`).
-  const stale = accesses
-    .filter((read) => read.kind === 'read')
-    .flatMap((read) =>
-      writes
-        .filter((w) => w.task !== read.task && w.at > read.at && w.table === read.table)
-        .flatMap((w) =>
-          writes.filter((own) => own.task === read.task && own.at > read.at).map((own) => ({ read, w, own })),
-        ),
-    )
-  const lost = stale.find(
-    ({ read, w, own }) =>
-      own.at > w.at &&
-      own.table === w.table &&
-      own.kind !== 'insert' &&
-      w.kind !== 'insert' &&
-      own.where === w.where &&
-      read.table === own.table,
-  )
-  if (lost !== undefined) {
-    const update = steps.find(({ number }) => number === lost.own.step)?.text ?? ''
-    return {
-      anomaly: 'lost update',
-      responsible: [lost.read.step, lost.w.step, lost.own.step],
-      remedy: `a row lock (SELECT … FOR UPDATE, or lockRows, inside one transaction), a version check, or ${updateRemedy(update)}`,
-    }
-  }
-  const inserted = stale.find(
-    ({ w, own }) => w.kind === 'insert' && own.kind === 'insert' && own.table === w.table,
-  )
-  const numbered = inserted && numberedBy(steps, inserted.read, inserted.own)
-  if (inserted !== undefined && numbered !== undefined) {
-    return {
-      anomaly: 'check-then-insert',
-      responsible: [inserted.read.step, inserted.w.step, inserted.own.step],
-      remedy: `a unique constraint on ${numbered} with a retry after a violation, or a sequence`,
-    }
-  }
-  if (inserted?.read.counts) {
-    return {
-      anomaly: 'phantom',
-      responsible: [inserted.read.step, inserted.w.step, inserted.own.step],
-      remedy:
-        'a lock on the row that defines the limit (SELECT … FOR UPDATE on the parent), or SERIALIZABLE with retry; no unique key can limit the number of rows',
-    }
-  }
-  if (inserted !== undefined) {
-    return {
-      anomaly: 'check-then-insert',
-      responsible: [inserted.read.step, inserted.w.step, inserted.own.step],
-      remedy:
-        'a unique constraint with INSERT … ON CONFLICT, a lock on the parent row, or SERIALIZABLE with retry',
-    }
-  }
-  const skew = stale.find(({ read, w, own }) =>
-    accesses.some(
-      (other) =>
-        other.kind === 'read' &&
-        other.task === w.task &&
-        other.at < own.at &&
-        other.table === own.table &&
-        read.at < w.at,
-    ),
-  )
-  if (skew !== undefined) {
-    return {
-      anomaly: 'write skew',
-      responsible: [skew.read.step, skew.w.step, skew.own.step],
-      remedy:
-        'SERIALIZABLE with retry, or a lock on every row that the decision depends on (SELECT … FOR UPDATE)',
-    }
-  }
-  const dirty = accesses
-    .filter((read) => read.kind === 'read')
-    .flatMap((read) =>
-      writes
-        .filter((w) => w.task !== read.task && w.at < read.at && touchSameRows(w, read))
-        .flatMap((w) =>
-          writes
-            .filter((last) => last.task === w.task && last.at > read.at && last.kind !== 'insert')
-            .filter((last) => touchSameRows(last, w) && !inSameTransaction(steps, w, last))
-            .map((last) => ({ w, read, last })),
-        ),
-    )[0]
-  if (dirty !== undefined) {
-    return {
-      anomaly: 'dirty read',
-      responsible: [dirty.w.step, dirty.read.step, dirty.last.step],
-      remedy: 'one transaction around both writes, so that other tasks cannot read the intermediate state',
-    }
-  }
-  const twice = accesses.find((first) =>
-    accesses.some(
-      (again) =>
-        first.kind === 'read' &&
-        again.kind === 'read' &&
-        again.task === first.task &&
-        again.at > first.at &&
-        again.table === first.table &&
-        writes.some(
-          (w) => w.task !== first.task && w.table === first.table && w.at > first.at && w.at < again.at,
-        ),
-    ),
-  )
-  if (twice !== undefined) {
-    return {
-      anomaly: 'phantom',
-      responsible: accesses.filter((a) => a.table === twice.table).map((a) => a.step),
-      remedy: 'REPEATABLE READ or SERIALIZABLE with retry, so that both reads see one snapshot',
-    }
-  }
-  if (steps.every(({ kind }) => kind !== 'statement')) {
-    return {
-      anomaly: 'not serializable',
-      responsible: [],
-      remedy:
-        'the race is outside the database: move the shared state into the database, or protect it with a lock',
-    }
-  }
-  return {
-    anomaly: 'not serializable',
-    responsible: stale.slice(0, 1).flatMap(({ read, w, own }) => [read.step, w.step, own.step]),
-    remedy: 'SERIALIZABLE with retry, or a lock on the rows that the task reads before it writes',
-  }
 }

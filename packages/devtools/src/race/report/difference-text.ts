@@ -2,7 +2,8 @@
 
 import { oneLine, plural } from 'holdfast/internal'
 import { cut } from '../../html/svg-text.ts'
-import type { OutcomeChange } from '../oracle/difference.ts'
+import { fieldChanges, harmOf, type OutcomeChange } from '../oracle/difference.ts'
+import { byHarm } from '../oracle/harm.ts'
 import type { RaceFinding } from './report.ts'
 
 /** Marks the summary row of a large table, as in `account (unchanged)`. */
@@ -12,7 +13,7 @@ const UNCHANGED = ' (unchanged)'
 const VALUE_MAX = 60
 
 export function headline(finding: RaceFinding, tasks: readonly string[]): string {
-  const { difference, deadlock, violated, explanation } = finding
+  const { deadlock, violated, explanation } = finding
   if (violated) return oneLine(explanation)
   if (deadlock !== undefined) {
     const stuck = [...new Set(deadlock.map(({ task }) => task))]
@@ -23,10 +24,20 @@ export function headline(finding: RaceFinding, tasks: readonly string[]): string
     return oneLine(
       `${joinTaskNames(tasks)} ${tasks.length === 2 ? 'both' : 'all'} succeed, but in any serial order one of them fails with "${refusal}"`,
     )
-  const [first, ...others] = [...(difference?.changes ?? [])].sort((a, b) => weight(a) - weight(b))
+  const [first, ...others] = sortedChanges(finding)
   if (first === undefined) return oneLine(explanation)
   const more = others.length === 0 ? '' : `, and ${plural(others.length, 'more difference')}`
   return `${changeText(first)}${more}`
+}
+
+/** Returns the changes, the worst first. Among those, the tables that the racing steps wrote come first. */
+export function sortedChanges({ difference, steps, responsible }: RaceFinding): OutcomeChange[] {
+  const written = steps.flatMap(({ number, writes }) => (responsible.includes(number) ? writes : []))
+  const isElsewhere = (change: OutcomeChange): number =>
+    Number(change.kind === 'result' || !written.includes(change.table.replace(/^.*\./, '')))
+  return [...(difference?.changes ?? [])].sort(
+    (a, b) => byHarm(harmOf(a), harmOf(b)) || isElsewhere(a) - isElsewhere(b) || weight(a) - weight(b),
+  )
 }
 
 /** Returns the error that was expected: all tasks succeeded, although one fails in every serial order. */
@@ -60,11 +71,12 @@ export function changeText(change: OutcomeChange): string {
         return `${change.table.slice(0, -UNCHANGED.length)}: ${count.is} rows are unchanged instead of ${count.instead}`
       // Timestamps come last: they differ after almost every lost write and explain little.
       const isInstant = ({ is }: { readonly is: unknown }): number => Number(String(is).startsWith('<now'))
-      const sorted = [...change.columns].sort((a, b) => isInstant(a) - isInstant(b))
-      const [columns, rest] = [sorted.slice(0, 3), change.columns.length - 3]
-      const texts = columns.map(
-        ({ column, is, instead }) => `${column} is ${contrast(formatValue, is, instead)}`,
-      )
+      const fields = change.columns.flatMap(({ column, is, instead }) => fieldChanges(is, instead, column))
+      const sorted = fields.sort((a, b) => isInstant(a) - isInstant(b))
+      const rest = sorted.length - 3
+      const texts = sorted
+        .slice(0, 3)
+        .map(({ path, is, instead }) => `${path} is ${contrast(formatValue, is, instead)}`)
       const row = change.row === '' ? '' : ` ${cut(change.row, VALUE_MAX)}`
       return oneLine(
         `${change.table}${row}: ${texts.join(', ')}${rest > 0 ? `, and ${rest} more columns` : ''}`,
@@ -82,7 +94,15 @@ export function changeText(change: OutcomeChange): string {
 }
 
 function resultText(change: Extract<OutcomeChange, { kind: 'result' }>): string {
-  const { task, value, error, insteadValue, insteadError } = change
+  const { task, value, error, insteadValue, insteadError, fields } = change
+  const [field] = [...fields].sort(
+    (a, b) => Number(b.path.startsWith('status')) - Number(a.path.startsWith('status')),
+  )
+  if (field !== undefined && field.path !== '') {
+    const values = contrast(formatValue, field.is, field.instead)
+    if (/^status(Code)?$/.test(field.path)) return `${task} returned status ${values}`
+    return `result of ${task}: ${field.path} is ${values}${fields.length > 1 ? `, and ${plural(fields.length - 1, 'more field')}` : ''}`
+  }
   if (error === undefined && insteadError === undefined)
     return `${task} returned ${contrast(formatJson, value, insteadValue)}`
   if (error === undefined)
@@ -113,7 +133,10 @@ function shortErrorMessage(error: string): string {
 }
 
 function rowText(values: Readonly<Record<string, unknown>>): string {
-  const columns = Object.entries(values).filter(([, value]) => value !== null && !hasPlaceholder(value))
+  const columns = Object.entries(values).filter(
+    ([, value]) =>
+      value !== null && value !== '' && !hasPlaceholder(value) && !/^\d{4}-\d\d-\d\dT/.test(String(value)),
+  )
   const texts = columns.slice(0, 4).map(([column, value]) => `${column} ${formatValue(value)}`)
   return `${texts.join(', ')}${columns.length > 4 ? ', …' : ''}`
 }
@@ -125,7 +148,8 @@ function hasPlaceholder(value: unknown): boolean {
 
 function formatValue(value: unknown): string {
   if (hasPlaceholder(value)) return cut(withoutNames(value as string), VALUE_MAX)
-  return cut(typeof value === 'string' ? `'${value}'` : (JSON.stringify(value) ?? 'null'), VALUE_MAX)
+  if (value === undefined) return 'missing'
+  return cut(typeof value === 'string' ? `'${value}'` : withoutNames(JSON.stringify(value)), VALUE_MAX)
 }
 
 function formatJson(json: string | undefined): string {

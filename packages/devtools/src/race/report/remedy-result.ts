@@ -8,6 +8,15 @@ export type RemedyName =
   | 'ordered locking'
   | 'retry'
 
+/** One standard fix for an anomaly. */
+export interface Advice {
+  readonly text: string
+  /** The trial that tests this advice, if there is one. */
+  readonly remedy?: RemedyName
+  /** True for advice that cannot be tried, but is worth naming beside a remedy that works. */
+  readonly isAlternative?: boolean
+}
+
 /** The result of exploring the tasks again with a remedy applied. */
 export type RemedyResult =
   | {
@@ -60,25 +69,25 @@ const PHRASES: Readonly<Record<RemedyName, string>> = {
 
 /**
  * Returns the advice for the report, which lists the successful remedies. If no remedy removed the race,
- * returns the standard advice and names the failed remedies.
+ * returns the standard advice without the parts that a trial has refuted, and names the failed remedies.
  */
-export function recommended(
-  { remedy }: { readonly remedy: string },
-  remedies: readonly RemedyResult[],
-): string {
-  const removing = remedies.filter(({ result }) => result === 'removes')
-  if (removing.length > 0) {
-    // Some advice, such as "use a sequence", cannot be tested automatically. Keep it in the list.
-    const [, own] = /,? or (one UPDATE .*|the condition in the UPDATE .*|a sequence)$/.exec(remedy) ?? []
-    const phrases = removing.map((tried) =>
-      tried.remedy === 'unique constraint' && 'how' in tried
-        ? `a unique constraint: ${tried.how}`
-        : PHRASES[tried.remedy],
-    )
-    const all = [...phrases, ...(own === undefined ? [] : [own])]
-    return all.length === 1 ? (all[0] as string) : `${all.slice(0, -1).join(', ')}, or ${all.at(-1)}`
-  }
-  const refuted = remedies.filter(({ result }) => result === 'does not remove')
-  if (refuted.length === 0) return remedy
-  return `${remedy} (${refuted.map((tried) => tried.remedy).join(' and ')} alone did not remove it)`
+export function recommended(advice: readonly Advice[], remedies: readonly RemedyResult[] = []): string {
+  const removing = remedies.flatMap((tried) => {
+    if (tried.result !== 'removes') return []
+    return tried.remedy === 'unique constraint' ? `a unique constraint: ${tried.how}` : PHRASES[tried.remedy]
+  })
+  if (removing.length > 0)
+    return alternatives([
+      ...removing,
+      ...advice.flatMap(({ text, isAlternative }) => (isAlternative ? text : [])),
+    ])
+  const refuted = remedies.flatMap(({ remedy, result }) => (result === 'does not remove' ? remedy : []))
+  const rest = advice.flatMap(({ text, remedy }) => (refuted.some((one) => one === remedy) ? [] : text))
+  if (refuted.length === 0) return alternatives(rest)
+  const first = rest.length > 0 ? alternatives(rest) : 'a change that makes the marked steps one statement'
+  return `${first} (${refuted.join(' and ')} alone did not remove it)`
+}
+
+function alternatives(texts: readonly string[]): string {
+  return texts.length < 2 ? texts.join('') : `${texts.slice(0, -1).join(', ')}, or ${texts.at(-1)}`
 }

@@ -10,19 +10,18 @@ import {
 import * as v from 'valibot'
 import { factsList, htmlPage } from '../../html/html-page.ts'
 import { escapeText } from '../../html/svg-text.ts'
-import type { Step } from '../scheduler/task.ts'
 import { changeText, headline } from './difference-text.ts'
 import { remedyText } from './remedy-result.ts'
-import type { RaceFinding, RaceReport } from './report.ts'
+import type { RaceFinding, RaceReport, ReportedStep } from './report.ts'
 import { isReport } from './report.ts'
 import {
   answerText,
   coverageText,
   decisionText,
+  locationText,
   noteTexts,
   outcomeTexts,
   preemptionsText,
-  statementText,
   waitText,
 } from './report-text.ts'
 
@@ -143,7 +142,7 @@ function lanes(tasks: readonly string[], finding: RaceFinding): string {
     .join('\n')
 }
 
-function waitEnd(step: Step, steps: readonly Step[]): number {
+function waitEnd(step: ReportedStep, steps: readonly ReportedStep[]): number {
   if (step.waitedFor === undefined) return step.number
   const next = steps.find((other) => other.task === step.task && other.number > step.number)
   return Math.min(
@@ -153,7 +152,7 @@ function waitEnd(step: Step, steps: readonly Step[]): number {
   )
 }
 
-function cellOf(step: Step, rows: number, { responsible: marked, decision }: RaceFinding): string {
+function cellOf(step: ReportedStep, rows: number, { responsible: marked, decision }: RaceFinding): string {
   const responsible = marked.includes(step.number) || step.number === decision
   const overtaken = step.number === decision ? marked.find((number) => number > step.number) : undefined
   const kinds = [
@@ -164,7 +163,10 @@ function cellOf(step: Step, rows: number, { responsible: marked, decision }: Rac
   ]
   const [wait, answer] = [waitText(step), answerText(step)]
   const lines = [
-    `<code>${escapeText(statementText(step))}</code>`,
+    `<code>${escapeText(oneLine(step.sql))}</code>`,
+    ...(responsible && step.location !== undefined
+      ? [`<span class="place">${escapeText(locationText(step.location))}</span>`]
+      : []),
     ...(wait === undefined ? [] : [`<span class="wait">${escapeText(wait)}</span>`]),
     ...(answer === undefined ? [] : [`<span class="answer">${escapeText(answer)}</span>`]),
     ...(overtaken === undefined
@@ -225,6 +227,7 @@ code, .data { font: .85rem/1.4 ui-monospace, monospace; overflow-wrap: anywhere 
 .step { background: #f3f4f6; border-radius: .35rem; border-left: .3rem solid #d1d5db !important }
 .step span { display: block; font-size: .85rem }
 .answer { color: #1d4ed8; overflow-wrap: anywhere }
+.place { color: #4b5563; overflow-wrap: anywhere }
 .wait { color: #a16207 }
 .decision { color: #b91c1c }
 .headline { font-size: 1.15rem; font-weight: 600 }

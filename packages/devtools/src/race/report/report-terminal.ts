@@ -10,20 +10,19 @@ import {
 } from 'holdfast/internal'
 import * as v from 'valibot'
 import { cut } from '../../html/svg-text.ts'
-import type { Step } from '../scheduler/task.ts'
 import { changeText, headline, missingSerialError } from './difference-text.ts'
-import { isReport, type RaceFinding, type RaceReport } from './report.ts'
+import { isReport, type RaceFinding, type RaceReport, type ReportedStep } from './report.ts'
 import {
   activityTexts,
   answerText,
   coverageText,
   decisionText,
+  locationText,
   noteTexts,
   outcomeTexts,
   preemptionsText,
+  racingLines,
   remedyTexts,
-  shortStatement,
-  statementText,
   waitText,
 } from './report-text.ts'
 
@@ -70,6 +69,10 @@ export function renderReport(report: RaceReport, options: RenderOptions = {}): s
     '',
     ...schedule(report, finding, width, full),
     '',
+    ...racingLines(finding).map(({ location, steps }) => {
+      const place = `  code:     ${oneLine(locationText(location))} (${steps})`
+      return `${place}  ${cut(oneLine(location.source), Math.max(20, width - place.length - 2))}`.trimEnd()
+    }),
     ...differences(report, finding, full),
     ...(finding.deadlock?.map(({ task, waitsFor, statement }) => {
       const text = oneLine(`${task} waits for ${waitsFor.join(', ')}: ${statement}`)
@@ -154,7 +157,11 @@ function schedule(report: RaceReport, finding: RaceFinding, width: number, full:
   const shown = full ? new Set(finding.steps) : importantSteps(finding, blocks)
   const rows = blocks.flatMap(({ step, lines }, at) => {
     if (shown.has(step)) return lines
-    if (at > 0 && !shown.has(finding.steps[at - 1] as Step) && finding.steps[at - 1]?.task === step.task)
+    if (
+      at > 0 &&
+      !shown.has(finding.steps[at - 1] as ReportedStep) &&
+      finding.steps[at - 1]?.task === step.task
+    )
       return []
     const run = finding.steps.slice(at)
     const end = run.findIndex((next) => next.task !== step.task || shown.has(next))
@@ -173,20 +180,19 @@ function schedule(report: RaceReport, finding: RaceFinding, width: number, full:
 /** Selects the steps that fit on the screen. Prefers the causes of the race, then waits and errors. */
 function importantSteps(
   { steps, responsible, decision }: RaceFinding,
-  blocks: readonly { readonly step: Step; readonly lines: readonly string[] }[],
-): ReadonlySet<Step> {
-  const weight = (step: Step, at: number): number => {
+  blocks: readonly { readonly step: ReportedStep; readonly lines: readonly string[] }[],
+): ReadonlySet<ReportedStep> {
+  const weight = (step: ReportedStep, at: number): number => {
     if (step.number === decision) return 0
     if (responsible.includes(step.number)) return 1
     if (step.error !== undefined || step.waitedFor !== undefined) return 2
-    const writes = /^\s*(insert|update|delete|merge)\b/i.test(step.text)
-    if (writes) return 3
+    if (step.writes.length > 0) return 3
     return steps[at - 1]?.task !== step.task || steps[at + 1]?.task !== step.task ? 4 : 5
   }
   const order = blocks
     .map(({ step, lines }, at) => ({ step, lines: lines.length, weight: weight(step, at) }))
     .sort((a, b) => a.weight - b.weight || a.step.number - b.step.number)
-  const shown = new Set<Step>()
+  const shown = new Set<ReportedStep>()
   let lines = 0
   for (const one of order) {
     if (lines + one.lines > SCHEDULE_LINES) break
@@ -197,8 +203,8 @@ function importantSteps(
 }
 
 /** Formats a step with at most two lines for the statement and one for its result. */
-function shortLines(step: Step, column: number): string[] {
-  const statement = wrapText(oneLine(shortStatement(statementText(step))), column)
+function shortLines(step: ReportedStep, column: number): string[] {
+  const statement = wrapText(oneLine(step.shortSql), column)
   const lines =
     statement.length < STEP_LINES
       ? statement
@@ -209,11 +215,11 @@ function shortLines(step: Step, column: number): string[] {
   return last.length <= column ? [...lines.slice(0, -1), last] : [...lines, cut(oneLine(rest), column)]
 }
 
-function describe(step: Step): string {
-  return oneLine(`${statementText(step)}${waitAndAnswer(step)}`)
+function describe(step: ReportedStep): string {
+  return oneLine(`${step.sql}${waitAndAnswer(step)}`)
 }
 
-function waitAndAnswer(step: Step): string {
+function waitAndAnswer(step: ReportedStep): string {
   const [waited, answer] = [waitText(step), answerText(step)]
   return `${waited === undefined ? '' : ` [${waited}]`}${answer === undefined ? '' : ` -> ${answer}`}`
 }

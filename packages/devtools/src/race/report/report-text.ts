@@ -1,36 +1,35 @@
 /** The wording that the terminal report and the HTML report share. */
 
+import { relative } from 'node:path'
 import { oneLine, plural } from 'holdfast/internal'
 import type { Step } from '../scheduler/task.ts'
 import { remedyText } from './remedy-result.ts'
 import type { RaceFinding, RaceReport } from './report.ts'
+import type { SourceLocation } from './source-location.ts'
 import { valueText } from './value-text.ts'
 
-/** Formats a statement on one line, with its parameters and any BEGIN or COMMIT that was sent with it. */
-export function statementText(step: Step): string {
-  const text = step.text.replace(/\$(\d+)/g, (all, n) =>
-    Number(n) <= step.values.length ? valueText(step.values[Number(n) - 1]) : all,
-  )
-  return oneLine([step.with?.before, text, step.with?.after].filter((part) => part !== undefined).join('; '))
+/** Returns `file:line`, with a path relative to the working directory if the file is inside it. */
+export function locationText({ file, line }: SourceLocation): string {
+  const path = relative(process.cwd(), file)
+  return `${path.startsWith('..') ? file : path}:${line}`
 }
 
-/** Replaces long column lists, which ORMs generate, with `…`. */
-export function shortStatement(text: string): string {
-  return text
-    .replace(/\bselect\s+(distinct\s+)?([\s\S]*?)\s+from\b/gi, (all, distinct = '', columns: string) =>
-      columns.length > LIST_MAX ? `select ${distinct}… from` : all,
-    )
-    .replace(
-      /\b(insert\s+into\s+\S+?)\s*\(([^)]*)\)\s*values\s*[\s\S]*$/i,
-      (all, insert: string, columns: string) => (columns.length > LIST_MAX ? `${insert} (…)` : all),
-    )
-    .replace(/\breturning\s+([\s\S]*)$/i, (all, columns: string) =>
-      columns.length > LIST_MAX ? 'returning …' : all,
-    )
+/** Returns each line of code that sent a responsible step, with the numbers of those steps. */
+export function racingLines({
+  steps,
+  responsible,
+}: RaceFinding): { location: SourceLocation; steps: string }[] {
+  const lines = new Map<string, { location: SourceLocation; numbers: number[] }>()
+  for (const { number, location } of steps) {
+    if (location === undefined || !responsible.includes(number)) continue
+    const key = locationText(location)
+    lines.set(key, { location, numbers: [...(lines.get(key)?.numbers ?? []), number] })
+  }
+  return [...lines.values()].map(({ location, numbers }) => ({
+    location,
+    steps: `${numbers.length > 1 ? 'steps' : 'step'} ${numbers.join(', ')}`,
+  }))
 }
-
-/** The maximum length of a column list, in characters. */
-const LIST_MAX = 60
 
 /** Describes the step after which the task was interrupted. Returns undefined if that step is unknown. */
 export function decisionText({ decision, steps }: RaceFinding): string | undefined {
@@ -39,7 +38,7 @@ export function decisionText({ decision, steps }: RaceFinding): string | undefin
   const others = [
     ...new Set(steps.flatMap(({ task, number }) => (number > step.number && task !== step.task ? task : []))),
   ]
-  const isRead = /^\s*(select|with)\b/i.test(step.text)
+  const isRead = step.reads.length > 0 && step.writes.length === 0
   return oneLine(
     isRead
       ? `${step.task} acts on the data it read at step ${step.number}, but ${others.join(', ')} ran in between`
@@ -109,13 +108,21 @@ function countOf(rows: readonly string[]): Map<string, number> {
 }
 
 /** Returns the warnings that matter even if no race was found. */
-export function noteTexts({ failing, untested, refused, coverage, finding }: RaceReport): string[] {
+export function noteTexts({
+  failing,
+  untested,
+  refused,
+  notes = [],
+  coverage,
+  finding,
+}: RaceReport): string[] {
   return [
     ...failing.map(
       ({ task, error }) =>
         `${task} fails in every serial order (${error}), so its code after the failure was not explored`,
     ),
     ...untested,
+    ...notes,
     ...(finding === undefined ? refused : []).map(
       ({ task, error }) =>
         `${task} was refused in some schedules, but never in a serial order (${error}); the data is consistent, but the caller gets an error unless the task retries`,

@@ -1,15 +1,31 @@
 import { type Check, show } from 'holdfast/internal'
 import type { Difference } from '../oracle/difference.ts'
+import type { Harm } from '../oracle/harm.ts'
 import type { RunOutcome } from '../oracle/outcome.ts'
 import type { RaceOptions } from '../race.ts'
 import type { WaitEdge } from '../scheduler/scheduler.ts'
 import type { Step } from '../scheduler/task.ts'
-import type { RaceAnomaly } from './anomaly.ts'
+import type { Diagnosis } from './anomaly.ts'
 import { type RemedyResult, recommended } from './remedy-result.ts'
+import type { SourceLocation } from './source-location.ts'
+
+export interface ReportedStep extends Omit<Step, 'callStack'> {
+  /** The statement with its parameters, and with any BEGIN or COMMIT that was sent with it. */
+  readonly sql: string
+  /** `sql` without long column lists. */
+  readonly shortSql: string
+  /** The tables that the statement reads, also through views, functions and triggers. */
+  readonly reads: readonly string[]
+  readonly writes: readonly string[]
+  /** The line of code that sent the statement, or else the nearest line that is known. */
+  readonly location: SourceLocation | undefined
+}
 
 /** A finding as `ScheduleRunner` reports it, before the explorer adds its analysis. */
-export interface JudgedFinding {
-  readonly anomaly: RaceAnomaly
+export interface JudgedFinding extends Diagnosis {
+  readonly harm: Harm
+  /** The difference from the most similar serial order. */
+  readonly difference: Difference | undefined
   /** One sentence on how the outcome differs from every serial order. */
   readonly explanation: string
   /** True if the user's `invariant` returned false or threw. */
@@ -17,8 +33,8 @@ export interface JudgedFinding {
   /** The encoded schedule. Pass it to `--replay` to reproduce the finding. */
   readonly schedule: string
   readonly preemptions: number
-  readonly steps: readonly Step[]
-  readonly responsible: readonly number[]
+  readonly steps: readonly ReportedStep[]
+  /** The recommended fix. */
   readonly remedy: string
   /** The result of each remedy. Empty if remedies were not tried. */
   readonly remedies: readonly RemedyResult[]
@@ -28,8 +44,6 @@ export interface JudgedFinding {
 }
 
 export interface RaceFinding extends JudgedFinding {
-  /** The difference from the most similar serial order. */
-  readonly difference: Difference | undefined
   /**
    * The number of the critical step: interrupting the task after this step causes the race. It is usually a
    * read whose result becomes stale.
@@ -54,6 +68,8 @@ export interface RaceReport {
   readonly untested: readonly string[]
   /** Tasks that were rejected only under concurrency, as by a serialization failure. The data is intact. */
   readonly refused: readonly RefusedTask[]
+  /** Observations that do not make the search fail. */
+  readonly notes: readonly string[]
   /** A summary of each task's work in a serial order. */
   readonly activity: readonly TaskActivity[]
   readonly coverage: {
@@ -96,6 +112,8 @@ export interface TaskActivity {
   readonly caught: string | undefined
   /** The servers that the task contacted outside the scheduler's control. */
   readonly outside: readonly string[]
+  /** The settings and locks that were still active when the task returned a connection to its pool. */
+  readonly leftStates: readonly string[]
 }
 
 export interface RefusedTask {
@@ -124,7 +142,7 @@ export function wantsRemedies(
 export function withRemedies(report: RaceReport, remedies: readonly RemedyResult[]): RaceReport {
   const { finding } = report
   if (finding === undefined) return report
-  return { ...report, finding: { ...finding, remedies, remedy: recommended(finding, remedies) } }
+  return { ...report, finding: { ...finding, remedies, remedy: recommended(finding.advice, remedies) } }
 }
 
 export function isReport(report: unknown): Check {

@@ -40,12 +40,12 @@
  */
 
 import { HoldfastError, isHoldfastError, messageOf, toInspectable } from 'holdfast/internal'
-import { writesOrCommits } from '../../sql/statement-writes.ts'
+import { writesOrCommits } from '../../sql/analyze.ts'
 import { isDatabaseRefusal } from '../refusal.ts'
 import { callSiteText } from './call-site.ts'
 import { deadlockError, type LockWaitDetector } from './lock-wait-detector.ts'
 import { eventLoopTurn, realNow } from './real-time.ts'
-import { type DriverClient, type Op, outsideTask, type Step, stepOf, Task } from './task.ts'
+import { type DriverClient, type LeftState, type Op, outsideTask, type Step, stepOf, Task } from './task.ts'
 import { setRunningTask } from './watchdog.ts'
 
 /**
@@ -93,6 +93,8 @@ export interface Run {
   readonly refusals: readonly unknown[]
   /** Detects tasks that released a connection in the middle of a transaction. See `Task.leftOpen`. */
   readonly leftOpen: readonly (Task['leftOpen'] | undefined)[]
+  /** For each task, the locks and settings that it left in a pool. `PgBackend.settle` may add entries. */
+  readonly leftStates: readonly (readonly LeftState[])[]
   /** For each task, the servers that it contacted outside the scheduler's control. */
   readonly outside: readonly (readonly string[])[]
 }
@@ -223,6 +225,7 @@ export class RaceScheduler {
       hasReadDate: this.#tasks.some(({ hasReadDate }) => hasReadDate),
       refusals: this.#tasks.map(({ refusal }) => refusal),
       leftOpen: this.#tasks.map(({ leftOpen }) => leftOpen),
+      leftStates: this.#tasks.map(({ leftStates }) => leftStates),
       outside: this.#tasks.map(({ outside }) => [...outside]),
     }
   }
@@ -326,15 +329,22 @@ export class RaceScheduler {
     task.clockMs = Math.max(task.clockMs, this.#plan.nowMs() + task.pausedMs)
     if ('error' in answer) {
       step.error = errorText(answer.error)
-      if (op.kind === 'statement') task.refusal = isDatabaseRefusal(answer.error) ? answer.error : undefined
+      if (op.kind === 'statement') {
+        task.databaseError = answer.error
+        task.refusal = isDatabaseRefusal(answer.error) ? answer.error : undefined
+      }
       op.reject(answer.error)
     } else {
       if (op.kind === 'statement') {
         step.result = stepResultOf(answer.value)
         // A successful write or COMMIT clears the earlier refusal. The COMMIT of a failed transaction does
         // not count, because the server rolls back instead.
-        if (task.refusal !== undefined && writesOrCommits(op.text) && step.result?.command !== 'ROLLBACK')
-          task.refusal = undefined
+        if (
+          task.databaseError !== undefined &&
+          writesOrCommits(op.text) &&
+          step.result?.command !== 'ROLLBACK'
+        )
+          task.clearErrors()
       }
       op.resolve(answer.value)
     }

@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { type PipelinedControl, toInspectable } from 'holdfast/internal'
+import { hasKind } from '../../sql/analyze.ts'
 
 /** Identifies the task that is running. It is set when a task starts and restored in driver callbacks. */
 export const currentTask = new AsyncLocalStorage<Task>()
@@ -27,6 +28,25 @@ export interface DriverClient {
 
 export type StepKind = 'start' | 'statement' | 'checkout' | 'timer' | 'yield'
 
+/** One entry of a call stack. */
+export interface Frame {
+  readonly file: string
+  readonly line: number
+  readonly column: number
+  /** False if the file belongs to a dependency. */
+  readonly isOwn: boolean
+}
+
+/** State that a task left in a connection of a pool. */
+export interface LeftState {
+  /** For example `an advisory lock`. */
+  readonly state: string
+  /** The number of the step that created the state. */
+  readonly step: number
+  /** False if the state may be intended. */
+  readonly isFault: boolean
+}
+
 /** An operation that a task has requested. The scheduler decides when it runs. */
 export interface Op {
   readonly kind: StepKind
@@ -37,6 +57,7 @@ export interface Op {
   readonly own?: boolean
   /** Commands that are sent in the same round trip, such as BEGIN. */
   readonly with?: PipelinedControl
+  readonly callStack?: Step['callStack']
   /** True for a cursor, which can keep reading after its step. */
   readonly lazy?: boolean
   /** The virtual time at which a timer is due. */
@@ -66,6 +87,8 @@ export interface Step {
   readonly values: readonly unknown[]
   /** Commands that were sent in the same round trip, such as BEGIN. */
   readonly with?: PipelinedControl
+  /** Returns the code that sent the statement, innermost first. Set only while a finding is replayed. */
+  readonly callStack?: (() => readonly Frame[]) | undefined
   /** The connection, numbered in the order of first use. */
   readonly connection?: number
   /**
@@ -132,10 +155,13 @@ export class Task {
    * error. A later successful write clears it.
    */
   refusal: unknown
+  /** Like `refusal`, but for any error of the database, including a deadlock. */
+  databaseError: unknown
   /** The servers that the task contacted outside the scheduler's control. */
   readonly outside = new Set<string>()
   /** Set if the task released a connection inside an open ('T') or failed ('E') transaction. */
   leftOpen: 'T' | 'E' | undefined
+  readonly leftStates: LeftState[] = []
   virtualMs = 0
   /** The total time that the task has slept. Its sleeps are simulated and take no real time. */
   pausedMs = 0
@@ -152,6 +178,11 @@ export class Task {
     this.index = index
     this.random = random
     this.clockMs = clockMs
+  }
+
+  clearErrors(): void {
+    this.refusal = undefined
+    this.databaseError = undefined
   }
 
   /** Returns the task's `Date.now()`. */
@@ -189,7 +220,8 @@ export class Task {
     reject: (error: unknown) => void,
   ): void {
     this.#refused += 1
-    if (/^rollback\b/i.test(op.text)) op.send(stepOf(op, 0, this.name)).then(resolve, reject)
+    if (hasKind({ text: op.text }, 'rollback', 'rollback to'))
+      op.send(stepOf(op, 0, this.name)).then(resolve, reject)
     else if (this.#refused < 100) reject(new Error('the schedule was aborted'))
   }
 
@@ -234,6 +266,7 @@ export function stepOf(
     text: op.text,
     values: op.values,
     ...(op.with && { with: op.with }),
+    ...(op.callStack && { callStack: op.callStack }),
     ...(connection !== undefined && { connection }),
   }
 }

@@ -6,6 +6,7 @@ import { toPlainValue, withBody } from '../oracle/plain-value.ts'
 import type { PgBackend } from '../postgres/pg-backend.ts'
 import { isAddedSetup, type Race, type RaceDatabase, type ResolvedOptions } from '../race.ts'
 import { thrownValueText } from '../report/thrown-value-text.ts'
+import { traceCallStacks } from '../scheduler/call-stacks.ts'
 import { seeded } from '../scheduler/random.ts'
 import { eventLoopTurn, stayAwake } from '../scheduler/real-time.ts'
 import { type Choose, RaceScheduler, type Run } from '../scheduler/scheduler.ts'
@@ -28,6 +29,8 @@ interface ScheduleRunOptions {
   readonly draw?: number
   /** A pause before each step. It advances both the real and the virtual clocks. */
   readonly pauseMs?: number | undefined
+  /** Records the call stack of each statement, which is slow. */
+  readonly isTraced?: boolean
 }
 
 /** The distance between the seeds of two draws. It is large to avoid typical user seeds such as 2 or 3. */
@@ -76,7 +79,10 @@ export class Execution {
     }
   }
 
-  async #run(choose: Choose, { only, draw = 0, pauseMs = 0 }: ScheduleRunOptions): Promise<ExecutedSchedule> {
+  async #run(
+    choose: Choose,
+    { only, draw = 0, pauseMs = 0, isTraced }: ScheduleRunOptions,
+  ): Promise<ExecutedSchedule> {
     const { tasks, invariant } = this.#race.definition
     const { stallTimeoutMs } = this.#options
     const seed = this.#options.seed + draw * SEED_STEP_PER_DRAW
@@ -102,7 +108,8 @@ export class Execution {
       waits: backend.waits(this.blockedAfterMs),
       stallTimeoutMs,
     })
-    const run = await scheduler.run(slowly(choose, pauseMs))
+    const start = (): Promise<Run> => scheduler.run(slowly(choose, pauseMs))
+    const run = await (isTraced ? traceCallStacks(start) : start())
     this.#tasksReadDate ||= run.hasReadDate
     await backend.settle()
     const toMs = Math.max(backend.nowMs(), run.endMs - this.aheadMs)

@@ -11,8 +11,8 @@
  * 5. Narrow the finding: look for the earliest step after which a preemption causes the race.
  */
 
+import type { SqlCatalog } from '../../sql/catalog.ts'
 import { learnDurations } from '../oracle/detect-durations.ts'
-import { differenceOf } from '../oracle/difference.ts'
 import { Noise, outcomeOf, type Snapshot } from '../oracle/noise.ts'
 import type { RunOutcome } from '../oracle/outcome.ts'
 import { permutations } from '../oracle/serial-oracle.ts'
@@ -45,6 +45,7 @@ interface Planned {
 export interface Exploration {
   readonly report: RaceReport
   readonly serial: readonly SerialOutcome[]
+  readonly catalog: SqlCatalog
 }
 
 export class Explorer {
@@ -52,7 +53,7 @@ export class Explorer {
   readonly #names: readonly string[]
   readonly #options: ResolvedOptions
   readonly #runner: ScheduleRunner
-  readonly #windows: Race['windows']
+  readonly #hints: Pick<Race, 'windows' | 'stopsEarly'>
   readonly #began = realNow()
   readonly #outcomes = new Set<string>()
   readonly #search: PreemptionSearch
@@ -79,9 +80,9 @@ export class Explorer {
     names: readonly string[],
     options: ResolvedOptions,
     runner: ScheduleRunner,
-    windows?: Race['windows'],
+    hints: Pick<Race, 'windows' | 'stopsEarly'>,
   ) {
-    this.#windows = windows
+    this.#hints = hints
     this.#name = name
     this.#names = names
     this.#options = options
@@ -96,7 +97,7 @@ export class Explorer {
     else if (!failsSerially && replay !== undefined) await this.#replay(replay)
     const [worst, ...others] = this.#findings.sorted()
     const finding = worst && !failsSerially && replay === undefined ? await this.#narrow(worst) : worst
-    return { report: this.#report(finding, others), serial: this.#serialRuns }
+    return { report: this.#report(finding, others), serial: this.#serialRuns, catalog: this.#runner.catalog }
   }
 
   /**
@@ -180,7 +181,7 @@ export class Explorer {
     const suggested = this.#suggested()
     await this.#runUntil(
       () => (this.#hasBudget() ? (suggested.shift() ?? this.#next(priorities)) : undefined),
-      () => this.#findings.isEnough(this.#now()),
+      () => (this.#hints.stopsEarly && this.#findings.hasWorst) || this.#findings.isEnough(this.#now()),
     )
     const [worst] = this.#findings.sorted()
     if (worst !== undefined) await this.#shrink(worst)
@@ -194,12 +195,14 @@ export class Explorer {
   /** Returns promising schedules with one preemption each, based on the statements of the serial orders. */
   #suggested(): Planned[] {
     const runs = [...this.#statements].map(([order, steps]) => ({ first: order[0] as number, steps }))
-    const own = suggestPreemptions(this.#names, runs)
+    const own = suggestPreemptions(this.#names, runs, this.#runner.catalog)
     const further = runs
       .flatMap(({ first, steps }) =>
-        (this.#windows?.(steps.filter(({ task }) => task === this.#names[first])) ?? []).map((length) => ({
-          choices: [...Array.from({ length }, () => first), (first + 1) % this.#names.length],
-        })),
+        (this.#hints.windows?.(steps.filter(({ task }) => task === this.#names[first])) ?? []).map(
+          (length) => ({
+            choices: [...Array.from({ length }, () => first), (first + 1) % this.#names.length],
+          }),
+        ),
       )
       .filter(({ choices }) => !own.some((one) => one.choices.join() === choices.join()))
     return [...own, ...further].map(({ choices }) => ({ unit: { kind: 'guess', choices } }))
@@ -253,7 +256,7 @@ export class Explorer {
     }
     if (racing - serial > 1) return found
     const decision = nearest.steps.filter(({ task }) => task === this.#names[first])[racing - 1]
-    return { ...nearest, run: found.run, decision: decision?.number }
+    return this.#runner.withDecision({ ...nearest, run: found.run }, decision?.number)
   }
 
   /** Runs the schedules that `next` returns and processes their results, until `isOver` returns true. */
@@ -292,12 +295,7 @@ export class Explorer {
   }
 
   #keep(judged: JudgedFinding): RaceFinding {
-    const finding: RaceFinding = {
-      ...judged,
-      difference: differenceOf(this.#names, judged),
-      decision: undefined,
-      run: this.#schedules,
-    }
+    const finding: RaceFinding = { ...judged, decision: undefined, run: this.#schedules }
     this.#findings.add(finding, this.#now())
     return finding
   }
@@ -334,6 +332,12 @@ export class Explorer {
       failing,
       untested,
       refused: [...this.#refused.values()],
+      notes: (finding === undefined ? (activities[0] ?? []) : []).flatMap(({ task, leftStates }) =>
+        leftStates.map(
+          (state) =>
+            `${task} returned a connection to its pool with ${state}, which the next user of the connection inherits`,
+        ),
+      ),
       activity: activities[0] ?? [],
       coverage: {
         schedules: this.#schedules,

@@ -1,16 +1,17 @@
 /** All findings of one search, one for each kind of difference. */
+import { byHarm, type Harm } from '../oracle/harm.ts'
 import type { RaceFinding } from '../report/report.ts'
 
-/** How many more schedules to run after finding wrong rows or errors. They may reveal related findings. */
-const FURTHER_RUNS = 16
 /**
- * The time limit for the `FURTHER_RUNS`, which are slow in large applications. A slow search gets more time:
- * if the finding took 25 seconds, the limit is another 25 seconds.
+ * How long the search continues after its worst finding. After wrong rows it only looks for related findings.
+ * After a lesser finding it may still find wrong rows. A slow search gets more time: if the finding took 25
+ * seconds, the limit is another 25 seconds.
  */
-const FURTHER_SECONDS = 10
-/** If only returned values differ, the search continues for longer, because it may still find wrong rows. */
-const HARMLESS_RUNS = 300
-const HARMLESS_SECONDS = 30
+const FURTHER: Readonly<Record<Harm, SearchProgress>> = {
+  rows: { runs: 16, seconds: 10 },
+  status: { runs: 64, seconds: 10 },
+  body: { runs: 300, seconds: 30 },
+}
 
 interface SearchProgress {
   readonly runs: number
@@ -19,26 +20,31 @@ interface SearchProgress {
 
 export class Findings {
   readonly #kinds = new Map<string, RaceFinding>()
-  #first: SearchProgress | undefined
-  #costly: SearchProgress | undefined
+  /** The worst harm so far, and when it was first seen. */
+  #worst: (SearchProgress & { readonly harm: Harm }) | undefined
+
+  /** True if no other schedule can show anything worse. */
+  get hasWorst(): boolean {
+    return [...this.#kinds.values()].some((one) => one.harm === 'rows' && !endsInRefusal(one))
+  }
 
   /** Adds a finding. For each kind, only the finding with the fewest preemptions is kept. */
   add(finding: RaceFinding, at: SearchProgress): void {
-    this.#first ??= at
-    if (finding.difference?.costly !== false) this.#costly ??= at
+    if (this.#worst === undefined || byHarm(finding.harm, this.#worst.harm) < 0)
+      this.#worst = { ...at, harm: finding.harm }
     const kind = findingKindOf(finding)
     const known = this.#kinds.get(kind)
     if (known === undefined || finding.preemptions < known.preemptions)
       this.#kinds.set(kind, { ...finding, run: known?.run ?? finding.run })
   }
 
-  /** Returns the findings, worst first: a violated invariant, wrong rows or errors, wrong returned values. */
+  /** Returns the findings, worst first: a violated invariant, and then in the order of harm. */
   sorted(): RaceFinding[] {
-    const weight = (finding: RaceFinding): number =>
-      finding.violated ? 0 : finding.difference?.costly === false ? 2 : 1
     const all = [...this.#kinds.values()].sort(
       (a, b) =>
-        weight(a) - weight(b) ||
+        Number(b.violated) - Number(a.violated) ||
+        byHarm(a.harm, b.harm) ||
+        Number(endsInRefusal(a)) - Number(endsInRefusal(b)) ||
         a.preemptions - b.preemptions ||
         (b.difference?.changes.length ?? 0) - (a.difference?.changes.length ?? 0) ||
         a.run - b.run,
@@ -48,13 +54,20 @@ export class Findings {
 
   /** True if the search has continued long enough after a finding. */
   isEnough(now: SearchProgress): boolean {
-    if (this.#first === undefined) return false
-    const [from, runs, seconds] =
-      this.#costly === undefined
-        ? [this.#first, HARMLESS_RUNS, HARMLESS_SECONDS]
-        : [this.#costly, FURTHER_RUNS, FURTHER_SECONDS]
+    const from = this.#worst
+    if (from === undefined) return false
+    const { runs, seconds } = FURTHER[from.harm]
     return now.runs >= from.runs + runs || now.seconds >= from.seconds + Math.max(from.seconds, seconds)
   }
+}
+
+/** True if a request was needlessly refused. Its rows are then missing, but its caller knows that. */
+function endsInRefusal({ difference }: RaceFinding): boolean {
+  const fields =
+    difference?.changes.flatMap((change) => (change.kind === 'result' ? change.fields : [])) ?? []
+  return fields.some(
+    ({ path, is, instead }) => path === 'status' && Number(is) >= 400 && Number(instead) < 400,
+  )
 }
 
 /** True if each difference of this finding also appears in a simpler finding. */

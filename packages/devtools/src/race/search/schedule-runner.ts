@@ -1,31 +1,37 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError, isHoldfastError } from 'holdfast/internal'
-import { writesOrCommits } from '../../sql/statement-writes.ts'
+import type { SqlCatalog } from '../../sql/catalog.ts'
 import { learnDurations } from '../oracle/detect-durations.ts'
+import { type Difference, differenceOf, placesOf, signatureOf } from '../oracle/difference.ts'
 import { learnNoise } from '../oracle/learn-noise.ts'
 import { Noise, outcomeOf, placeText, type Snapshot } from '../oracle/noise.ts'
 import { type RunOutcome, sameOutcome } from '../oracle/outcome.ts'
-import { toPlainValue } from '../oracle/plain-value.ts'
 import { SerialOracle } from '../oracle/serial-oracle.ts'
 import type { ComparisonBaseline, SerialOutcome } from '../oracle/serial-runs.ts'
 import type { PgBackend } from '../postgres/pg-backend.ts'
 import type { Race } from '../race.ts'
-import { httpStatusOf } from '../refusal.ts'
 import { diagnose } from '../report/anomaly.ts'
-import type { JudgedFinding, TaskActivity } from '../report/report.ts'
+import { recommended } from '../report/remedy-result.ts'
+import type { JudgedFinding, RaceFinding } from '../report/report.ts'
+import { reportableValue, reportedStep } from '../report/reported-step.ts'
+import { StepLocations } from '../report/source-location.ts'
 import type { Run } from '../scheduler/scheduler.ts'
 import type { Step, StepStatement } from '../scheduler/task.ts'
 import { type ExecutedSchedule, Execution, type ExecutionOptions } from './execution.ts'
 import { follow, serially } from './preemption-search.ts'
 import { encodeSchedule, isSerialOrder, preemptions } from './schedule-encoding.ts'
+import { type Fault, faultOf, faultWithoutConcurrency } from './serial-faults.ts'
+import { activityOf, errorText } from './task-activity.ts'
 import { chooseOf, type UnitResult, type WorkUnit } from './work-unit.ts'
 
 /** How many serial orders are rerun to confirm a finding. Rerunning all could outlast the search itself. */
 const CHECKED_ORDERS = 6
 /** How far the tasks' clock advances between runs to make in-memory caches expire. */
 const CACHE_MS = 10 * 60_000
-/** The maximum number of attempts to reproduce a finding. */
-const REPEATS = 2
+/** How many replays must show the same difference. One further replay may differ. */
+const REPLAYS = 3
+/** How often a serial order is rerun before the first finding, and how often if there is a sign of chance. */
+const SAMPLES = { first: 3, doubtful: 12 }
 /** Reruns of a serial order are slowed by this total time, as if by lock waits. This reveals durations. */
 const SLOWER_MS = 20
 /**
@@ -37,9 +43,9 @@ const MEANINGFUL = /^(-?\d{1,6}(\.\d+)?|\p{L}{1,16})$|\s/u
 /**
  * Runs work units, one at a time, and judges their outcomes.
  *
- * An outcome can differ from the serial orders merely because time has passed since they ran. A finding is
- * therefore confirmed before it is reported: the serial orders are checked again, and the same schedule must
- * produce a finding a second time.
+ * An outcome can differ from the serial orders by chance, or merely because time has passed since they ran. A
+ * finding is therefore confirmed before it is reported: reruns of the serial orders must not show the
+ * difference, and replays of the schedule must show the same difference.
  */
 export class ScheduleRunner {
   readonly #race: Race
@@ -54,8 +60,11 @@ export class ScheduleRunner {
   #first: ExecutedSchedule | undefined
   /** The database time at which the last rerun of the serial orders started. */
   #checkedMs = 0
-  /** The findings that were reproduced. Another schedule with the same outcome needs no confirmation. */
+  /** The findings that were reproduced. Another schedule with the same difference needs no confirmation. */
   readonly #confirmed = new Set<string>()
+  /** The places in which reruns of a serial order differ by chance. They are not compared. */
+  readonly #unstable = new Set<string>()
+  readonly #locations = new StepLocations()
   #noted = 0
 
   constructor(race: Race, options: ExecutionOptions, backend: PgBackend) {
@@ -68,7 +77,12 @@ export class ScheduleRunner {
       runSerially: async (order) =>
         this.#outcomeOf(await this.#execution.run(serially(order), { only: order })),
       refused: race.definition.refused,
+      rejectsServerErrors: race.rejectsServerErrors === true,
     })
+  }
+
+  get catalog(): SqlCatalog {
+    return this.#backend.catalog()
   }
 
   know({ noise, serial }: ComparisonBaseline): void {
@@ -103,8 +117,8 @@ export class ScheduleRunner {
     const { run, snapshot } = executed
     const footprints =
       unit.kind === 'prefix' || unit.kind === 'guess' ? this.#execution.footprints(run) : undefined
-    const judged = isSerial
-      ? { finding: this.#findingWithoutConcurrency(executed) }
+    const judged: Judged = isSerial
+      ? { finding: await this.#findingWithoutConcurrency(executed) }
       : await this.#judge(executed)
     const { blockedAfterMs } = this.#execution
     const noted = this.#noted
@@ -127,70 +141,157 @@ export class ScheduleRunner {
     }
   }
 
-  async #judge(executed: ExecutedSchedule): Promise<Judged> {
-    const alone = this.#findingWithoutConcurrency(executed)
-    if (alone !== undefined) return { finding: alone }
-    const first = await this.#compare(executed)
-    // Do not confirm a deadlock. It was observed directly, and a rerun could block on an exhausted pool.
-    if (first.finding === undefined || first.finding.deadlock !== undefined) return first
-    if (this.#confirmed.has(textOf(first.finding))) return first
-    if (await this.#serialOrdersChanged(executed)) {
-      const again = await this.#compare(executed)
-      if (again.finding === undefined) return again
-    }
-    for (let repeat = 0; repeat < REPEATS; repeat += 1) {
-      const repeated = await this.#repeat(executed.run.choices)
-      if (repeated === undefined) continue
-      this.#confirmed.add(textOf(first.finding))
-      return first
-    }
-    return { finding: undefined, unrepeated: true }
+  /** Adds the step after which a preemption causes the race, and diagnoses the finding again with it. */
+  withDecision(finding: RaceFinding, decision: number | undefined): RaceFinding {
+    const diagnosis = diagnose({ ...finding, changes: finding.difference?.changes, decision }, this.catalog)
+    if (diagnosis.anomaly === 'not serializable' || finding.difference === undefined)
+      return { ...finding, decision }
+    return { ...finding, ...diagnosis, remedy: recommended(diagnosis.advice), decision }
   }
 
-  async #repeat(choices: readonly number[]): Promise<JudgedFinding | undefined> {
+  async #judge(executed: ExecutedSchedule): Promise<Judged> {
+    const alone = await this.#findingWithoutConcurrency(executed)
+    if (alone !== undefined) return { finding: alone }
+    let judged = await this.#compare(executed)
+    if (judged.wrong === undefined) return judged
+    const { run } = executed
+    if (!this.#confirmed.has(judged.wrong.signature)) {
+      // A deadlock was observed directly, and needs no confirmation.
+      if (run.deadlock !== undefined) await this.#locate(run)
+      else judged = await this.#confirm(executed, judged.wrong)
+    }
+    if (judged.wrong === undefined) return judged
+    this.#confirmed.add(judged.wrong.signature)
+    const { explanation, difference } = judged.wrong
+    const diagnosis = diagnose({ ...run, changes: difference?.changes }, this.catalog)
+    let { anomaly } = diagnosis
+    if (anomaly === 'not serializable') {
+      if (executed.violated !== undefined) anomaly = 'invariant violated'
+      else if (/ failed with /.test(explanation)) anomaly = 'error'
+    }
+    return { finding: this.#findingOf(executed, { ...diagnosis, anomaly, explanation }, difference) }
+  }
+
+  async #confirm(executed: ExecutedSchedule, first: Wrong): Promise<Judged> {
+    let wrong: Wrong | undefined = first
+    if (await this.#serialOrdersChanged(executed)) wrong = (await this.#compare(executed)).wrong
+    for (let same = 0, different = 0; wrong !== undefined; ) {
+      const replayed = await this.#replay(executed.run)
+      if (replayed !== undefined && (await this.#compare(replayed)).wrong?.signature === wrong.signature) {
+        same += 1
+        if (same === REPLAYS) return { wrong }
+        continue
+      }
+      different += 1
+      // A difference in a returned value alone would be a note, so it does not cast doubt on the search.
+      if (different > 1)
+        return { unrepeated: wrong.difference?.harm !== 'body' || executed.violated !== undefined }
+      await this.#serialOrdersChanged(executed, SAMPLES.doubtful)
+      wrong = (await this.#compare(executed)).wrong
+    }
+    return {}
+  }
+
+  /** Runs a schedule again. Returns undefined if the tasks cannot follow it. */
+  async #replay({ choices, steps }: Run): Promise<ExecutedSchedule | undefined> {
+    const isTraced = !this.#locations.knows(steps)
     try {
-      return (await this.#compare(await this.#execution.run(follow(choices, String)))).finding
+      const replayed = await this.#execution.run(follow(choices, String), { isTraced })
+      if (isTraced) this.#locations.learn(replayed.run.steps)
+      return replayed
     } catch (error) {
       if (isHoldfastError(error, 'RACE_SCHEDULE_DIVERGED')) return undefined
       throw error
     }
   }
 
+  /** Replays a run only to find its lines of code. Skips it if the replay could block on an exhausted pool. */
+  async #locate(run: Run): Promise<void> {
+    const isInDatabase = run.deadlock?.every(({ waitsFor }) => waitsFor.length > 0) ?? true
+    const isSafe = isInDatabase && run.steps.every(({ kind }) => kind !== 'checkout')
+    if (isSafe && !this.#locations.knows(run.steps)) await this.#replay(run)
+  }
+
   /**
-   * Reruns the serial orders. Returns true if their outcomes changed because time has passed, for example
-   * because a new second or day has begun. The values that changed are normalized in all later comparisons.
+   * Reruns the serial orders. Returns true if their outcomes changed by chance or because time has passed,
+   * for example because a new second or day has begun. Later comparisons normalize or ignore those values.
    *
+   * @param samples forces this number of reruns
    * @throws RACE_SCHEDULE_DIVERGED if an outcome changed for another reason
    */
-  async #serialOrdersChanged({ run: { choices }, snapshot: { period } }: ExecutedSchedule): Promise<boolean> {
+  async #serialOrdersChanged(
+    { run: { choices }, snapshot: { period } }: ExecutedSchedule,
+    samples?: number,
+  ): Promise<boolean> {
     // One check per half second is enough. A timestamp in whole seconds changes only at .0 (if truncated) or
     // at .5 (if rounded).
-    if (Math.floor(this.#checkedMs / 500) === Math.floor(period.toMs / 500)) return false
+    if (samples === undefined && Math.floor(this.#checkedMs / 500) === Math.floor(period.toMs / 500))
+      return false
     // Simulated sleeps may have moved a task's clock into the next second. Let the real clock catch up.
     const nextSecondMs = Math.ceil((this.serial.at(-1)?.snapshot.period.toMs ?? 0) / 1_000) * 1_000
     while (period.toMs >= nextSecondMs && this.#backend.nowMs() < nextSecondMs) await delay(10)
     const beganMs = this.#backend.nowMs()
+    const orders = this.serial.slice(0, CHECKED_ORDERS)
+    const count = Math.ceil(((samples ?? (this.#checkedMs === 0 ? SAMPLES.first : 1)) * 2) / orders.length)
     let changed = false
-    for (const { order, snapshot } of this.serial.slice(0, CHECKED_ORDERS)) {
-      const run = async (pauseMs: number): Promise<Snapshot> =>
-        (await this.#execution.run(serially(order), { pauseMs })).snapshot
-      const now = await run(SLOWER_MS / choices.length)
-      if (sameOutcome(outcomeOf(snapshot, this.#noise), outcomeOf(now, this.#noise))) continue
-      changed = true
-      await learnDurations(this.#noise, [snapshot, now], choices.length, run)
-      const unexplained = this.#learnChange(snapshot, now)
-      if (unexplained === undefined) continue
-      throw new HoldfastError('RACE_SCHEDULE_DIVERGED', {
-        step: 0,
-        reason: `race "${this.#race.name}": the serial order ${this.#namesOf(order).join(', then ')} has a different outcome than before: ${unexplained}. Some state outlives setup, such as an in-memory cache`,
-      })
-    }
+    for (const order of orders) changed = (await this.#rerun(order, count, choices.length)) || changed
     this.#checkedMs = beganMs
     if (changed) {
       this.#execution.readsClock = this.#noise.hasTime
       this.#refreshOracle()
     }
     return changed
+  }
+
+  /** Reruns one serial order at least `count` times, and returns true if it had another outcome. */
+  async #rerun({ order, snapshot }: SerialOutcome, count: number, steps: number): Promise<boolean> {
+    const run = async (pauseMs: number): Promise<Snapshot> =>
+      (await this.#execution.run(serially(order), { pauseMs })).snapshot
+    let changed = false
+    for (let sample = 0; sample < count; sample += 1) {
+      const now = await run(sample === 0 ? SLOWER_MS / steps : 0)
+      if (this.#placesThatDiffer(snapshot, now).length === 0) continue
+      changed = true
+      await learnDurations(this.#noise, [snapshot, now], steps, run)
+      const before = new Noise(this.#noise)
+      const unexplained = this.#learnChange(snapshot, now)
+      if (unexplained === undefined) continue
+      this.#noise = before
+      if (await this.#learnUnstable([snapshot, now], () => run(0))) continue
+      throw new HoldfastError('RACE_SCHEDULE_DIVERGED', {
+        step: 0,
+        reason: `race "${this.#race.name}": the serial order ${order.map((index) => this.#names[index]).join(', then ')} has a different outcome than before: ${unexplained}. Some state outlives setup, such as an in-memory cache`,
+      })
+    }
+    return changed
+  }
+
+  /**
+   * Tells chance from leftover state: by chance, an outcome comes back after another one. In that case, records
+   * the places that vary and returns true.
+   */
+  async #learnUnstable(samples: Snapshot[], run: () => Promise<Snapshot>): Promise<boolean> {
+    const differ = (a: Snapshot, b: Snapshot): string[] => this.#placesThatDiffer(a, b)
+    while (samples.length < 2 * SAMPLES.doubtful) {
+      const now = await run()
+      const isBack =
+        differ(samples.at(-1) as Snapshot, now).length > 0 &&
+        samples.some((one) => differ(one, now).length === 0)
+      if (isBack) for (const place of samples.flatMap((one) => differ(one, now))) this.#unstable.add(place)
+      if (isBack) return true
+      samples.push(now)
+    }
+    return false
+  }
+
+  #placesThatDiffer(one: Snapshot, other: Snapshot): string[] {
+    const [outcome, known] = [outcomeOf(one, this.#noise), outcomeOf(other, this.#noise)]
+    if (sameOutcome(outcome, known)) return []
+    const serial = [{ order: [], outcome: known }]
+    return (
+      differenceOf(this.#names, { outcome, serial, unstable: this.#unstable })?.changes.flatMap(placesOf) ??
+      []
+    )
   }
 
   /**
@@ -213,18 +314,23 @@ export class ScheduleRunner {
     const { run, violated } = executed
     const outcome = this.#outcomeOf(executed)
     // A schedule that runs the tasks one after another cannot be a race, regardless of its outcome.
-    if (violated === undefined && run.deadlock === undefined && isSerialOrder(run.choices))
-      return { finding: undefined }
+    if (violated === undefined && run.deadlock === undefined && isSerialOrder(run.choices)) return {}
     const verdict = await this.#oracle.judge(run, outcome)
-    if (violated === undefined && verdict.serial) return { finding: undefined, refused: verdict.refused }
+    if (violated === undefined && verdict.serial) return { refused: verdict.refused }
+    const difference = differenceOf(this.#names, {
+      outcome,
+      serial: this.#oracle.seen(),
+      partial: (verdict.serial ? undefined : verdict.partial) ?? [],
+      unstable: this.#unstable,
+    })
+    if (violated === undefined && difference?.changes.length === 0) return {}
     const explanation = violated ?? (verdict.serial ? '' : verdict.explanation)
-    const diagnosis = diagnose(run.steps, run.deadlock)
-    let { anomaly } = diagnosis
-    if (anomaly === 'not serializable') {
-      if (violated !== undefined) anomaly = 'invariant violated'
-      else if (/ failed with /.test(explanation)) anomaly = 'error'
-    }
-    return { finding: this.#findingOf(executed, { ...diagnosis, anomaly, explanation }) }
+    const signature = JSON.stringify([
+      violated !== undefined,
+      run.deadlock !== undefined,
+      difference && signatureOf(difference),
+    ])
+    return { wrong: { explanation, difference, signature } }
   }
 
   /**
@@ -244,111 +350,59 @@ export class ScheduleRunner {
   /** Builds the finding "state outlives setup". Returns undefined if no schedule has run. */
   describeFirstRun(difference: string): JudgedFinding | undefined {
     if (this.#first === undefined) return undefined
-    return this.#findingOf(this.#first, {
-      anomaly: 'state outlives setup',
-      explanation: `the first run differs from later runs of the same order (${difference}), so some in-memory state outlives setup, such as a cache or a flag`,
-      responsible: [],
-      remedy: 'reset that state in setup, so that every run behaves like the first',
-    })
+    return this.#findingOf(
+      this.#first,
+      faultOf(
+        'state outlives setup',
+        `the first run differs from later runs of the same order (${difference}), so some in-memory state outlives setup, such as a cache or a flag`,
+        'reset that state in setup, so that every run behaves like the first',
+      ),
+    )
   }
 
-  /** Finds bugs that need no concurrency: an unclosed transaction, or an invariant that fails serially. */
-  #findingWithoutConcurrency(executed: ExecutedSchedule): JudgedFinding | undefined {
+  async #findingWithoutConcurrency(executed: ExecutedSchedule): Promise<JudgedFinding | undefined> {
+    const fault = faultWithoutConcurrency(this.#names, executed)
+    if (fault === undefined) return undefined
+    if (fault.responsible.length > 0) await this.#locate(executed.run)
+    return this.#findingOf(executed, fault)
+  }
+
+  #findingOf(executed: ExecutedSchedule, fault: Fault, difference?: Difference): JudgedFinding {
     const { run, violated } = executed
-    const index = run.leftOpen.findIndex((status) => status !== undefined)
-    if (index >= 0) {
-      const task = this.#names[index] as string
-      const responsible = run.steps.filter(
-        (step) => step.task === task && /^\s*(begin|start)\b/i.test(step.text),
-      )
-      return this.#findingOf(executed, {
-        anomaly: 'transaction left open',
-        explanation: `${task} returned a connection to its pool inside a transaction, so the next user of the connection continues that transaction`,
-        responsible: responsible.map(({ number }) => number),
-        remedy:
-          'one connection for the whole transaction: pool.connect(), then BEGIN to COMMIT or ROLLBACK on that client, then release(); pool.query() may send each statement over another connection',
-      })
-    }
-    if (violated === undefined || !isSerialOrder(run.choices)) return undefined
-    const order = [...new Set(run.choices)]
-    return this.#findingOf(executed, {
-      anomaly: 'invariant violated',
-      explanation: `${violated} without concurrency: ${this.#namesOf(order).join(', then ')}`,
-      responsible: [],
-      remedy: 'this is not a concurrency bug: correct the invariant, the setup or the tasks',
-    })
-  }
-
-  #findingOf(
-    executed: ExecutedSchedule,
-    diagnosis: Pick<JudgedFinding, 'anomaly' | 'explanation' | 'responsible' | 'remedy'>,
-  ): JudgedFinding {
-    const { run } = executed
+    const locations = this.#locations.of(run.steps)
     return {
-      ...diagnosis,
-      violated: executed.violated !== undefined,
+      ...fault,
+      // A fault that needs no comparison, such as a lock that stays in the pool, ranks like a failed request.
+      harm: violated === undefined ? (difference?.harm ?? 'status') : 'rows',
+      difference,
+      remedy: recommended(fault.advice),
+      violated: violated !== undefined,
       remedies: [],
       schedule: encodeSchedule(run.choices),
       preemptions: preemptions(run.choices, run.ready),
-      steps: run.steps.map((step) => ({ ...step, values: step.values.map(reportableValue) })),
+      steps: run.steps.map((step, at) => reportedStep(step, locations[at], this.catalog)),
       deadlock: run.deadlock,
       outcome: this.#outcomeOf(executed),
       serial: this.#oracle.seen(),
     }
   }
+}
 
-  #namesOf(order: readonly number[]): string[] {
-    return order.map((index) => this.#names[index] as string)
-  }
+/** An outcome that no serial order has. */
+interface Wrong {
+  readonly explanation: string
+  readonly difference: Difference | undefined
+  /** Equal for runs that are wrong in the same way. */
+  readonly signature: string
 }
 
 interface Judged {
-  readonly finding: JudgedFinding | undefined
+  readonly wrong?: Wrong
+  readonly finding?: JudgedFinding | undefined
   readonly refused?: readonly number[]
   readonly unrepeated?: boolean
 }
 
-function textOf({ anomaly, violated, outcome }: JudgedFinding): string {
-  return JSON.stringify([anomaly, violated, outcome])
-}
-
-function activityOf(names: readonly string[], { steps, results, outside, refusals }: Run): TaskActivity[] {
-  return results.map((result, index) => {
-    const task = names[index] as string
-    const own = steps.filter((step) => step.task === task)
-    const written = own.filter(({ text, error }) => error === undefined && writesOrCommits(text))
-    return {
-      task,
-      steps: own.filter(({ kind }) => kind === 'statement' || kind === 'yield').length,
-      rowsWritten: written.reduce((sum, { result: answer }) => sum + (answer?.rowCount ?? 0), 0),
-      returned: 'value' in result ? (JSON.stringify(toPlainValue(result.value)) ?? 'nothing') : undefined,
-      error: 'error' in result ? errorText(result.error) : undefined,
-      caught: 'value' in result ? caughtBy(own, result.value, refusals[index]) : undefined,
-      outside: outside[index] ?? [],
-    }
-  })
-}
-
-/**
- * Detects a task that failed without throwing, for example by returning status 500. Ignores caught refusals
- * such as a unique violation, because an idempotent insert expects them.
- */
-function caughtBy(steps: readonly Step[], value: unknown, refusal: unknown): string | undefined {
-  const last = steps.findLast(({ kind, text }) => kind === 'statement' && !/^\s*rollback\b/i.test(text))
-  if (last?.error !== undefined && refusal === undefined) return last.error
-  const status = httpStatusOf(toPlainValue(value)) ?? 0
-  return status >= 400 ? `it returned status ${status}` : undefined
-}
-
-function errorText(error: unknown): string | undefined {
-  return error instanceof Error ? error.message : undefined
-}
-
 function statementOf({ task, text, values, with: pipelined }: Step): StepStatement {
   return { task, text, values: values.map(reportableValue), ...(pipelined && { with: pipelined }) }
-}
-
-/** Converts a parameter for the report. Drivers accept objects that JSON cannot represent. */
-function reportableValue(value: unknown): unknown {
-  return typeof value === 'object' ? toPlainValue(value) : value
 }

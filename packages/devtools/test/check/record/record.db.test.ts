@@ -5,7 +5,6 @@ import { allTables, migrate } from '../../../../holdfast/src/admin/tables/index.
 import { createOutbox } from '../../../../holdfast/src/messaging/outbox/outbox.ts'
 import { postgres } from '../../../../holdfast/src/store/postgres/postgres-store.ts'
 import { checkHistory, record } from '../../../src/check/index.ts'
-import { statementKindOf } from '../../../src/check/record/statement-kind.ts'
 
 let pool: pg.Pool
 let drop: () => Promise<void>
@@ -259,22 +258,4 @@ it.each([
   [{}, /versions must name at least one table/],
 ])('%j cannot be recorded', async (versions, problem) => {
   await expect(record(pool, { versions })).rejects.toThrow(problem)
-})
-
-describe('statementKindOf', () => {
-  it.each([
-    ['BEGIN isolation level serializable', 'begin'],
-    ['-- why\n /* x */ start transaction', 'begin'],
-    ['commit;', 'commit'],
-    ['END', 'commit'],
-    ['rollback', 'rollback'],
-    ['ROLLBACK TRANSACTION TO SAVEPOINT a', 'rollback-to'],
-    ['savepoint a', 'savepoint'],
-    ["prepare transaction 'x'", 'prepare'],
-    ["commit prepared 'x'", 'statement'],
-    ['prepare p as select 1', 'statement'],
-    ['select 1', 'statement'],
-  ])('%s is %s', (text, kind) => {
-    expect(statementKindOf(text)).toBe(kind)
-  })
 })

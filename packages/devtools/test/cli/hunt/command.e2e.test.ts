@@ -1,64 +1,14 @@
-import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { type AddressInfo, createServer as createTcpServer } from 'node:net'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { readBlocks } from '../../../../../test/docs/blocks.ts'
-import { linkPackages, root } from '../../../../../test/support/checkout.ts'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { freshPool } from '../../../../../test/support/postgres.ts'
+import { root } from '../../../../../test/support/checkout.ts'
 
-const BANK = `create table account as select 100 as balance; create table poll as select 0 as count`
-
-/** A user's project with its own database. */
-async function project(sources = 'packages/devtools/test/cli/hunt/fixtures') {
-  const { pool, url, drop } = await freshPool()
-  const folder = tempFolder('hunt')
-  onTestFinished(async () => {
-    folder.remove()
-    await drop()
-  })
-  cpSync(join(root, sources), folder.path, { recursive: true })
-  mkdirSync(folder.file('node_modules'))
-  linkPackages(folder.path)
-  for (const name of ['pg', 'express', 'fastify', 'libsql', 'typeorm', 'vitest'])
-    symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
-  function start(line: string, env: Record<string, string> = {}) {
-    const child = spawn(
-      process.execPath,
-      [join(root, 'packages/holdfast/dist/cli/main.js'), ...line.split(' ')],
-      {
-        cwd: folder.path,
-        env: { PATH: process.env.PATH, DATABASE_URL: url, ...env },
-      },
-    )
-    const output = { out: '', err: '' }
-    child.stdout.on('data', (chunk) => (output.out += chunk))
-    child.stderr.on('data', (chunk) => (output.err += chunk))
-    const ended = once(child, 'close').then(([code]) => ({ code, ...output, all: output.err + output.out }))
-    onTestFinished(() => void child.kill())
-    return { child, output, ended }
-  }
-  type Post = (path: string, headers?: Record<string, string>) => Promise<Response>
-  /** Runs `holdfast hunt` on the bank application while `click` sends requests, then simulates Ctrl-C. */
-  async function clickThrough(
-    click: (post: Post, pid: string) => Promise<unknown>,
-    env = {},
-    options = '--no-remedies',
-  ) {
-    await pool.query(BANK)
-    const started = start(`hunt ${options} --store ${url} -- node bank.cjs`, env)
-    await expect.poll(() => started.output.err).toMatch(/listening .*\n/)
-    const [, address, pid = ''] = /listening (\S+) (\d+)/.exec(started.output.err) ?? []
-    await click((path, headers = {}) => fetch(address + path, { method: 'POST', headers }), pid)
-    started.child.kill('SIGINT')
-    return started
-  }
-  const rows = async (text: string) => (await pool.query(text)).rows
-  return { url, folder, rows, clickThrough, run: (line: string, env = {}) => start(line, env).ended }
-}
+import type { HuntFinding } from '../../../src/hunt/finding.ts'
+import { BANK, project } from './project.ts'
 
 it('finds the races of the example shop, remembers them, and finds none after the repair', async () => {
   const { run, rows, folder } = await project('examples/shop')
@@ -66,15 +16,18 @@ it('finds the races of the example shop, remembers them, and finds none after th
   const first = await run(line)
   expect(first.code, first.all).toBe(1)
   const [buy, redeem] = ['POST /products/:sku/buy', 'POST /coupons/:code/redeem']
-  const race = (pair: string[], difference: string) => ({
-    pair,
-    difference: expect.stringContaining(difference),
-    remedy: expect.stringContaining('(not tried)'),
-    file: expect.stringMatching(/^races\/.*\.race\.mjs$/),
-  })
+  const race = (pair: string[], difference: string) =>
+    expect.objectContaining({
+      pair,
+      difference: expect.stringContaining(difference),
+      remedy: expect.stringContaining('(not tried)'),
+      file: expect.stringMatching(/^races\/.*\.race\.mjs$/),
+    })
   expect(JSON.parse(first.out)).toEqual({
     requests: 6,
     pairs: 4,
+    notes: [],
+    accepted: [],
     races: expect.arrayContaining([
       race([redeem, redeem], 'redemption: 1 row too many'),
       race(['POST /customers', 'POST /customers'], 'customer: 1 row too many'),
@@ -82,7 +35,18 @@ it('finds the races of the example shop, remembers them, and finds none after th
       race([buy, 'POST /products/:sku/restock'], 'stock is 4 instead of 14'),
     ]),
   })
-  expect(first.err).toContain('with their credentials')
+  // TypeORM has lost the stack by the time that it sends a statement.
+  const steps = JSON.parse(first.out).races.flatMap((one: HuntFinding) => one.steps)
+  for (const call of [
+    "tx.findOne('product'",
+    "manager.findOneBy('customer', { email })",
+    "manager.increment('product'",
+  ])
+    expect(steps).toContainEqual(
+      expect.objectContaining({
+        location: { file: 'shop.mjs', line: expect.any(Number), source: expect.stringContaining(call) },
+      }),
+    )
   expect(readFileSync(folder.file('hunt.xml'), 'utf8')).toContain('tests="5" failures="4" errors="0"')
   expect(await rows('select stock, last_value from product, purchase_id_seq')).toEqual([
     { stock: 14, last_value: '1' },
@@ -102,7 +66,7 @@ it('prints the race that the README shows', async () => {
   const blocksOf = (page: string) => readBlocks(readFileSync(join(root, page), 'utf8'))
   const blocks = blocksOf('docs/how-to/hunt-for-races.md')
   for (const { info, file = '', text } of blocks) if (info === 'js') writeFileSync(folder.file(file), text)
-  const { out, all } = await run('hunt -- node --test')
+  const { out, all } = await run('hunt -- node --test', { COLUMNS: '80' })
   const [shown] = blocksOf('README.md').filter(({ info }) => info === 'text hunt')
   expect(out, all).toContain(shown?.text)
 
@@ -207,6 +171,11 @@ it('searches an operation under Vitest, whose test creates and drops its table',
   cpSync(folder.file('jobs.mjs'), folder.file('jobs.test.mjs'))
   const { out, all } = await run('hunt --no-remedies -- node node_modules/vitest/vitest.mjs run')
   expect(out, all).toMatch(/RACE {2}add interest × add interest\n.*balance is 105 instead of 110/)
+  const line =
+    readFileSync(folder.file('jobs.mjs'), 'utf8')
+      .split('\n')
+      .findIndex((text) => text.includes('select balance')) + 1
+  expect(out).toContain(`reads saving at jobs.test.mjs:${line}\n`)
   expect(await rows(`select to_regclass('saving') as name`)).toEqual([{ name: null }])
 })
 

@@ -70,7 +70,7 @@ it('prints the race as a table, exits with 1, and replays the race', async () =>
   expect(found.text).toMatch(/replay: {3}holdfast race \S+lost.mjs --replay r1:a2b4a2/)
   expect(found.text).toMatch(/row lock +removes it: \d+ clean runs/)
   const schedule = found.report.finding?.schedule as string
-  const again = await run(file('again.mjs', 'select balance from account'), { replay: schedule })
+  const again = await run(file('lost.mjs', 'select balance from account'), { replay: schedule })
   expect(again.exitCode).toBe(1)
   expect(again.report.finding?.steps).toEqual(found.report.finding?.steps)
   expect(again.text).toContain('; a replay, so no other schedule was run\n')

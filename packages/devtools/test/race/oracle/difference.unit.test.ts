@@ -31,7 +31,7 @@ describe('the difference', () => {
     ])
     const difference = against(stock(25), far, stock(20))
     expect(texts(difference?.changes)).toEqual(['stock_level 1: stock is 25 instead of 20'])
-    expect(difference).toMatchObject({ order: ['ben', 'ann'], costly: true })
+    expect(difference).toMatchObject({ order: ['ben', 'ann'], harm: 'rows' })
   })
 
   it('reports duplicate and missing rows', () => {
@@ -51,14 +51,14 @@ describe('the difference', () => {
     ])
   })
 
-  it('is costly if a task succeeds instead of failing, but not if only a returned value differs', () => {
+  it('ranks a success instead of a failure above a returned value', () => {
     const same = [['a', { id: 1 }]] as const
     const value = against(outcome(same, ['200', '200']), outcome(same, ['200', '409']))
     expect(texts(value?.changes)).toEqual(['ben returned 200 instead of 409'])
-    expect(value?.costly).toBe(false)
+    expect(value?.harm).toBe('body')
     const failure = against(outcome(same), outcome(same, ['1', undefined], [undefined, 'Error: no money']))
     expect(texts(failure?.changes)).toEqual(['ben succeeded instead of failing with "no money"'])
-    expect(failure?.costly).toBe(true)
+    expect(failure?.harm).toBe('status')
   })
 
   it('has the same kind if the same column differs, whatever the values', () => {
@@ -84,4 +84,53 @@ it('omits rows that differ only because they refer to a duplicate row', () => {
   const found = outcome([user('#1dqeuj9ws7cf3'), user('#2dqeuj9ws7cf3'), session('#1dqeuj9ws7cf3')])
   const one = against(found, outcome([user('#00qeuj9ws7xyz'), session('#00qeuj9ws7xyz')]))
   expect(texts(one?.changes)).toEqual(["user: 1 row too many (name 'ann')"])
+})
+
+const rows = [['a', { id: 1 }]] as const
+const response = (second: object) => outcome(rows, ['{"status":200}', JSON.stringify(second)])
+
+it.each([
+  [{ status: 200 }, { status: 400 }, 'status', 'ben returned status 200 instead of 400'],
+  [{ status: 500 }, { status: 404 }, 'status', 'ben returned status 500 instead of 404'],
+  [{ status: 410 }, { status: 404 }, 'body', 'ben returned status 410 instead of 404'],
+  [
+    { status: 302, location: '/done' },
+    { status: 302, location: '/done?error=used' },
+    'status',
+    "result of ben: location is '/done' instead of '/done?error=used'",
+  ],
+  [
+    { status: 200, body: { data: 1 } },
+    { status: 200, body: { data: 1, errors: ['used'] } },
+    'status',
+    'result of ben: body.errors is missing instead of ["used"]',
+  ],
+  [
+    { status: 200, body: { pages: [{ total: 2 }] } },
+    { status: 200, body: { pages: [{ total: 1 }] } },
+    'body',
+    'result of ben: body.pages[0].total is 2 instead of 1',
+  ],
+])('ranks the response %j instead of %j as %s', (is, instead, harm, text) => {
+  const difference = against(response(is), response(instead))
+  expect([difference?.harm, ...texts(difference?.changes)]).toEqual([harm, text])
+})
+
+it('compares with the serial order that shows the least harm', () => {
+  const [granted, unknown, used] = [
+    '{"status":200}',
+    '{"status":400,"body":"unknown"}',
+    '{"status":400,"body":"used"}',
+  ]
+  const difference = against(
+    outcome(rows, [used, granted]),
+    outcome(rows, [granted, unknown]),
+    outcome(rows, [unknown, granted]),
+  )
+  expect(difference).toMatchObject({ order: ['ben', 'ann'], harm: 'body' })
+})
+
+it('names the path inside a JSON column', () => {
+  const cart = (count: number) => outcome([['cart', { id: 1, data: { owner: 'ann', lines: [{ count }] } }]])
+  expect(texts(against(cart(1), cart(2))?.changes)).toEqual(['cart 1: data.lines[0].count is 1 instead of 2'])
 })

@@ -148,7 +148,7 @@ describe('remedies', () => {
     })
   })
 
-  it('skip the row lock if the statements cannot share a transaction', async () => {
+  it('put the statements of a task into one transaction even if it opens its own connection', async () => {
     const past = (by: number) => async () => {
       const { rows } = await db.pool.query(READ)
       const own = new pg.Client({ connectionString: db.url })
@@ -160,7 +160,7 @@ describe('remedies', () => {
       }
     }
     const { of } = await runSearch({ alice: past(10), bob: past(20) })
-    expect(of('row lock')).toMatchObject({ reason: expect.stringContaining('bypasses the pool') })
+    expect(of('row lock')).toMatchObject({ result: 'removes' })
     expect(of('version check')).toMatchObject({ result: 'removes' })
   })
 

@@ -30,7 +30,7 @@ it('continues past a difference in returned values and finds the lost update', a
     remedies: false,
   })
   expect(renderReport(report)).toMatch(/^pay: account 1: balance is 90 instead of 80/)
-  expect(report.others.map(({ difference }) => difference?.costly)).toContain(false)
+  expect(report.others.map(({ harm }) => harm)).toContain('body')
 }, 30_000)
 
 it('identifies the stale read among many statements, in a report of at most 40 lines', async () => {

@@ -6,7 +6,6 @@ import { defineRace, explore, type RaceDatabase, type RaceDefinition } from '../
 import { Noise, outcomeOf } from '../../../src/race/oracle/noise.ts'
 import { openPgBackend } from '../../../src/race/postgres/pg-backend.ts'
 import { readRelations } from '../../../src/race/postgres/pg-catalog.ts'
-import { diagnose } from '../../../src/race/report/anomaly.ts'
 import { seeded } from '../../../src/race/scheduler/random.ts'
 import { Execution } from '../../../src/race/search/execution.ts'
 import { follow, PreemptionSearch } from '../../../src/race/search/preemption-search.ts'
@@ -110,7 +109,7 @@ async function search(tasks: RaceDefinition['tasks'], skipEquivalent: boolean): 
       const { run, snapshot } = await execution.run(follow(turn.prefix.choices, String))
       const outcome = outcomeOf(snapshot, new Noise())
       schedules += 1
-      outcomes.add(JSON.stringify([outcome, diagnose(run.steps, run.deadlock).anomaly === 'deadlock']))
+      outcomes.add(JSON.stringify([outcome, run.deadlock !== undefined]))
       systematic.learn(turn.prefix, run, execution.footprints(run))
     }
     return { schedules, outcomes }

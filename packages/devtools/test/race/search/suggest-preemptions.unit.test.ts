@@ -1,5 +1,9 @@
-import { expect, it } from 'vitest'
+import { beforeAll, expect, it } from 'vitest'
 import { suggestPreemptions } from '../../../src/race/search/suggest-preemptions.ts'
+import { EMPTY_CATALOG } from '../../../src/sql/catalog.ts'
+import { loadSqlParser } from '../../../src/sql/parser.ts'
+
+beforeAll(loadSqlParser)
 
 const task = (name: string, ...texts: (readonly [string, ...unknown[]])[]) =>
   texts.map(([text, ...values]) => ({ task: name, text, values }))
@@ -9,7 +13,7 @@ function first(a: ReturnType<typeof task>, b: ReturnType<typeof task>): readonly
     { first: 0, steps: [...a, ...b] },
     { first: 1, steps: [...b, ...a] },
   ]
-  return suggestPreemptions(['a', 'b'], runs)[0]?.choices
+  return suggestPreemptions(['a', 'b'], runs, EMPTY_CATALOG)[0]?.choices
 }
 
 it('suggests an interruption after the read that becomes stale, not after an unrelated read', () => {

@@ -1,0 +1,31 @@
+import { existsSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { HoldfastError, messageOf } from 'holdfast/internal'
+
+/** The reason for each accepted finding, keyed by the finding's id. */
+export type Accepted = ReadonlyMap<string, string>
+
+export const ACCEPTED_FILE = 'accepted.json'
+
+/**
+ * Reads the findings that the user has accepted, from the folder of the race files.
+ * @throws CONFIG_INVALID if the file is malformed, or an entry has no reason
+ */
+export function readAccepted(folder: string): Accepted {
+  const file = join(folder, ACCEPTED_FILE)
+  const invalid = (...problems: string[]): Error =>
+    new HoldfastError('CONFIG_INVALID', { subject: file, problems })
+  if (!existsSync(file)) return new Map()
+  let given: unknown
+  try {
+    given = JSON.parse(readFileSync(file, 'utf8'))
+  } catch (error) {
+    throw invalid(messageOf(error))
+  }
+  if (typeof given !== 'object' || given === null || Array.isArray(given))
+    throw invalid('the file must hold an object such as { "ID": "why the finding is harmless" }')
+  const entries = Object.entries(given)
+  const bare = entries.filter(([, reason]) => typeof reason !== 'string' || reason.trim() === '')
+  if (bare.length > 0) throw invalid(...bare.map(([id]) => `"${id}" needs a reason`))
+  return new Map(entries)
+}

@@ -1,0 +1,154 @@
+/** Runs the actions of a scenario serially, to check that they still behave as in the recording. */
+import { messageOf } from 'holdfast/internal'
+import { openPgBackend } from '../../race/postgres/pg-backend.ts'
+import { type Race, resolveRaceOptions } from '../../race/race.ts'
+import type { Run } from '../../race/scheduler/scheduler.ts'
+import type { Step } from '../../race/scheduler/task.ts'
+import { Execution } from '../../race/search/execution.ts'
+import { serially } from '../../race/search/preemption-search.ts'
+import { accessesOf } from '../../sql/accesses.ts'
+import type { SqlCatalog } from '../../sql/catalog.ts'
+import { literalsOf, shapeOf } from '../../sql/format.ts'
+import { type Action, digest, type HuntScenario, type PairVerdict, type Search } from '../model.ts'
+import { writtenTables } from '../predict.ts'
+import { windowsOf } from '../windows.ts'
+
+/** The number of runs to reserve for the serial orders and for the schedules that the explorer suggests. */
+const GUESSED_RUNS = 16
+/** Short requests are cheap to repeat. A pair with at most 40 steps gets a budget of at least 40 runs. */
+const SHORT = { steps: 40, runs: 40 }
+export const STALL_MS = 10_000
+const UNAUTHORIZED = 401
+
+export type Declined = Exclude<PairVerdict, { kind: 'searched' }> & { readonly isUnauthorized?: boolean }
+
+export function unknown(reason: string): Declined {
+  return { kind: 'unknown', reason }
+}
+
+interface SerialRun {
+  readonly results: Run['results']
+  readonly steps: readonly Step[]
+  /** The statements of the first and of the second action. */
+  readonly sent: readonly [readonly Step[], readonly Step[]]
+  readonly catalog: SqlCatalog
+}
+
+async function withSerialRuns<T>(
+  race: Race,
+  use: (run: (order: number[]) => Promise<SerialRun>) => Promise<T>,
+): Promise<T> {
+  const options = resolveRaceOptions({ stallTimeoutMs: STALL_MS })
+  const [a, b] = Object.keys(race.definition.tasks)
+  const backend = await openPgBackend(race, options)
+  try {
+    const execution = new Execution(race, options, backend)
+    return await use(async (order) => {
+      const { results, steps } = (await execution.run(serially(order))).run
+      const sentBy = (name?: string): Step[] =>
+        steps.filter(({ task, kind }) => task === name && kind === 'statement')
+      return { results, steps, sent: [sentBy(a), sentBy(b)], catalog: backend.catalog() }
+    })
+  } finally {
+    await backend.end()
+  }
+}
+
+/**
+ * Runs the actions serially. If both behave as recorded, returns how many runs the search needs.
+ * @param twice requires two runs to have the same number of steps
+ * @param used receives the tables that the actions use
+ */
+export function rehearse(
+  race: Race,
+  { scenario, expected = [] }: Search,
+  twice: boolean,
+  used: Set<string>,
+): Promise<number | Declined> {
+  const [first, second] = scenario.actions
+  return withSerialRuns(race, async (runSerially) => {
+    const runOrder = async (order: number[]): Promise<SerialRun> => {
+      const ran = await runSerially(order)
+      for (const { table } of ran.sent.flat().flatMap((step) => accessesOf(step, ran.catalog)))
+        used.add(table)
+      return ran
+    }
+    const run = await runOrder([0, 1])
+    const reason = deviationOf(first, run, 0)
+    if (reason !== undefined) return unknown(reason)
+    const sent = new Set(run.sent[0].map(({ text }) => shapeOf(text)))
+    if (!expected.every((shape) => sent.has(shape)))
+      return unknown('this process did not send the recorded statements')
+    if (twice && (await runOrder([0, 1])).steps.length !== run.steps.length)
+      return unknown('two serial runs sent different statements')
+    const runsFor = (other: SerialRun): number =>
+      Math.max(
+        run.steps.length > SHORT.steps ? 0 : SHORT.runs,
+        GUESSED_RUNS + windowsOf(run.sent[0]).length + windowsOf(other.sent[1]).length,
+      )
+    if (deviationOf(second, run, 1) === undefined) return runsFor(run)
+    const reversed = await runOrder([1, 0])
+    const other = deviationOf(second, reversed, 1)
+    if (other === undefined) return runsFor(reversed)
+    // The same request has just succeeded on the same rows, so the rows cannot explain this failure. The
+    // cause must be in the application's memory.
+    if (digest(first) === digest(second)) return unknown(other)
+    return {
+      kind: 'apart',
+      reason: other,
+      isUnauthorized: statusOf(second, reversed.results[1]) === UNAUTHORIZED,
+    }
+  })
+}
+
+/** Matches timestamps and generated ids, which change from one run to the next. */
+const VARYING = /\d{10}|\d{4}-\d\d-\d\d/
+
+/** Runs both serial orders, and lists their statuses, statements, values and row counts. */
+export function observe(race: Race, { actions }: HuntScenario): Promise<string[]> {
+  return withSerialRuns(race, async (runOrder) =>
+    [await runOrder([0, 1]), await runOrder([1, 0])].flatMap(({ results, sent }) => [
+      ...actions.map((action, at) => String(statusOf(action, results[at]))),
+      ...sent
+        .flat()
+        .flatMap(({ text, values, result, error }) => [
+          `${shapeOf(text)} ${result?.rowCount} ${error !== undefined}`,
+          ...[...values, ...literalsOf(text)].map((one) =>
+            typeof one === 'object' || VARYING.test(String(one)) ? '' : String(one),
+          ),
+        ]),
+    ]),
+  )
+}
+
+/**
+ * Checks that a repeated action behaves like its recording. Returns the difference, or undefined
+ * if it passes.
+ *
+ * The check is lenient, because a race file must still work after the user has fixed the code. The action may
+ * send different SQL, and needs to write only half of the recorded tables.
+ */
+function deviationOf(action: Action, { results, sent, catalog }: SerialRun, task: 0 | 1): string | undefined {
+  const { name, writes } = action
+  const result = results[task]
+  if (result !== undefined && 'error' in result)
+    return `${name} failed when it was repeated: ${messageOf(result.error)}`
+  const status = statusOf(action, result)
+  if (status !== action.status && Math.max(status, action.status) >= 300) {
+    const error = sent[task].findLast((step) => step.error !== undefined)?.error
+    const cause =
+      error ??
+      JSON.stringify((result?.value as { body?: unknown } | undefined)?.body || undefined)?.slice(0, 200)
+    return `${name} returned status ${status} when it was repeated, instead of ${action.status}${cause ? ` (${cause})` : ''}`
+  }
+  const written = writtenTables(sent[task], catalog)
+  const missing = writes.filter((table) => !written.includes(table))
+  return missing.length > writes.length / 2
+    ? `${name} did not write ${missing.join(', ')} when it was repeated`
+    : undefined
+}
+
+function statusOf({ request }: Action, result: Run['results'][number] | undefined): number {
+  if (result === undefined || 'error' in result) return 500
+  return request === undefined ? 200 : (result.value as { status: number }).status
+}

@@ -1,0 +1,162 @@
+/** Reduces a finding of the explorer to what a reviewer needs. The result is plain data, and is cached. Pure. */
+
+import { relative } from 'node:path'
+import { oneLine } from 'holdfast/internal'
+import type {
+  Harm,
+  RaceAnomaly,
+  RaceFinding,
+  RaceReport,
+  ReportedStep,
+  SourceLocation,
+} from '../race/index.ts'
+import { byHarm } from '../race/oracle/harm.ts'
+import { changeText, headline, sortedChanges } from '../race/report/difference-text.ts'
+import { answerText, waitText } from '../race/report/report-text.ts'
+import { userOf } from './credentials.ts'
+import { digest, type HuntScenario } from './model.ts'
+
+export interface HuntFinding {
+  /** Names the race file, and the entry that accepts the finding. It does not depend on values or lines. */
+  readonly id: string
+  /** Equal for findings of one pair whose racing statements do the same. */
+  readonly cause: string
+  readonly harm: Harm
+  readonly anomaly: RaceAnomaly
+  /** The names of the requests A and B. */
+  readonly pair: readonly [string, string]
+  readonly senders: 'one request' | 'same user' | 'different users' | 'unknown'
+  /** The worst change, in one line. */
+  readonly difference: string
+  readonly changes: readonly string[]
+  readonly steps: readonly (ShownStep | FoldedSteps)[]
+  readonly remedy: string
+  /** The race file, relative to the project. Notes and accepted findings have none. */
+  readonly file?: string
+}
+
+export interface ShownStep {
+  readonly request: string
+  /** For example `reads account`. */
+  readonly action: string
+  readonly sql: string
+  readonly answer: string | undefined
+  /** The file is relative to the project. */
+  readonly location: SourceLocation | undefined
+}
+
+/** Consecutive steps of one request that take no part in the race. */
+export interface FoldedSteps {
+  readonly request: string
+  readonly folded: number
+}
+
+const MAX_CHANGES = 8
+
+/** Returns the beginning that the ids of all findings of a pair share. */
+export function idPrefixOf(pairId: string): string {
+  const words =
+    [...new Set(pairId.split(' × '))]
+      .join(' ')
+      .toLowerCase()
+      .match(/[a-z0-9]+/g) ?? []
+  return `${words.join('-').slice(0, 80)}-`
+}
+
+/** The id includes the harm, so that an accepted finding does not hide a worse one. */
+export function findingId(pairId: string, { cause, harm }: RaceFinding): string {
+  return `${idPrefixOf(pairId)}${digest([pairId, cause, harm]).slice(0, 6)}`
+}
+
+/** Returns the findings of a search, the worst first. */
+export function findingsIn({ finding, others }: RaceReport): RaceFinding[] {
+  return finding === undefined ? [] : [finding, ...others]
+}
+
+export function huntFindingOf(
+  finding: RaceFinding,
+  {
+    pairId,
+    scenario,
+    root,
+  }: { readonly pairId: string; readonly scenario: HuntScenario; readonly root: string },
+): HuntFinding {
+  const { harm, anomaly, cause, remedy } = finding
+  const [a, b] = scenario.actions
+  return {
+    id: findingId(pairId, finding),
+    cause,
+    harm,
+    anomaly,
+    pair: [a.name, b.name],
+    senders: sendersOf(scenario),
+    difference: headline(finding, ['A', 'B']),
+    changes: [...new Set(sortedChanges(finding).map(changeText))].slice(0, MAX_CHANGES),
+    steps: foldedSteps(finding, root),
+    remedy: `${remedy} (not tried)`,
+  }
+}
+
+function sendersOf({ actions: [a, b] }: HuntScenario): HuntFinding['senders'] {
+  if (digest([a.request, a.operation]) === digest([b.request, b.operation])) return 'one request'
+  const [one, other] = [userOf(a.request), userOf(b.request)]
+  if (one === '' || other === '') return 'unknown'
+  return one === other ? 'same user' : 'different users'
+}
+
+function foldedSteps({ steps, responsible, decision }: RaceFinding, root: string): HuntFinding['steps'] {
+  const takesPart = ({ number, error, writes }: ReportedStep): boolean =>
+    responsible.includes(number) ||
+    error !== undefined ||
+    (responsible.length === 0 && (number === decision || writes.length > 0))
+  const all: (ShownStep | FoldedSteps)[] = []
+  for (const step of steps) {
+    // The application has not sent the COMMIT that follows a write outside a transaction.
+    if (step.kind !== 'statement' || (step.autocommit && step.text === 'commit')) continue
+    const last = all.at(-1)
+    if (takesPart(step)) all.push(shownStep(step, root))
+    else if (last?.request === step.task && 'folded' in last)
+      all.splice(-1, 1, { ...last, folded: last.folded + 1 })
+    else all.push({ request: step.task, folded: 1 })
+  }
+  return all
+}
+
+function shownStep(step: ReportedStep, root: string): ShownStep {
+  const { task, reads, writes, shortSql, location, result } = step
+  const named = (verb: string, tables: readonly string[]): string[] =>
+    tables.length === 0 ? [] : [`${verb} ${tables.slice(0, 2).join(', ').replace('*', 'any table')}`]
+  const [action = 'runs a statement'] = [...named('writes', writes), ...named('reads', reads)]
+  const isEmpty = result?.rowCount === 0 && reads.length + writes.length > 0
+  const answer = [
+    waitText(step)?.replace(/ until step \d+$/, ''),
+    answerText(step) ?? (isEmpty ? 'no row' : undefined),
+  ]
+  return {
+    request: task,
+    action,
+    sql: oneLine(shortSql).slice(0, 1_000),
+    answer: oneLine(answer.filter(Boolean).join(', ')).slice(0, 1_000) || undefined,
+    location: location && {
+      ...location,
+      file: relative(root, location.file),
+      source: location.source.slice(0, 300),
+    },
+  }
+}
+
+export function shownSteps({ steps }: HuntFinding): ShownStep[] {
+  return steps.filter((step) => 'sql' in step)
+}
+
+/**
+ * True if `other`, a finding of the same pair, tells a reviewer nothing new. One route can have several races
+ * with the same effect, so equal effects count only for two different routes.
+ */
+export function covers(finding: HuntFinding, other: HuntFinding): boolean {
+  if (byHarm(finding.harm, other.harm) > 0) return false
+  return (
+    finding.cause === other.cause ||
+    (other.pair[0] !== other.pair[1] && finding.difference === other.difference)
+  )
+}

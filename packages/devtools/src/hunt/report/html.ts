@@ -1,0 +1,135 @@
+/** Renders the results of a hunt as one page that loads nothing, with the colors and type of the studio. Pure. */
+import { plural } from 'holdfast/internal'
+import { cut, escapeText as escaped } from '../../html/svg-text.ts'
+import type { HuntFinding } from '../finding.ts'
+import {
+  anomalyText,
+  countTexts,
+  findingsOf,
+  type HuntReport,
+  isComplete,
+  type PairGroup,
+  pairText,
+  reasonsOf,
+  remarksOf,
+  type Standing,
+  sendersText,
+  verdictOf,
+} from './report.ts'
+
+const TONES: Readonly<Record<Standing, string>> = { race: 'bad', accepted: 'plain', note: 'warn' }
+
+export function huntHtml(report: HuntReport): string {
+  const all = (['race', 'accepted', 'note'] as const).flatMap((standing) =>
+    findingsOf(report, standing).map((finding) => ({ finding, standing })),
+  )
+  const tone = all[0]?.standing === 'race' ? 'bad' : isComplete(report) ? 'good' : 'warn'
+  const problems = report.problems.map((text) => ({ text, pairs: [] }))
+  return `<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<title>${escaped(verdictOf(report))} · holdfast hunt</title>
+<style>${STYLE}</style>
+<header><small>holdfast hunt</small><h1 class="${tone}">${escaped(verdictOf(report))}</h1>
+<p class="muted">${escaped(countTexts(report).join(' · '))}</p></header>
+${all.length < 2 ? '' : `<nav class="panel">${all.map(({ finding, standing }) => link(finding, standing)).join('\n')}</nav>`}
+${all.map(({ finding, standing }) => card(finding, standing, report)).join('\n')}
+${groups('No verdict', [...problems, ...reasonsOf(report)])}${groups('Other notes', remarksOf(report))}
+</html>
+`
+}
+
+function badge(standing: Standing): string {
+  return `<span class="badge ${TONES[standing]}">${standing}</span>`
+}
+
+function link(finding: HuntFinding, standing: Standing): string {
+  return `<a href="#${finding.id}">${badge(standing)}<b>${escaped(pairText(finding))}</b><span class="muted">${escaped(cut(finding.difference, 120))}</span></a>`
+}
+
+function card(finding: HuntFinding, standing: Standing, { accepted, acceptedFile }: HuntReport): string {
+  const { id, pair, difference, changes, remedy, file } = finding
+  const code = (text: string): string => `<code>${escaped(text)}</code>`
+  const facts = [
+    ['Differences', changes.length > 1 ? changes.map(escaped).join('<br>') : ''],
+    ['Accepted', escaped(accepted.get(id) ?? '')],
+    ['Remedy', standing === 'race' ? escaped(remedy) : ''],
+    ['Repeat', file === undefined ? '' : code(`npx holdfast race ${file}`)],
+    ['Accept', standing === 'race' ? `Add ${code(`"${id}": "your reason"`)} to ${code(acceptedFile)}.` : ''],
+  ].flatMap(([name, html]) => (html === '' ? [] : `<dt>${name}</dt><dd>${html}</dd>`))
+  return `<details class="panel" id="${id}"${standing === 'race' ? ' open' : ''}>
+<summary>${badge(standing)}<b>${escaped(pairText(finding))}</b></summary>
+<div class="body"><h2>${escaped(difference)}</h2>
+<p class="muted">${escaped(anomalyText(finding))}. ${escaped(sendersText(finding))}.</p>
+<ol class="lanes"><li class="head A"><b>A</b> ${escaped(pair[0])}</li><li class="head B"><b>B</b> ${escaped(pair[1])}</li>
+${finding.steps.map(stepHtml).join('\n')}</ol>
+<dl>${facts.join('')}</dl></div></details>`
+}
+
+function stepHtml(step: HuntFinding['steps'][number], at: number): string {
+  const place = (kind: string): string => `class="${kind} ${step.request}" style="grid-row: ${at + 2}"`
+  if ('folded' in step)
+    return `<li ${place('folded')}>${step.request}: ${plural(step.folded, 'other statement')}</li>`
+  const { request, action, sql, answer, location } = step
+  return [
+    `<li ${place('step')}><b>${request} ${escaped(action)}</b>`,
+    location === undefined
+      ? ''
+      : `<code class="place">${escaped(`${location.file}:${location.line}`)}</code>`,
+    location?.source ? `<pre>${escaped(location.source)}</pre>` : '',
+    `<code>${escaped(cut(sql, 400))}</code>`,
+    answer === undefined ? '' : `<code class="muted">→ ${escaped(cut(answer, 200))}</code>`,
+    '</li>',
+  ].join('')
+}
+
+function groups(title: string, all: readonly PairGroup[]): string {
+  if (all.length === 0) return ''
+  const items = all.map(
+    ({ text, pairs }) =>
+      `<div class="body"><b>${escaped(text)}</b><p class="muted">${pairs.map(escaped).join('<br>')}</p></div>`,
+  )
+  return `<h2>${title}</h2><section class="panel">${items.join('\n')}</section>\n`
+}
+
+const STYLE = `
+:root {
+  color-scheme: light dark;
+  --page: light-dark(#fbfbfc, #111216); --surface: light-dark(#fff, #17181d); --hover: light-dark(#f6f6f9, #1d1f26);
+  --line: light-dark(#e6e6eb, #272930); --text: light-dark(#1b1c22, #e7e8ec); --muted: light-dark(#646773, #989ca9);
+  --accent: light-dark(#484fc9, #9ba2ff);
+}
+* { box-sizing: border-box; margin: 0 }
+body { max-width: 1120px; margin: 0 auto; padding: 32px 16px; display: grid; gap: 16px; grid-template-columns: minmax(0, 1fr);
+  background: var(--page); color: var(--text); font: 13px / 20px Inter, system-ui, sans-serif; overflow-wrap: anywhere }
+h1 { font-size: 20px; line-height: 28px; letter-spacing: -0.015em; color: var(--tone) }
+h1, h2, b { font-weight: 600 }
+h2 { font-size: 15px; line-height: 22px }
+code, pre { font: 12px / 20px ui-monospace, "SF Mono", Menlo, Consolas, monospace; white-space: pre-wrap }
+small, dt, .muted, .folded { color: var(--muted); font-size: inherit }
+code.muted { font-size: 12px }
+:focus-visible { outline: 2px solid var(--accent); outline-offset: 1px }
+.bad { --tone: light-dark(#bd2c35, #ff8a8d) } .good { --tone: light-dark(#18754a, #5fcf98) }
+.warn { --tone: light-dark(#985a00, #eab557) } .plain { --tone: var(--muted) }
+.badge { display: inline-block; min-width: 68px; margin-right: 10px; padding: 0 8px; border-radius: 10px; text-align: center;
+  font-size: 12px; font-weight: 500; color: var(--tone); background: color-mix(in srgb, var(--tone) 12%, transparent) }
+.panel { border: 1px solid var(--line); border-radius: 8px; background: var(--surface); overflow: hidden }
+.panel > * + *, details > .body { border-top: 1px solid var(--line) }
+nav a, summary { display: block; padding: 10px 16px; color: inherit; text-decoration: none; cursor: pointer }
+nav a:hover, summary:hover { background: var(--hover) }
+nav .muted { display: block; margin-left: 78px }
+summary::after { content: "show"; float: right; color: var(--accent) }
+[open] > summary::after { content: "hide" }
+.body { padding: 16px }
+.lanes { display: grid; grid-template-columns: repeat(2, minmax(0, 1fr)); gap: 6px 16px; margin: 16px 0; padding: 0; list-style: none }
+.A { grid-column: 1; --tone: var(--accent) } .B { grid-column: 2; --tone: light-dark(#0b7285, #5cc8d9) }
+.head { padding-bottom: 4px; border-bottom: 2px solid var(--tone) }
+.head b, .step b { color: var(--tone) }
+.step { display: grid; gap: 2px; padding: 8px 12px; border: 1px solid var(--line); border-left: 3px solid var(--tone); border-radius: 6px }
+.step pre { margin: 2px 0; padding: 4px 8px; border-radius: 4px; background: var(--hover) }
+.place { font-weight: 600 }
+.folded { padding: 0 12px; border-left: 3px dotted var(--line) }
+dl { display: grid; grid-template-columns: 90px minmax(0, 1fr); gap: 6px 12px }
+@media (max-width: 640px) { .lanes { display: flex; flex-direction: column } .lanes .B:not(.head) { margin-left: 24px } }
+`

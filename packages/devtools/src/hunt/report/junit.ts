@@ -1,0 +1,33 @@
+import { oneLine } from 'holdfast/internal'
+import { escapeText } from '../../html/svg-text.ts'
+import { type HuntReport, type PairResult, pairText, standingOf } from './report.ts'
+import { raceLines } from './terminal.ts'
+
+/** Returns JUnit XML with one test case for the recording and one per pair. */
+export function junitOf({ results, problems, accepted }: HuntReport): string {
+  const element = (tag: string, message: string, lines: readonly string[] = []): string =>
+    `<${tag} message="${escapeText(oneLine(message))}">${lines.map(escapeText).join('\n')}</${tag}>`
+  const apart = results.every(({ kind }) => kind === 'apart') ? 'error' : 'skipped'
+  const bodyOf = (result: PairResult): string => {
+    const races = result.findings.filter((finding) => standingOf(finding, accepted) === 'race')
+    if (races[0] !== undefined)
+      return element(
+        'failure',
+        races[0].difference,
+        races.flatMap((race) => raceLines(race, 120)),
+      )
+    return result.kind === 'clean' ? '' : element(result.kind === 'apart' ? apart : 'error', result.reason)
+  }
+  const cases = [
+    { name: 'recording', body: problems.length === 0 ? '' : element('error', problems.join('; ')) },
+    ...results.map((result) => ({ name: pairText(result), body: bodyOf(result) })),
+  ]
+  const count = (tag: string): number => cases.filter(({ body }) => body.startsWith(`<${tag}`)).length
+  return `<?xml version="1.0" encoding="UTF-8"?>
+<testsuites name="holdfast hunt">
+  <testsuite name="holdfast hunt" tests="${cases.length}" failures="${count('failure')}" errors="${count('error')}" skipped="${count('skipped')}">
+${cases.map(({ name, body }) => `    <testcase classname="hunt" name="${escapeText(name)}">${body}</testcase>`).join('\n')}
+  </testsuite>
+</testsuites>
+`
+}

@@ -1,0 +1,134 @@
+/** Sorts the results of a hunt, and decides its verdict. All formats of the report use this. Pure. */
+import { oneLine, plural } from 'holdfast/internal'
+import { byHarm, type Harm } from '../../race/oracle/harm.ts'
+import type { Accepted } from '../accepted.ts'
+import type { CachedPairResult } from '../cache.ts'
+import type { HuntFinding } from '../finding.ts'
+
+export type PairResult = CachedPairResult & {
+  readonly pair: readonly [string, string]
+  readonly isRemembered: boolean
+}
+
+export interface HuntReport {
+  readonly requests: number
+  readonly results: readonly PairResult[]
+  /** Reasons why the recording is not complete. */
+  readonly problems: readonly string[]
+  readonly accepted: Accepted
+  /** The path of the file that accepts findings. */
+  readonly acceptedFile: string
+}
+
+/** Only a `race` makes the command fail. */
+export type Standing = 'race' | 'accepted' | 'note'
+
+export function standingOf({ id, harm }: Pick<HuntFinding, 'id' | 'harm'>, accepted: Accepted): Standing {
+  if (accepted.has(id)) return 'accepted'
+  return harm === 'body' ? 'note' : 'race'
+}
+
+/** Returns the findings with this standing, the worst first. */
+export function findingsOf({ results, accepted }: HuntReport, standing: Standing): HuntFinding[] {
+  return results
+    .flatMap(({ findings }) => findings)
+    .filter((finding) => standingOf(finding, accepted) === standing)
+    .sort((a, b) => byHarm(a.harm, b.harm))
+}
+
+export function hasRace({ findings }: CachedPairResult, accepted: Accepted): boolean {
+  return findings.some((finding) => standingOf(finding, accepted) === 'race')
+}
+
+export function isComplete({ results, problems }: HuntReport): boolean {
+  if (problems.length > 0 || results.some(({ kind }) => kind === 'unknown' || kind === 'untried'))
+    return false
+  return results.length === 0 || results.some(({ kind }) => kind !== 'apart')
+}
+
+export function verdictOf(report: HuntReport): string {
+  const races = findingsOf(report, 'race').length
+  if (races > 0) return `${plural(races, 'race')} confirmed`
+  if (!isComplete(report)) return 'no verdict'
+  return report.results.length === 0 ? 'nothing to search' : 'no race found in the searched pairs'
+}
+
+const LABELS = {
+  race: 'with a race',
+  clean: 'searched without a finding',
+  noted: 'with a note or an accepted finding',
+  apart: 'with incompatible rows',
+  unknown: 'without a verdict',
+  untried: 'not finished in time',
+} as const
+
+/** Returns texts like `3 with a race`. Each pair is counted once. */
+export function countTexts({ requests, results, accepted }: HuntReport): string[] {
+  const kinds = results.map((result) => {
+    if (hasRace(result, accepted)) return 'race'
+    return result.kind === 'clean' && result.findings.length > 0 ? 'noted' : result.kind
+  })
+  return [
+    `${plural(requests, 'request')} recorded`,
+    `${plural(results.length, 'pair')} suspected`,
+    ...Object.entries(LABELS).flatMap(([kind, label]) => {
+      const { length } = kinds.filter((one) => one === kind)
+      return length === 0 ? [] : `${length} ${label}`
+    }),
+  ]
+}
+
+export interface PairGroup {
+  readonly text: string
+  readonly pairs: readonly string[]
+}
+
+function groupPairs(
+  { results }: HuntReport,
+  textsOf: (result: PairResult) => readonly string[],
+): PairGroup[] {
+  const groups = new Map<string, string[]>()
+  for (const result of results)
+    for (const text of textsOf(result).map(oneLine))
+      groups.set(text, [...(groups.get(text) ?? []), pairText(result)])
+  return [...groups].map(([text, pairs]) => ({ text, pairs }))
+}
+
+/** Groups the pairs without a verdict by reason. Incompatible rows matter only if no pair was searched. */
+export function reasonsOf(report: HuntReport): PairGroup[] {
+  const isAllApart = report.results.every(({ kind }) => kind === 'apart')
+  return groupPairs(report, (one) =>
+    one.kind === 'unknown' || (one.kind === 'apart' && isAllApart) ? [one.reason] : [],
+  )
+}
+
+/** Groups the observations that are not findings, such as a setting that stays in the pool. */
+export function remarksOf(report: HuntReport): PairGroup[] {
+  return groupPairs(report, ({ remarks = [] }) => remarks)
+}
+
+export function pairText({ pair }: { readonly pair: readonly string[] }): string {
+  return oneLine(pair.join(' × '))
+}
+
+export const HARM_TEXTS: Readonly<Record<Harm, string>> = {
+  rows: 'the rows differ from every serial order',
+  status: 'the rows are right, but a status differs from every serial order',
+  body: 'only the body of a response differs',
+}
+
+/** Names the anomaly and its harm. */
+export function anomalyText({ anomaly, harm, changes }: HuntFinding): string {
+  return changes.length === 0 ? anomaly : `${anomaly}: ${HARM_TEXTS[harm]}`
+}
+
+export function sendersText({ pair: [a, b], senders }: HuntFinding): string {
+  if (senders === 'one request') return 'A and B are the same request, sent twice'
+  const names = a === b ? 'A and B are two requests' : `A is ${a} and B is ${b}`
+  const users = {
+    'same user': ', from the same user',
+    'different users': ', from different users or sessions',
+    unknown: '',
+  }
+  return oneLine(`${names}${users[senders]}`)
+}

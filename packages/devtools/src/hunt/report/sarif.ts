@@ -1,0 +1,83 @@
+/**
+ * Formats the findings for code scanning, so that each appears on its line in a pull request. Pure.
+ * @see https://docs.oasis-open.org/sarif/sarif/v2.1.0/sarif-v2.1.0.html
+ */
+import { join } from 'node:path'
+import { type HuntFinding, type ShownStep, shownSteps } from '../finding.ts'
+import {
+  anomalyText,
+  findingsOf,
+  type HuntReport,
+  isComplete,
+  pairText,
+  reasonsOf,
+  sendersText,
+} from './report.ts'
+
+/** @param folder the path of the project within its repository */
+export function sarifOf(report: HuntReport, folder: string): string {
+  // GitHub ignores suppressions and would keep the alert open, so accepted findings are omitted.
+  const findings = [...findingsOf(report, 'race'), ...findingsOf(report, 'note')]
+  const rules = [...new Set(findings.map(({ anomaly }) => anomaly))].map((anomaly) => ({
+    id: ruleId(anomaly),
+    shortDescription: { text: `Race condition: ${anomaly}` },
+    fullDescription: {
+      text: 'Two concurrent requests have an outcome that they cannot have one after the other.',
+    },
+    help: { text: 'Run the race file with "npx holdfast race FILE". It fails until the race is fixed.' },
+    properties: { tags: ['correctness', 'concurrency', 'external/cwe/cwe-362'] },
+  }))
+  const notifications = [...report.problems, ...reasonsOf(report).map(({ text }) => text)]
+  const run = {
+    tool: { driver: { name: 'holdfast hunt', rules } },
+    invocations: [
+      {
+        executionSuccessful: isComplete(report),
+        toolExecutionNotifications: notifications.map((text) => ({ level: 'error', message: { text } })),
+      },
+    ],
+    results: findings.map((finding) => resultOf(finding, folder)),
+  }
+  const log = { $schema: 'https://json.schemastore.org/sarif-2.1.0.json', version: '2.1.0', runs: [run] }
+  return `${JSON.stringify(log, undefined, 2)}\n`
+}
+
+function ruleId(anomaly: string): string {
+  return `race/${anomaly.replaceAll(' ', '-')}`
+}
+
+function resultOf(finding: HuntFinding, folder: string): object {
+  const { id, harm, anomaly, difference, remedy, file } = finding
+  const placeOf = (path: string, startLine: number): object => ({
+    physicalLocation: {
+      artifactLocation: { uri: join(folder, path).split('/').map(encodeURIComponent).join('/') },
+      region: { startLine },
+    },
+  })
+  const locationOf = ({ request, action, location }: ShownStep): object[] =>
+    location === undefined
+      ? []
+      : [{ ...placeOf(location.file, location.line), message: { text: `${request} ${action}` } }]
+  const steps = shownSteps(finding)
+  // A pull request can show only files of the repository. Every result needs a location.
+  const own = steps.filter(
+    ({ location }) => location !== undefined && !location.file.includes('node_modules'),
+  )
+  const [main = placeOf(file ?? 'package.json', 1)] = own.slice(-1).flatMap(locationOf)
+  const sentences = [
+    `${pairText(finding)}: ${difference}`,
+    anomalyText(finding),
+    sendersText(finding),
+    `Remedy: ${remedy}`,
+  ]
+  const text = [...sentences, ...(file === undefined ? [] : [`Repeat: npx holdfast race ${file}`])].join('\n')
+  return {
+    ruleId: ruleId(anomaly),
+    level: harm === 'body' ? 'note' : 'error',
+    // In a message, brackets would start a link.
+    message: { text: text.replace(/[[\]]/g, '\\$&') },
+    locations: [main],
+    relatedLocations: steps.flatMap(locationOf).map((location, at) => ({ id: at + 1, ...location })),
+    partialFingerprints: { 'holdfastFinding/v1': id },
+  }
+}

@@ -1,0 +1,131 @@
+/** Formats the results of a hunt for a terminal. Paths and commands are never broken across lines. Pure. */
+import { oneLine, plural } from 'holdfast/internal'
+import { cut } from '../../html/svg-text.ts'
+import { type HuntFinding, shownSteps } from '../finding.ts'
+import {
+  anomalyText,
+  countTexts,
+  findingsOf,
+  type HuntReport,
+  type PairGroup,
+  pairText,
+  reasonsOf,
+  remarksOf,
+  sendersText,
+  verdictOf,
+} from './report.ts'
+
+/** How many pairs are listed below one reason. */
+const MAX_PAIRS = 3
+
+/** Returns the races in full, followed by two lines for each note and each accepted finding. */
+export function findingLines(report: HuntReport, width: number): string[] {
+  const isRemembered = (finding: HuntFinding): boolean =>
+    report.results.some((one) => one.isRemembered && one.findings.includes(finding))
+  const brief = (label: string, finding: HuntFinding, text: string): string[] => [
+    `${label}  ${pairText(finding)}`,
+    ...wrapped(text, width, '  '),
+  ]
+  const lesser = [
+    ...findingsOf(report, 'accepted').flatMap((one) =>
+      brief('ACCEPTED', one, report.accepted.get(one.id) ?? ''),
+    ),
+    ...findingsOf(report, 'note').flatMap((one) =>
+      brief('NOTE', one, [one.difference, ...placeOf(one)].join(', at ')),
+    ),
+    ...remarksOf(report).flatMap((group) => groupLines('NOTE  ', group, width)),
+  ]
+  return [
+    ...findingsOf(report, 'race').flatMap((finding) => [
+      `RACE  ${pairText(finding)}${isRemembered(finding) ? ' (remembered)' : ''}`,
+      ...raceLines(finding, width),
+      '',
+    ]),
+    ...lesser,
+    ...(lesser.length > 0 ? [''] : []),
+  ]
+}
+
+function placeOf(finding: HuntFinding): string[] {
+  const location = shownSteps(finding).findLast((step) => step.location !== undefined)?.location
+  return location === undefined ? [] : [`${location.file}:${location.line}`]
+}
+
+export function raceLines(finding: HuntFinding, width: number): string[] {
+  return [
+    ...wrapped(finding.difference, width, '  '),
+    ...wrapped(anomalyText(finding), width, '  '),
+    ...wrapped(`${sendersText(finding)}:`, width, '  '),
+    ...stepLines(finding, width),
+    ...wrapped(finding.remedy, width, '  remedy: '),
+    ...(finding.file === undefined ? [] : [`  repeat: npx holdfast race ${finding.file}`]),
+  ]
+}
+
+const INDENT = ' '.repeat(7)
+
+function stepLines({ steps }: HuntFinding, width: number): string[] {
+  const printed = new Set<string>()
+  const detail = (text: string): string => cut(INDENT + text, width)
+  return steps.flatMap((step) => {
+    if ('folded' in step) return `    ${step.request}  … ${plural(step.folded, 'other statement')}`
+    const { request, action, sql, answer, location } = step
+    const place = location === undefined ? '' : ` at ${location.file}:${location.line}`
+    const source = location?.source && !printed.has(place) ? [detail(`| ${oneLine(location.source)}`)] : []
+    printed.add(place)
+    const both = answer === undefined ? sql : `${sql} -> ${answer}`
+    const [first = '', ...rest] = wrapped(sql, width - INDENT.length, '')
+    const long = [
+      first,
+      ...(rest.length > 0 ? [`  ${rest.join(' ')}`] : []),
+      ...(answer === undefined ? [] : [`-> ${answer}`]),
+    ]
+    const texts = INDENT.length + both.length <= width ? [both] : long
+    return [`    ${request}  ${oneLine(action + place)}`, ...source, ...texts.map(detail)]
+  })
+}
+
+/** Returns the reasons why pairs were not searched, the verdict, and the number of pairs per result. */
+export function summaryLines(report: HuntReport, width: number): string[] {
+  const { results, problems, acceptedFile } = report
+  const [race] = findingsOf(report, 'race')
+  const remembered = results.filter(({ isRemembered }) => isRemembered).length
+  return [
+    ...reasonsOf(report).flatMap((group) => groupLines('NO VERDICT: ', group, width)),
+    ...problems.map((problem) => `PROBLEM ${problem}`),
+    ...(race === undefined
+      ? []
+      : [
+          `To accept a race, add the name of its file and a reason to ${acceptedFile}:`,
+          `  { "${race.id}": "…" }`,
+        ]),
+    ...(remembered > 0
+      ? [`${plural(remembered, 'result')} remembered from an earlier run; --fresh searches again.`]
+      : []),
+    ...(results.some(({ kind }) => kind === 'untried')
+      ? ['To continue, run the command again or raise --seconds.']
+      : []),
+    `${verdictOf(report)}: ${countTexts(report).join(', ')}`,
+  ]
+}
+
+function groupLines(label: string, { text, pairs }: PairGroup, width: number): string[] {
+  const rest = pairs.length - MAX_PAIRS
+  return [
+    `${label}${cut(text, 6 * width)}`,
+    ...pairs.slice(0, MAX_PAIRS).map((pair) => `  ${pair}`),
+    ...(rest > 0 ? [`  and ${plural(rest, 'more pair')}`] : []),
+  ]
+}
+
+/** Breaks text at spaces. The first line starts with `prefix`, and the others with as many spaces. */
+function wrapped(text: string, width: number, prefix: string): string[] {
+  const lines: string[] = []
+  for (const word of oneLine(text).split(' ')) {
+    const last = lines.at(-1)
+    if (last !== undefined && prefix.length + last.length + 1 + word.length <= width)
+      lines.splice(-1, 1, `${last} ${word}`)
+    else lines.push(word)
+  }
+  return lines.map((line, at) => (at === 0 ? prefix : ' '.repeat(prefix.length)) + line)
+}

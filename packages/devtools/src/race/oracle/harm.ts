@@ -1,0 +1,31 @@
+import { httpStatusOf } from '../refusal.ts'
+
+/**
+ * How much a difference matters. This one order decides when a search stops, how findings are sorted, and
+ * whether `holdfast hunt` fails.
+ * - `rows`: the stored rows differ.
+ * - `status`: the rows are the same, but a task succeeds, is refused or fails in another way.
+ * - `body`: only a returned value, the text of a refusal or a random value differs.
+ */
+export type Harm = 'rows' | 'status' | 'body'
+
+const WORST_FIRST: readonly Harm[] = ['rows', 'status', 'body']
+
+/** Compares two levels for sorting, so that the worse one comes first. */
+export function byHarm(a: Harm, b: Harm): number {
+  return WORST_FIRST.indexOf(a) - WORST_FIRST.indexOf(b)
+}
+
+/**
+ * Returns the class of a task's result. Two results of one class mean the same to the caller, as status 400
+ * and status 404 do.
+ */
+export function statusClassOf(value: unknown): string {
+  const status = httpStatusOf(value) ?? 200
+  if (status >= 400) return status >= 500 ? 'failure' : 'refusal'
+  const { location, body } = (value ?? {}) as { location?: unknown; body?: { errors?: unknown } | null }
+  // Forms report their result by the target of a redirect, and GraphQL by a list of errors.
+  if (status >= 300 && typeof location === 'string')
+    return `redirect to ${location.replace(/\?.*/s, '')}${/[?&]error=/.test(location) ? ' with an error' : ''}`
+  return Array.isArray(body?.errors) && body.errors.length > 0 ? 'refusal' : 'success'
+}

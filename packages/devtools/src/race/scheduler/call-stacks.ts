@@ -1,0 +1,92 @@
+/**
+ * Records which code has asked for a statement.
+ *
+ * Pools and ORMs send a statement from a callback, whose stack no longer has the application's frames. While
+ * `traceCallStacks` runs, each promise and timer of a task therefore remembers the stack that created it, and
+ * the resource that was running then. This is slow, so only the replay that confirms a finding is traced.
+ */
+import { createHook, executionAsyncResource } from 'node:async_hooks'
+import { isAbsolute } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { isUsersFile } from 'holdfast/internal'
+import { currentTask, type Frame } from './task.ts'
+
+interface Origin {
+  /** V8 formats this text at the first read, with the source maps that Node or the test runner knows. */
+  stack?: string
+  frames?: readonly Frame[]
+  readonly parent: Origin | undefined
+}
+
+const MAX_FRAMES = 40
+/** How many asynchronous calls are followed back from a statement. */
+const MAX_ORIGINS = 60
+
+/** Packages that only pass statements on. Their lines do not tell a reader anything. */
+const PLUMBING =
+  /[\\/]node_modules[\\/](pg(-[\w-]+)?|knex|tarn|kysely|typeorm|drizzle-orm|sequelize(-pool)?|objection|slonik|bluebird|tslib|rxjs|holdfast(-devtools)?|@(prisma|mikro-orm|opentelemetry|sequelize|vitest)[\\/][^\\/]+)[\\/]/
+
+let origins: WeakMap<object, Origin> | undefined
+
+/** Runs `work`. In the meantime, `callStack` returns frames. */
+export async function traceCallStacks<T>(work: () => Promise<T>): Promise<T> {
+  const hook = createHook({
+    init(_id, _type, _trigger, resource) {
+      if (currentTask.getStore() !== undefined) origins?.set(resource, originHere())
+    },
+  })
+  origins = new WeakMap()
+  hook.enable()
+  try {
+    return await work()
+  } finally {
+    hook.disable()
+    origins = undefined
+  }
+}
+
+/**
+ * Returns a function that lists the callers, innermost first: the nearest frames in dependencies, followed by
+ * the nearest frames in the application. Returns undefined outside `traceCallStacks`.
+ */
+export function callStack(): (() => readonly Frame[]) | undefined {
+  if (origins === undefined) return undefined
+  const start = originHere()
+  return () => {
+    let nearest: readonly Frame[] = []
+    let origin: Origin | undefined = start
+    for (let count = 0; origin !== undefined && count < MAX_ORIGINS; count += 1, origin = origin.parent) {
+      origin.frames ??= framesOf(origin.stack ?? '')
+      if (nearest.length === 0) nearest = origin.frames
+      const own = origin.frames.filter(({ isOwn }) => isOwn)
+      if (own.length > 0) return nearest === origin.frames ? nearest : [...nearest, ...own]
+    }
+    return nearest
+  }
+}
+
+function originHere(): Origin {
+  const origin: Origin = { parent: origins?.get(executionAsyncResource()) }
+  const { stackTraceLimit } = Error
+  Error.stackTraceLimit = MAX_FRAMES
+  Error.captureStackTrace(origin, originHere)
+  Error.stackTraceLimit = stackTraceLimit
+  return origin
+}
+
+/** Matches `at NAME (PLACE)` and `at PLACE`. A path may contain parentheses. */
+const FRAME = /^\s*at (?:.*? \((.+):(\d+):(\d+)\)|(?:async )?(.+):(\d+):(\d+))$/
+
+function framesOf(stack: string): Frame[] {
+  return String(stack)
+    .split('\n')
+    .flatMap((text) => {
+      const [name = '', line, column] = FRAME.exec(text)?.slice(1).filter(Boolean) ?? []
+      const file = name.startsWith('file:///') ? fileURLToPath(name) : name
+      if (!isAbsolute(file) || PLUMBING.test(file)) return []
+      const isOwn = isUsersFile(file)
+      // The remaining files outside node_modules belong to a linked checkout of Holdfast.
+      if (!isOwn && !file.includes('node_modules')) return []
+      return { file, line: Number(line), column: Number(column), isOwn }
+    })
+}

@@ -1,0 +1,102 @@
+/** The definitions that decide which tables a statement really uses. */
+import { analyze, type Statement } from './analyze.ts'
+import { cachedByText, findNodes, parsePlPgSql, type SqlNode, tokensOf } from './parser.ts'
+
+/** All names are without their schemas. A name can therefore have several definitions. */
+export interface SqlCatalog {
+  readonly views: readonly { readonly name: string; readonly query: string }[]
+  /** The functions and procedures of the application. */
+  readonly functions: readonly {
+    readonly name: string
+    /** The CREATE statement. */
+    readonly source: string
+    readonly isVolatile: boolean
+  }[]
+  readonly triggers: readonly {
+    readonly table: string
+    readonly calls: string
+    readonly events: readonly string[]
+  }[]
+  /** The relations that have rules, which can replace a statement by any other. */
+  readonly ruled: readonly string[]
+  /** Partitions and inheriting tables. */
+  readonly children: readonly { readonly name: string; readonly parent: string }[]
+  readonly foreignKeys: readonly { readonly table: string; readonly parent: string }[]
+}
+
+export const EMPTY_CATALOG: SqlCatalog = {
+  views: [],
+  functions: [],
+  triggers: [],
+  ruled: [],
+  children: [],
+  foreignKeys: [],
+}
+
+/** Objects below this id belong to PostgreSQL itself. */
+const FIRST_USER_OID = 16_384
+
+const list = (select: string): string => `(select coalesce(json_agg(x), '[]') from (${select}) x)`
+
+/** Functions of extensions that are written in C, such as `uuid_generate_v4`, count as built in. */
+const CATALOG = `select json_build_object(
+  'views', ${list(`select relname as name, pg_catalog.pg_get_viewdef(oid) as query from pg_catalog.pg_class
+    where relkind = 'v' and oid >= ${FIRST_USER_OID}`)},
+  'functions', ${list(`select proname as name, pg_catalog.pg_get_functiondef(p.oid) as source, provolatile = 'v' as "isVolatile"
+    from pg_catalog.pg_proc p join pg_catalog.pg_language l on l.oid = prolang
+    where p.oid >= ${FIRST_USER_OID} and prokind in ('f', 'p') and provolatile <> 'i' and lanname not in ('c', 'internal')
+      and proname <> 'holdfast_hunt'`)},
+  'triggers', ${list(`select relname as table, proname as calls, array_remove(array[
+      case when tgtype & 4 > 0 then 'insert' end, case when tgtype & 8 > 0 then 'delete' end,
+      case when tgtype & 16 > 0 then 'update' end], null) as events
+    from pg_catalog.pg_trigger t join pg_catalog.pg_class c on c.oid = tgrelid join pg_catalog.pg_proc p on p.oid = tgfoid
+    where not tgisinternal and tgenabled <> 'D'`)},
+  'ruled', (select coalesce(json_agg(relname), '[]') from pg_catalog.pg_rewrite r join pg_catalog.pg_class c on c.oid = ev_class
+    where c.oid >= ${FIRST_USER_OID} and rulename <> '_RETURN'),
+  'children', ${list(`select c.relname as name, p.relname as parent from pg_catalog.pg_inherits
+    join pg_catalog.pg_class c on c.oid = inhrelid join pg_catalog.pg_class p on p.oid = inhparent where c.relkind in ('r', 'p')`)},
+  'foreignKeys', ${list(`select distinct c.relname as table, p.relname as parent from pg_catalog.pg_constraint
+    join pg_catalog.pg_class c on c.oid = conrelid join pg_catalog.pg_class p on p.oid = confrelid where contype = 'f'`)}
+  )::text as value`
+
+export async function readSqlCatalog(client: {
+  query(text: string): Promise<{ rows: { value: string }[] }>
+}): Promise<SqlCatalog> {
+  return JSON.parse((await client.query(CATALOG)).rows[0]?.value as string)
+}
+
+const UNKNOWN_BODY = (): readonly Statement[] => analyze('?')
+
+/**
+ * Returns the statements in the body of a CREATE FUNCTION, CREATE PROCEDURE or DO statement. Dynamic SQL and
+ * languages other than SQL and PL/pgSQL give a statement of the kind `unknown`.
+ */
+export const bodyOf = cachedByText((source): readonly Statement[] => {
+  const tree = analyze(source)[0]?.tree ?? {}
+  const option = (name: string): SqlNode | undefined =>
+    findNodes(tree, 'DefElem').find(({ defname }) => defname === name)?.arg
+  const language = option('language')?.String.sval ?? 'plpgsql'
+  // A body in the style of the SQL standard is part of the tree.
+  if (tree.CreateFunctionStmt?.sql_body !== undefined)
+    return analyze(source).map((one) => ({ ...one, kind: 'query' }))
+  if (language === 'sql') return analyze(option('as')?.List.items[0].String.sval ?? '?')
+  const parsed = language === 'plpgsql' ? parsePlPgSql(source) : undefined
+  if (parsed === undefined) return UNKNOWN_BODY()
+  const isDynamic = ['PLpgSQL_stmt_dynexecute', 'PLpgSQL_stmt_dynfors', 'dynquery'].some(
+    (type) => findNodes(parsed, type).length > 0,
+  )
+  const statements = findNodes(parsed, 'PLpgSQL_expr').flatMap(({ query, parseMode }) =>
+    analyze(parseMode ? `select ${parseMode > 2 ? assignedValue(query) : query}` : query),
+  )
+  return isDynamic ? [...statements, ...UNKNOWN_BODY()] : statements
+})
+
+/** Returns `b + 1` for the assignment `a := b + 1`. */
+function assignedValue(assignment: string): string {
+  const tokens = tokensOf(assignment)
+  const at = tokens.findIndex(({ text }) => text === ':=' || text === '=')
+  return tokens
+    .slice(at + 1)
+    .map(({ space, text }) => space + text)
+    .join('')
+}

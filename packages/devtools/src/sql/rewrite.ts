@@ -1,0 +1,131 @@
+/** Changes statements to try a remedy. Each function changes the parse tree and prints it again. */
+import { analyze, type Statement } from './analyze.ts'
+import { findNodes, parseSql, printSql, type SqlNode } from './parser.ts'
+import { aggregates, aliasOf, hasOneSource, type Query, queriesIn } from './references.ts'
+
+/** Replaces each statement for which `replace` returns a text. Returns `text` itself if there is none. */
+export function replaceStatements(
+  text: string,
+  replace: (statement: Statement) => string | undefined,
+): string {
+  const statements = analyze(text)
+  const replaced = statements.map(replace)
+  if (replaced.every((one) => one === undefined)) return text
+  return statements.map((one, at) => replaced[at] ?? one.text).join(';\n')
+}
+
+/** Lets `change` edit a copy of each statement's tree. It returns true if it has changed the tree. */
+function changeTrees(text: string, change: (tree: SqlNode, statement: Statement) => boolean): string {
+  return replaceStatements(text, (statement) => {
+    const tree = structuredClone(statement.tree)
+    return change(tree, statement) ? printSql(tree) : undefined
+  })
+}
+
+function mergesRows(node: SqlNode): boolean {
+  return aggregates(node) || (node.groupClause ?? node.distinctClause) !== undefined
+}
+
+/** The reads to which PostgreSQL accepts FOR UPDATE. */
+function lockableIn(tree: SqlNode): Query[] {
+  return queriesIn(tree).filter(
+    ({ type, node, sources }) =>
+      type === 'SelectStmt' &&
+      node.lockingClause === undefined &&
+      !mergesRows(node) &&
+      sources.some(({ isNullable }) => !isNullable),
+  )
+}
+
+/** Explains why `withRowLocks` cannot change the SQL. Returns undefined if it can. */
+export function whyNotLockable(text: string): string | undefined {
+  const statements = analyze(text)
+  if (statements.some(({ tree }) => lockableIn(tree).length > 0)) return undefined
+  const reads = statements.flatMap(({ tree }) => queriesIn(tree)).filter(({ sources }) => sources.length > 0)
+  if (reads.some(({ node }) => node.lockingClause !== undefined)) return 'it already locks its rows'
+  if (reads.some(({ node }) => mergesRows(node))) return 'it aggregates rows'
+  return reads.length > 0 ? 'it has no SELECT that can lock its rows' : 'it does not read a table itself'
+}
+
+/** Returns the tables and views whose rows `withRowLocks` does not lock, because an outer join adds them. */
+export function outerJoinedTables(text: string): string[] {
+  return analyze(text)
+    .flatMap(({ tree }) => queriesIn(tree))
+    .flatMap(({ sources }) =>
+      sources.flatMap(({ relation, isNullable }) => (isNullable ? relation.relname : [])),
+    )
+}
+
+/** Adds FOR UPDATE to each SELECT that accepts it, also in subqueries and common table expressions. */
+export function withRowLocks(text: string): string {
+  return changeTrees(text, (tree) => {
+    const queries = lockableIn(tree)
+    for (const query of queries) {
+      const { node, sources, isOperand } = query
+      const lockedRels = sources
+        .filter(({ isNullable }) => !isNullable)
+        .map(({ relation }) => ({ RangeVar: { relname: aliasOf(relation), inh: true, relpersistence: 'p' } }))
+      const clause = { strength: 'LCS_FORUPDATE', waitPolicy: 'LockWaitBlock' }
+      node.lockingClause = [{ LockingClause: hasOneSource(query) ? clause : { ...clause, lockedRels } }]
+      // An operand of UNION cannot lock rows, but a subquery in it can.
+      if (isOperand) moveIntoSubquery(node)
+    }
+    return queries.length > 0
+  })
+}
+
+function moveIntoSubquery(select: SqlNode): void {
+  const outer = fragment('select * from (select) locked')
+  outer.fromClause[0].RangeSubselect.subquery.SelectStmt = { ...select }
+  for (const field of Object.keys(select)) delete select[field]
+  Object.assign(select, outer)
+}
+
+function fragment(select: string): SqlNode {
+  return parseSql(select)?.[0]?.tree.SelectStmt
+}
+
+/** True for a single SELECT that returns rows of one table or view, without merging them. */
+export function isPlainSelect(text: string): boolean {
+  const [statement, ...others] = analyze(text)
+  const query = queriesIn(statement?.tree).at(-1)
+  return others.length === 0 && query?.type === 'SelectStmt' && hasOneSource(query) && !mergesRows(query.node)
+}
+
+/** Appends the row's version to the select list of a plain SELECT. */
+export function withVersionColumn(text: string, name: string): string {
+  return changeTrees(text, ({ SelectStmt: select }) => {
+    select.targetList = [...(select.targetList ?? []), ...fragment(`select xmin::text as ${name}`).targetList]
+    return true
+  })
+}
+
+/** Makes a single UPDATE skip the row unless it has this version. Returns other SQL unchanged. */
+export function withVersionCondition(text: string, version: string): string {
+  if (analyze(text).length > 1) return text
+  return changeTrees(text, ({ UpdateStmt: update }) => {
+    if (update === undefined) return false
+    const { whereClause: check } = fragment(`select where t.xmin = '${Number(version)}'`)
+    check.A_Expr.lexpr.ColumnRef.fields[0].String.sval = aliasOf(update.relation)
+    const { whereClause } = update
+    update.whereClause = whereClause
+      ? { BoolExpr: { boolop: 'AND_EXPR', args: [whereClause, check] } }
+      : check
+    return true
+  })
+}
+
+/** Makes BEGIN and SET TRANSACTION ask for SERIALIZABLE. Returns other SQL unchanged. */
+export function withSerializable(text: string): string {
+  return changeTrees(text, (tree, { kind, isolation }) => {
+    if (kind !== 'begin' && (kind !== 'set transaction' || isolation === undefined)) return false
+    const [node, field] =
+      kind === 'begin' ? [tree.TransactionStmt, 'options'] : [tree.VariableSetStmt, 'args']
+    const others = findNodes(node[field], 'DefElem').filter(
+      ({ defname }) => defname !== 'transaction_isolation',
+    )
+    const level = { defname: 'transaction_isolation', arg: { A_Const: { sval: { sval: 'serializable' } } } }
+    node[field] = [level, ...others].map((DefElem) => ({ DefElem }))
+    return true
+  })
+}
