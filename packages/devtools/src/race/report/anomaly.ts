@@ -11,24 +11,10 @@ import type { SqlCatalog } from '../../sql/catalog.ts'
 import type { OutcomeChange } from '../oracle/difference.ts'
 import type { WaitEdge } from '../scheduler/scheduler.ts'
 import type { Step } from '../scheduler/task.ts'
-import type { Advice } from './remedy-result.ts'
+import type { Advice, RaceAnomaly } from './remedy-result.ts'
 import { numberedColumn, type RowAccess, rowAccessesOf, touchSameRows } from './row-access.ts'
 
-export type RaceAnomaly =
-  | 'lost update'
-  | 'write skew'
-  | 'check-then-insert'
-  | 'check-then-delete'
-  | 'phantom'
-  | 'dirty read'
-  | 'deadlock'
-  | 'error'
-  | 'invariant violated'
-  | 'transaction left open'
-  | 'session state left'
-  | 'shared connection'
-  | 'state outlives setup'
-  | 'not serializable'
+export type { RaceAnomaly }
 
 export interface Diagnosis {
   readonly anomaly: RaceAnomaly

@@ -1,4 +1,18 @@
-import type { RaceAnomaly } from './anomaly.ts'
+export type RaceAnomaly =
+  | 'lost update'
+  | 'write skew'
+  | 'check-then-insert'
+  | 'check-then-delete'
+  | 'phantom'
+  | 'dirty read'
+  | 'deadlock'
+  | 'error'
+  | 'invariant violated'
+  | 'transaction left open'
+  | 'session state left'
+  | 'shared connection'
+  | 'state outlives setup'
+  | 'not serializable'
 
 export type RemedyName =
   | 'row lock'
