@@ -70,9 +70,10 @@ it('prints the race as a table, exits with 1, and replays the race', async () =>
   expect(found.text).toMatch(/replay: {3}holdfast race \S+lost.mjs --replay r1:a2b4a2/)
   expect(found.text).toMatch(/row lock +removes it: \d+ clean runs/)
   const schedule = found.report.finding?.schedule as string
-  const again = await run(file('lost.mjs', 'select balance from account'), { replay: schedule })
+  const again = await run(file('again.mjs', 'select balance from account'), { replay: schedule })
   expect(again.exitCode).toBe(1)
-  expect(again.report.finding?.steps).toEqual(found.report.finding?.steps)
+  const steps = JSON.stringify(found.report.finding?.steps)
+  expect(JSON.stringify(again.report.finding?.steps)).toBe(steps.replaceAll('lost.mjs', 'again.mjs'))
   expect(again.text).toContain('; a replay, so no other schedule was run\n')
   await expect(run(file('not.mjs', 'select 1'), { replay: 'r1:abc' })).rejects.toMatchObject({
     message: expect.stringContaining('names task c, but there are only 2 tasks'),
