@@ -30,10 +30,7 @@ describe.each(['sqlite', 'postgres'] as const)('members on %s', (kind) => {
       delete: () => hf.transaction((tx) => replica.delete(tx, 'customer', 'ann')),
       get: async () => (await replica.get('customer', 'ann')).value,
       status: () => command(['replicas', 'status', '--store', url, '--max-stale-ms', '600000', '--json']),
-      async start(
-        peers: Peer[],
-        declared = replica,
-      ) {
+      async start(peers: Peer[], declared = replica) {
         const links = Object.fromEntries(peers.map((peer) => [peer.id, peer.link]))
         const replication = declared.replication({ peers: links, pullIntervalMs: 100 })
         const worker = hf.worker([replication])
