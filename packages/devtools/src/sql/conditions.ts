@@ -12,7 +12,7 @@ export interface ColumnName {
 }
 
 /** Splits `a and (b and c)` into its three parts. */
-export function conjunctsOf(condition: SqlNode | undefined): SqlNode[] {
+function conjunctsOf(condition: SqlNode | undefined): SqlNode[] {
   if (condition === undefined) return []
   return condition.BoolExpr?.boolop === 'AND_EXPR'
     ? condition.BoolExpr.args.flatMap(conjunctsOf)

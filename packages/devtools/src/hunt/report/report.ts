@@ -36,7 +36,7 @@ export function findingsOf({ results, accepted }: HuntReport, standing: Standing
     .sort((a, b) => byHarm(a.harm, b.harm))
 }
 
-export function hasRace({ findings }: CachedPairResult, accepted: Accepted): boolean {
+function hasRace({ findings }: CachedPairResult, accepted: Accepted): boolean {
   return findings.some((finding) => standingOf(finding, accepted) === 'race')
 }
 
@@ -111,7 +111,7 @@ export function pairText({ pair }: { readonly pair: readonly string[] }): string
   return oneLine(pair.join(' × '))
 }
 
-export const HARM_TEXTS: Readonly<Record<Harm, string>> = {
+const HARM_TEXTS: Readonly<Record<Harm, string>> = {
   rows: 'the rows differ from every serial order',
   status: 'the rows are right, but a status differs from every serial order',
   body: 'only the body of a response differs',

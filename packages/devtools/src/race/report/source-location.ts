@@ -59,7 +59,7 @@ const placeOf = (frame: Frame | undefined): string => `${frame?.file}:${frame?.l
  * Chooses one frame for each statement of a task. The application's own lines are best. If they are the same
  * for all statements, the application only mounts a dependency, and the lines of that dependency say more.
  */
-export function chooseFrames(calls: readonly Call[]): (Frame | undefined)[] {
+function chooseFrames(calls: readonly Call[]): (Frame | undefined)[] {
   const own = withoutHelpers(calls.map(([shape, frames]) => [shape, frames.filter(({ isOwn }) => isOwn)]))
   const inner = inHandlers(
     calls.map(([shape, frames]) => {
