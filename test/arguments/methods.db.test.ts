@@ -472,7 +472,7 @@ const SUBJECTS: readonly Subject[] = [
       takeOver: [required({ stores: [store], attemptOf: 'a' })],
       recover: [options()],
       recovery: [options()],
-      forget: [must(['a'])],
+      forget: [must(['a'], 'an array')],
       decisions: [options()],
       prepared: [options()],
       close: NOTHING,
