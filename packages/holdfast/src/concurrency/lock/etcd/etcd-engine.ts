@@ -70,8 +70,8 @@ class EtcdEngine implements LockEngine {
   readonly #waiters = new Map<string, Waiter>()
   /** Requests that were granted a lease. */
   readonly #leased = new WeakSet<LockRequest>()
-  /** The key and the token of each request that holds its lock. */
-  readonly #granted = new WeakMap<LockRequest, KeyEntry>()
+  /** The token of each granted request. `holdfast serve` also renews locks that another process has granted. */
+  readonly #tokens = new WeakMap<LockRequest, bigint>()
 
   constructor(client: EtcdLike, prefix: string, requestTimeoutMs: number, clock: Clock) {
     this.#requestTimeoutMs = requestTimeoutMs
@@ -108,7 +108,7 @@ class EtcdEngine implements LockEngine {
       return { kind: 'waiting', ahead: entries.length, pollInMs: 1 }
     }
     if (holdsAt(entries, index)) {
-      this.#granted.set(request, mine)
+      this.#tokens.set(request, mine.token)
       return { kind: 'held', token: mine.token, ttlMs, validUntilMs: sentAtMs + ttlMs }
     }
     if (!wait) {
@@ -122,15 +122,15 @@ class EtcdEngine implements LockEngine {
 
   /** Also reads the key, because a lease stays alive if somebody deletes its key. */
   async renew(request: LockRequest): Promise<{ validUntilMs: number } | undefined> {
-    const granted = this.#granted.get(request)
-    if (granted === undefined) return undefined
     const sentAtMs = this.clock.monotonic()
-    const key = { key: Buffer.from(granted.key), keys_only: true }
+    const key = { key: this.#keyOf(request), keys_only: true }
     const [ttlMs, { kvs }] = await Promise.all([
       this.#keepAlive(request.holder),
       this.#nodes.ask(({ kv }) => kv.range(key, this.#deadline())),
     ])
-    const isGone = ttlMs === undefined || kvs[0]?.create_revision !== granted.token.toString()
+    const token = kvs[0] && BigInt(kvs[0].create_revision)
+    const isGone =
+      ttlMs === undefined || token === undefined || token !== (this.#tokens.get(request) ?? token)
     return isGone ? undefined : { validUntilMs: sentAtMs + ttlMs }
   }
 
@@ -195,6 +195,10 @@ class EtcdEngine implements LockEngine {
     return `${this.#prefix}${encodeURIComponent(name)}/`
   }
 
+  #keyOf({ name, holder }: Pick<LockRequest, 'name' | 'holder'>): Buffer {
+    return Buffer.from(this.#keysOf(name) + encodeURIComponent(holder))
+  }
+
   /** Derives the holder's lease id from a hash. The id has 62 bits and is always positive. */
   #leaseOf(holder: string): string {
     const digest = createHash('sha256').update(`${this.#prefix}\0${holder}`).digest()
@@ -256,7 +260,7 @@ class EtcdEngine implements LockEngine {
     limit,
   }: LockRequest): Promise<{ entries: KeyEntry[]; revision: string }> {
     const prefix = this.#keysOf(name)
-    const key = Buffer.from(prefix + encodeURIComponent(holder))
+    const key = this.#keyOf({ name, holder })
     const value = Buffer.from(
       JSON.stringify([holder, mode, Math.min(limit, LOCK_LIMIT_MAX), this.clock.now()]),
     )
