@@ -97,7 +97,9 @@ async function run(
     const { payment, restaurant } = databases
     await fill(payment, paymentTables())
     await fill(restaurant, restaurantTables(portionsOf(orders)))
-    if (mode === 'holdfast') await (await openHoldfast({ kind: 'postgres', url: payment.url })).close()
+    if (mode === 'holdfast')
+      for (const { url } of [payment, restaurant])
+        await (await openHoldfast({ kind: 'postgres', url })).close()
     const intervalMs = KILL_EVERY_MS[faults]
     const coordinators = new Coordinators(COORDINATORS, planOrders(orders, seed), (index, incarnation) => ({
       mode,

@@ -66,7 +66,7 @@ describe.each(['apart', 'orders'] as const)('log: %s', (place) => {
       await using payments = await node()
       await using apart = await node()
       const nodes = { orders, payments, log: place === 'apart' ? apart : orders }
-      await migrate(nodes.log.store, [twoPhaseTables])
+      for (const { store } of [orders, payments, apart]) await migrate(store, [twoPhaseTables])
       const open = () =>
         createTwoPhase(nodes.log.store, { participants: { orders: orders.store, payments: payments.store } })
       const twoPhase = open()
@@ -122,7 +122,7 @@ describe.each(['apart', 'orders'] as const)('log: %s', (place) => {
 it('keeps and lists a decision until its unreachable participant has committed', async () => {
   await using orders = await node()
   await using payments = await node()
-  await migrate(orders.store, [twoPhaseTables])
+  for (const { store } of [orders, payments]) await migrate(store, [twoPhaseTables])
   const warnings: unknown[] = []
   const silent = () => {}
   const twoPhase = createTwoPhase(orders.store, {
