@@ -233,7 +233,8 @@ describe('with the tools', () => {
     const page = readFileSync(join(root, 'docs/how-to/hunt-for-races.md'), 'utf8')
     for (const { info, file = '', text } of readBlocks(page))
       if (info === 'js') writeFileSync(project.file(file), text)
-    const options = { cwd: project.path, env, encoding: 'utf8' } as const
+    // The README shows a terminal of 80 columns.
+    const options = { cwd: project.path, env: { ...env, COLUMNS: '80' }, encoding: 'utf8' } as const
     const { status, stdout, stderr } = spawnSync('bash', ['-c', blockOf('sh hunt')], options)
     expect(stdout, stderr).toContain(blockOf('text hunt'))
     expect(status).toBe(1)
