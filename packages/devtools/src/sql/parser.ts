@@ -1,4 +1,4 @@
-/** Gives access to PostgreSQL's own parser and scanner. Only the files in this folder use it. */
+/** Wraps PostgreSQL's own parser and scanner. Only the files in this folder use it. */
 import { createRequire } from 'node:module'
 
 /** A node of a parse tree. Most nodes are wrapped in an object whose only key is their type. */

@@ -27,7 +27,7 @@ export interface Advice {
   readonly text: string
   /** The trial that tests this advice, if there is one. */
   readonly remedy?: RemedyName
-  /** True for advice that cannot be tried, but is worth naming beside a remedy that works. */
+  /** True for advice that cannot be tried, but is worth naming next to a remedy that works. */
   readonly isAlternative?: boolean
 }
 

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import type { HuntFinding } from '../../../src/hunt/finding.ts'
 import { application } from './project.ts'
 
-/** `@` stands for a table of its own, so that the routes do not race with each other. */
+/** `@` stands for a separate table, so that the routes do not race with each other. */
 const READ = 'select balance from @ where id = $1'
 const WRITE = 'update @ set balance = $2 where id = $1'
 
@@ -85,7 +85,7 @@ it('finds, names and repairs each spelling', async () => {
         expect.objectContaining({
           anomaly: 'lost update',
           difference: expect.stringMatching(/ ada: (balance|余额|data\.n) is 70 instead of 40$/),
-          // Only a successful trial gives these words. A function's SELECT cannot be locked from outside.
+          // Only a successful trial prints these words. A function's SELECT cannot be locked from outside.
           remedy: expect.stringMatching(
             name === 'called' ? /^SERIALIZABLE with retry, or/ : /^a row lock .* that writes\)/,
           ),

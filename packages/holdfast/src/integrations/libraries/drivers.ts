@@ -89,7 +89,7 @@ export function releaseLostConnections(pool: Foreign): void {
     }
     client.once('end', discard)
     onFailedCommitOfPrisma(client, () => {
-      const { release } = client // the pool creates this function anew for each holder
+      const { release } = client // the pool creates a new function for each holder
       setTimeout(() => client.release === release && discard(), RELEASE_TIMEOUT_MS).unref()
     })
   })

@@ -185,7 +185,7 @@ export class KeptLeases {
       owner,
       ttlMs,
       pollAtMs,
-      // Renew with the last poll before the due time, so that a renewal needs no statement of its own.
+      // Renew with the last poll before the due time, so that a renewal needs no separate statement.
       renewFromMs: this.#renewAtMs - 1.1 * Math.min(pollIntervalMs, POLL_MS),
       ...this.#requestLimits(),
     })

@@ -1,6 +1,6 @@
 /**
  * The one loop per store that reads and renews leases. Consumers, sagas and relays each have a keeper
- * (keeper-loop.ts), but the keepers send no polls of their own.
+ * (keeper-loop.ts), but the keepers send no separate polls.
  *
  * A keeper asks for the next poll, and says how long it can wait. When the first keeper is due, one statement
  * serves all that are waiting. They then wait again together, so the number of statements does not depend on

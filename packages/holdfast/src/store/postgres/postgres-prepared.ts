@@ -103,7 +103,7 @@ async function endWhenFree(
   }
 }
 
-/** Lists the prepared transactions of this database whose names start with `prefix`, whoever owns them. */
+/** Lists the prepared transactions of all roles in this database whose names start with `prefix`. */
 async function listPrepared(client: PgClientLike, prefix: string): Promise<PreparedListing> {
   const { rows } = (await client.query(
     `select ${DATABASE_ID} as database, ${SERVER_RUN} as run, pg_is_in_recovery() as standby, gid, owner::text,
