@@ -4,7 +4,6 @@
  */
 import { readFileSync } from 'node:fs'
 import * as openTelemetry from '@opentelemetry/api'
-import { HoldfastError } from 'holdfast'
 import { createReplica, gCounter } from 'holdfast/replica'
 import { defineRace } from 'holdfast-devtools'
 import { pairOperations } from 'holdfast-devtools/check'
@@ -67,7 +66,6 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     directBroker: [required({ handle: () => {} })],
     isHoldfastError: TYPE_GUARD,
     replyToSaga: [HF, TX, may('address'), anything()],
-    resolveCommit: [HF, must(new HoldfastError('COMMIT_UNKNOWN', {} as never))],
     sagaHandler: [HF, fn],
     sql: [must(Object.assign(['select 1'], { raw: ['select 1'] }), 'an array'), anything()],
     'sql.ident': [text('t')],

@@ -161,15 +161,6 @@ const SUBJECTS: readonly Subject[] = [
       query: [TEXT, may([], 'an array')],
       execute: [TEXT, may([], 'an array')],
       lockRows: new Exempt('always throws outside a transaction'),
-      resolve: [
-        must(
-          Object.assign(new Error('c'), {
-            code: 'COMMIT_UNKNOWN',
-            outcome: 'unknown',
-            details: { hasCommitMarker: false },
-          }),
-        ),
-      ],
       close: NOTHING,
     },
   },

@@ -1,7 +1,5 @@
 /** The contract suite that every store adapter must pass. */
 import { setFailpointHook } from '../../packages/holdfast/src/core/diagnostics/failpoint.ts'
-import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
-import { storeTables } from '../../packages/holdfast/src/store/transaction/commit-marker-tables.ts'
 import { describeCommitAndRollback } from './store/commit-and-rollback.ts'
 import type { StoreFixture, StoreUnderTest } from './store/fixture.ts'
 import { describeHooks } from './store/hooks.ts'
@@ -24,7 +22,6 @@ export function describeStoreContract(kit: TestKit, name: string, open: () => Pr
     let opened: StoreUnderTest
     kit.beforeEach(async () => {
       opened = await open()
-      await migrate(opened.store, [storeTables])
       await opened.store.execute('create table item (id varchar(100) primary key, amount bigint not null)')
     })
     kit.afterEach(async () => {

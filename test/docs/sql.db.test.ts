@@ -53,14 +53,11 @@ it('the grants in rights.md are enough for everything except migrate', async () 
     const store = postgres(pool, { schema: 'holdfast' })
     const outbox = createOutbox(store)
     const queue = storeQueue(store)
-    await store.transaction(
-      async (tx) => {
-        await tx.execute("insert into mine values ('1')")
-        await outbox.publish(tx, { topic: 't', key: 'k', payload: new EncodedPayload('1', 'commit') })
-        await outbox.publish(tx, { topic: 't', key: 'k', payload: 2, delayMs: 1 })
-      },
-      { commitMarker: true },
-    )
+    await store.transaction(async (tx) => {
+      await tx.execute("insert into mine values ('1')")
+      await outbox.publish(tx, { topic: 't', key: 'k', payload: new EncodedPayload('1', 'commit') })
+      await outbox.publish(tx, { topic: 't', key: 'k', payload: 2, delayMs: 1 })
+    })
     const got: unknown[] = []
     await using relay = outbox.relay({ broker: queue })
     await using consumer = createInbox(store).consumer({

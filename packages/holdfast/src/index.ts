@@ -7,7 +7,6 @@ export type { Holdfast, HoldfastOptions, TxOf } from './api/holdfast.ts'
 export type { WorkDefinition } from './api/internals.ts'
 export type { OnceRequest } from './api/once.ts'
 export { holdfast } from './api/open-url.ts'
-export { resolveCommit } from './api/resolve-commit.ts'
 export type { CronOptions, SagaDefinition } from './api/saga.ts'
 export { defineSagaReplies, replyToSaga, type SagaCommandContext, sagaHandler } from './api/saga-messages.ts'
 export type {

@@ -94,8 +94,6 @@ export function describeTimeoutsAndAborts({ describe, it, expect }: TestKit, fix
       const error = await fixture.store.transaction(async () => {}, options).catch((e) => e)
       expect(error).toMatchObject({ code: 'CONFIG_INVALID', outcome: 'not-applied' })
       expect(error.details.problems).toHaveLength(4)
-      const both = fixture.store.transaction(async () => {}, { readOnly: true, commitMarker: true })
-      expect(await codeOf(both)).toBe('CONFIG_INVALID')
     })
   })
 }

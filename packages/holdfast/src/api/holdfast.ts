@@ -65,7 +65,7 @@ export interface HoldfastOptions {
 
 export type HoldfastTransactionOptions = Pick<
   TransactionOptions,
-  'isolation' | 'readOnly' | 'timeoutMs' | 'retry' | 'signal' | 'commitMarker'
+  'isolation' | 'readOnly' | 'timeoutMs' | 'retry' | 'signal'
 >
 
 export interface Holdfast<Tx> extends AnyHoldfast {
@@ -227,7 +227,7 @@ export function assembleHoldfast<Tx>(
   const hasSchemas = engine.dialect.name === 'postgres'
   const { schema = hasSchemas ? DEFAULT_SCHEMA : undefined } = options
   checkArguments('holdfast', schema === undefined || hasSchemas || 'the option schema needs PostgreSQL')
-  const store = createStore(engine, { schema, log, context: options.context })
+  const store = createStore(engine, { schema, context: options.context })
   const internals: Internals = {
     store,
     outbox: createOutbox(store, { log }),

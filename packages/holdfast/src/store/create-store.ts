@@ -1,12 +1,10 @@
 import * as v from 'valibot'
 import type { ContextCarrier } from '../core/context/carrier.ts'
-import { type Logger, toLog } from '../core/diagnostics/log.ts'
 import { type Clock, systemClock } from '../core/time/clock.ts'
 import { checkArguments, hasMethods, isObject } from '../core/validation/arguments.ts'
 import {
   clock,
   type EntriesOf,
-  log,
   objectWith,
   storedName,
   valueThat,
@@ -17,8 +15,6 @@ import { noTransactionToLockIn, refuseLockOnlyStatement } from './sql/lock-claus
 import { compileSql, Sql, sql } from './sql/sql.ts'
 import type { Store } from './store.ts'
 import { autocommit } from './transaction/autocommit.ts'
-import { resolveCommitMarker } from './transaction/commit-marker.ts'
-import { commitMarkerPruner } from './transaction/commit-marker-pruner.ts'
 import { preparedTransactions } from './transaction/prepared-transactions.ts'
 import type { StoreContext } from './transaction/run-callback.ts'
 import { runTransaction } from './transaction/run-transaction.ts'
@@ -32,17 +28,7 @@ export interface StoreOptions {
   readonly schema?: string | undefined
   readonly clock?: Clock | undefined
   readonly context?: ContextCarrier | undefined
-  /**
-   * How long the outcome of a transaction with `commitMarker: true` is stored. Call `store.resolve` within
-   * half of this time. Older outcomes are deleted as more such transactions commit. Default 604,800,000 (7
-   * days).
-   */
-  readonly commitMarkerRetentionMs?: number | undefined
-  /** Receives a warning if old rows cannot be deleted from the commit marker table. Default: the console. */
-  readonly log?: Logger | undefined
 }
-
-const COMMIT_MARKER_WINDOW_MS = 7 * 86_400_000
 
 /** PostgreSQL truncates names to 63 bytes, so a long prefix could make two of Holdfast's names equal. */
 const PREFIX_MAX_BYTES = 32
@@ -60,14 +46,6 @@ export const storeEntries = {
   schema: v.optional(storedName(63)),
   clock: v.optional(clock, systemClock),
   context: v.optional(objectWith<ContextCarrier>('{ capture, restore }', 'capture', 'restore')),
-  commitMarkerRetentionMs: v.optional(
-    valueThat<number>(
-      'at least 1000 milliseconds',
-      (value) => Number.isFinite(value) && (value as number) >= 1_000,
-    ),
-    COMMIT_MARKER_WINDOW_MS,
-  ),
-  log,
 } satisfies EntriesOf<StoreOptions>
 
 /** Creates a store from an adapter's engine. The store adds the behavior that all databases share. */
@@ -77,16 +55,10 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
     hasMethods('engine', engine, 'a database adapter', 'begin', 'adopt', 'close'),
     isObject('options', options),
   )
-  const {
-    prefix = 'holdfast_',
-    schema,
-    clock = systemClock,
-    commitMarkerRetentionMs = COMMIT_MARKER_WINDOW_MS,
-  } = options
+  const { prefix = 'holdfast_', schema, clock = systemClock } = options
 
   const context: StoreContext = {
     engine,
-    onCommitMarker: () => pruneOldCommitMarkers(),
     get store() {
       return store
     },
@@ -127,12 +99,10 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
     },
     lockRows: () => Promise.reject(noTransactionToLockIn()),
 
-    resolve: (error) => resolveCommitMarker(store, error, commitMarkerRetentionMs),
     prepared: engine.prepared && preparedTransactions(context, engine.prepared),
     close,
     [Symbol.asyncDispose]: close,
   }
-  const pruneOldCommitMarkers = commitMarkerPruner(store, commitMarkerRetentionMs, toLog(options.log))
   return store
 
   function close(): Promise<void> {

@@ -5,7 +5,6 @@
  */
 
 import type { ContextCarrier } from '../core/context/carrier.ts'
-import type { HoldfastError } from '../core/errors/errors.ts'
 import type { Clock } from '../core/time/clock.ts'
 import type { RetryOptions } from '../core/validation/retry-option.ts'
 import type { Dialect, Isolation, LockStrength, LockWait } from './sql/dialect.ts'
@@ -28,11 +27,6 @@ export interface TransactionOptions {
   readonly retry?: Partial<RetryOptions> | undefined
   /** An abort rolls back, and rejects with the signal's reason. Default: none. */
   readonly signal?: AbortSignal | undefined
-  /**
-   * If true, the transaction also inserts a row, called a commit marker. After COMMIT_UNKNOWN,
-   * `store.resolve` uses that row to find out whether the transaction committed. Default false.
-   */
-  readonly commitMarker?: boolean | undefined
   /**
    * Prioritizes the transaction. Use it for short work such as releasing a lock or renewing a lease. If
    * the PostgreSQL pool is full, urgent transactions share one extra connection. On SQLite, they run before
@@ -67,7 +61,7 @@ export interface Store extends AsyncDisposable {
    *
    * `work` runs up to `retry.maxAttempts` times within `timeoutMs`, with a random delay between attempts. It
    * must therefore have no side effects outside the transaction.
-   * @throws COMMIT_UNKNOWN (outcome `unknown`) if the reply to COMMIT is lost; see `resolve`
+   * @throws COMMIT_UNKNOWN (outcome `unknown`) if the reply to COMMIT is lost
    * @throws AFTER_COMMIT_FAILED (outcome `applied`) if an `afterCommit` hook fails
    */
   transaction<T>(
@@ -106,13 +100,6 @@ export interface Store extends AsyncDisposable {
    * @throws UNSUPPORTED
    */
   lockRows(...lock: Parameters<TransactionBase['lockRows']>): Promise<never>
-
-  /**
-   * Returns the outcome of a transaction that threw COMMIT_UNKNOWN. The result is final: if it is
-   * `not-applied`, the transaction cannot commit later.
-   * @throws CONFIG_INVALID if the transaction did not use `commitMarker: true`
-   */
-  resolve(error: HoldfastError<'COMMIT_UNKNOWN'>): Promise<'applied' | 'not-applied'>
 
   /** Prepared transactions for two-phase commit. Undefined on SQLite, which does not support them. */
   readonly prepared: PreparedTransactions | undefined

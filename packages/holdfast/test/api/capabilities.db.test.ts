@@ -1,5 +1,5 @@
 /** Reaches each capability through `hf`. The tests of the engines cover their faults. */
-import { holdfast, type OwnTransaction, resolveCommit, sql } from 'holdfast'
+import { holdfast, type OwnTransaction, sql } from 'holdfast'
 import { checkUpgrade, createAdmin, createStudio } from 'holdfast/admin'
 import { toEtag } from 'holdfast/http'
 import { createIdGenerator, feistel, memoryCounter } from 'holdfast/id'
@@ -17,7 +17,6 @@ import { createReplica, defineCollection } from 'holdfast/replica'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { type FreshHoldfast, freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
-import { failpoints } from '../../src/api/testing/failpoints.ts'
 
 let main: FreshHoldfast
 let other: FreshHoldfast
@@ -48,12 +47,6 @@ describe('holdfast(url)', () => {
     await hf.transaction((tx) => tx.query('select 1'))
     await hf.close()
     await hf.close()
-  })
-
-  it('resolves a lost reply to COMMIT', async () => {
-    failpoints.arm('store.commit.after', 'throw', { times: 1 })
-    const error = await main.hf.transaction(() => {}, { commitMarker: true }).catch((thrown) => thrown)
-    expect(await resolveCommit(main.hf, error)).toBe('applied')
   })
 })
 

@@ -23,7 +23,7 @@ import {
 } from './input.ts'
 import type { Admin } from './model.ts'
 import { type AdminOptions, adminEntries } from './options.ts'
-import { type BoundedReader, createContext } from './paging/reader.ts'
+import { ANY_PART, type BoundedReader, createContext } from './paging/reader.ts'
 import { listBlockers, readDatabase } from './queries/database.ts'
 import { listDeadLetters, showDeadLetter } from './queries/dead-letters.ts'
 import { findEvents } from './queries/events.ts'
@@ -70,7 +70,7 @@ export function adminOf(store: Store, options: AdminOptions = {}): Admin {
     workers: () => read('lease', readWorkers),
     schedules: () => read('saga', readSchedules),
     history: () => read('audit', readHistory),
-    blockers: async () => (await read('store', listBlockers)) ?? [],
+    blockers: async () => (await read(ANY_PART, listBlockers)) ?? [],
     fences: () => read('fence', (reader) => listFences(reader.store, 100)),
     locks: async (name) => readLocksAndLeases(context, name === undefined ? undefined : parseTextInput(name)),
     twoPhase: () => readTransactions(context),

@@ -22,13 +22,11 @@ import { leaseTables } from '../../primitives/lease/tables.ts'
 import { replicaTables } from '../../replication/replica/tables.ts'
 import { auditTables } from '../../store/migrations/audit-tables.ts'
 import type { TableSet } from '../../store/migrations/migration-runner.ts'
-import { storeTables } from '../../store/transaction/commit-marker-tables.ts'
 import { sagaTables } from '../../workflows/saga/journal/tables.ts'
 import { twoPhaseTables } from '../../workflows/two-phase/tables.ts'
 
 /** All of Holdfast's tables, in creation order. `hf.migrate` creates them. */
 export const allTables: readonly TableSet[] = [
-  storeTables,
   leaseTables,
   effectTables,
   fenceTables,

@@ -20,7 +20,6 @@ interface StoredTimes {
 }
 
 export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
-  commit_marker: { key: ['id'], past: ['decided_at_ms'] },
   lease: { key: ['scope', 'name'], near: ['until_ms'], ttl: 'ttl_ms' },
   lock: { key: ['name'], past: ['changed_ms'] },
   idempotency_record: { key: ['scope', 'id'], past: ['recorded_at_ms'] },

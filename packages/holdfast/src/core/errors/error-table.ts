@@ -151,26 +151,11 @@ const storeErrors = {
   },
   COMMIT_UNKNOWN: {
     outcome: 'unknown',
-    message: (d: {
-      readonly transactionId: string
-      readonly hasCommitMarker: boolean
-      readonly atMs: number
-    }) =>
-      `no reply to COMMIT of transaction ${d.transactionId}; ${
-        d.hasCommitMarker
-          ? 'call resolveCommit(hf, error) to find out whether it committed'
-          : 'its outcome is unknown (use { commitMarker: true } so that store.resolve can determine it)'
-      }`,
+    message: () =>
+      'no reply to COMMIT, so the transaction may or may not have committed; if it ran in hf.once, repeat the call with the same key to settle it',
     cause: 'The connection was lost after COMMIT was sent.',
-    remedy: 'Call `resolveCommit(hf, error)` if the transaction ran with `commitMarker: true`.',
-  },
-  COMMIT_MARKER_EXPIRED: {
-    outcome: 'unknown',
-    message: (d: { readonly transactionId: string }) =>
-      `the outcome of transaction ${d.transactionId} is no longer stored; check the rows that it would have written`,
-    cause:
-      '`resolveCommit` was called too late: more than half of `commitMarkerRetentionMs` after the connection was lost.',
-    remedy: 'Check the rows that the transaction would have written. In future, call `resolveCommit` sooner.',
+    remedy:
+      '`hf.once` settles the outcome: repeat the call with the same key. It returns the stored result if the transaction has committed, and otherwise runs it again. Without `hf.once`, check the rows that the transaction would have written.',
   },
   AFTER_COMMIT_FAILED: {
     outcome: 'applied',

@@ -41,7 +41,7 @@ export const GAUGES = {
 export interface Source {
   readonly name: string
   /** The source is skipped if the tables of this capability do not exist. */
-  readonly capability: string
+  readonly capability?: string
   readonly labels: readonly string[]
   readonly count: Gauge
   readonly age?: Gauge
@@ -66,7 +66,6 @@ const sagas = { capability: 'saga', labels: ['saga', 'state'], count: GAUGES.sag
 export const SOURCES: readonly Source[] = [
   {
     name: 'store',
-    capability: 'store',
     labels: ['database', 'schema'],
     count: GAUGES.info,
     rows: (store) => sql`select *, 1 as amount from (${selectNames(store)}) as names`,

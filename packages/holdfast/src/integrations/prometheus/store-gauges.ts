@@ -78,7 +78,10 @@ export class StoreGauges {
       if (tables === undefined) return [{ gauge: GAUGES.up, labels: {}, value: 0 }]
       const results = new Map<Source, Row[] | undefined>()
       for (const source of SOURCES)
-        if (tables.some(({ capability }) => capability === source.capability))
+        if (
+          source.capability === undefined ||
+          tables.some(({ capability }) => capability === source.capability)
+        )
           results.set(source, await this.#query(summarize(store, source, maxRows), timeout.signal))
       return this.#toSamples(results)
     } finally {

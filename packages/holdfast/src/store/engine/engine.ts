@@ -9,8 +9,7 @@ import type { StatementPromise } from './statement-promise.ts'
 
 /**
  * The interface of a database adapter. It covers only the behavior specific to a database and its driver.
- * `createStore` adds retries, nesting, hooks, timeouts and commit markers. See `dialect.ts` to add a
- * database.
+ * `createStore` adds retries, nesting, hooks and timeouts. See `dialect.ts` to add a database.
  */
 export interface Engine {
   readonly dialect: Dialect

@@ -1,4 +1,3 @@
-import { randomUUID } from 'node:crypto'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isObject } from '../../core/validation/arguments.ts'
@@ -27,11 +26,7 @@ export async function autocommit<T>(
     return await runTransaction(context, send, given, true)
   } catch (error) {
     if (!scope?.mayHaveCommitted || !isUnanswered(error, given)) throw error
-    throw new HoldfastError(
-      'COMMIT_UNKNOWN',
-      { transactionId: randomUUID(), hasCommitMarker: false, atMs: context.store.clock.now() },
-      { cause: error },
-    )
+    throw new HoldfastError('COMMIT_UNKNOWN', undefined, { cause: error })
   }
 }
 

@@ -8,11 +8,8 @@
  *   discarded, and the application receives COMMIT_UNKNOWN. The transaction is not retried, because it could
  *   be applied twice. Its `afterCommit` hooks do not run.
  *
- * After COMMIT_UNKNOWN, `store.resolve(error)` returns the final outcome. This requires `commitMarker: true`
- * (see `commit-marker.ts`). Without that option, the application must check its own data or retry
- * idempotently.
+ * After COMMIT_UNKNOWN, the application must check its own data, or repeat the call under `hf.once`.
  */
-import { randomUUID } from 'node:crypto'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Deadline } from '../engine/deadline.ts'
@@ -28,8 +25,6 @@ interface CommitOptions {
   /** A read-only transaction has nothing to lose, so it passes no failpoint. */
   readonly readOnly: boolean
   readonly deadline: Deadline
-  /** The id of the commit marker, if the transaction writes one. */
-  readonly transactionId: string | undefined
 }
 
 type KnownOutcome = 'applied' | 'not-applied'
@@ -39,9 +34,9 @@ type KnownOutcome = 'applied' | 'not-applied'
  * @throws COMMIT_UNKNOWN, or the error that prevented the commit
  */
 export async function commitTransaction(
-  context: StoreContext,
+  _context: StoreContext,
   session: Session,
-  { last, alone, readOnly, deadline, transactionId }: CommitOptions,
+  { last, alone, readOnly, deadline }: CommitOptions,
 ): Promise<void> {
   let afterCancel: KnownOutcome | undefined
   try {
@@ -64,12 +59,7 @@ export async function commitTransaction(
     const isRolledBack = isRejected || afterCancel === 'not-applied'
     session.release(!isRolledBack || isDisconnected)
     if (isRolledBack) throw error
-    const atMs = context.store.clock.now()
-    throw new HoldfastError(
-      'COMMIT_UNKNOWN',
-      { transactionId: transactionId ?? randomUUID(), hasCommitMarker: transactionId !== undefined, atMs },
-      { cause: error },
-    )
+    throw new HoldfastError('COMMIT_UNKNOWN', undefined, { cause: error })
   }
   session.release(false)
 }

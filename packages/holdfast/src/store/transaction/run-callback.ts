@@ -21,8 +21,6 @@ export const ROLLBACK_TIMEOUT_MS = 2_000
 export interface StoreContext {
   readonly store: Store
   readonly engine: Engine
-  /** Called after each commit of a transaction that used `commitMarker: true`. */
-  readonly onCommitMarker: () => void
 }
 
 /** A transaction that is still open after its callback has returned. */

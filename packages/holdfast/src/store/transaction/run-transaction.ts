@@ -9,9 +9,8 @@
  * Serialization failures, deadlocks and a busy SQLite file are retried. All attempts share one deadline.
  *
  * If the reply to COMMIT is lost, the connection is discarded and the call throws COMMIT_UNKNOWN. There is no
- * retry, and no hook runs. With `commitMarker: true`, `store.resolve(error)` returns the outcome.
+ * retry, and no hook runs.
  */
-import { randomUUID } from 'node:crypto'
 import { channels } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
@@ -22,7 +21,6 @@ import type { Session, Statement } from '../engine/engine.ts'
 import type { TransactionOptions } from '../store.ts'
 import { runHooks } from './after-commit.ts'
 import { commitTransaction } from './commit.ts'
-import { writeCommitMarker } from './commit-marker.ts'
 import { isRetriable } from './is-retriable.ts'
 import type { OwnScope } from './own-scope.ts'
 import { runCallback, type StoreContext } from './run-callback.ts'
@@ -88,12 +86,10 @@ async function runOnce<T>(
   options: { mode: TransactionOptions; attempt: number; alone: boolean; deadline: Deadline },
 ): Promise<T> {
   const { mode, attempt, alone, deadline } = options
-  const transactionId = mode.commitMarker ? randomUUID() : undefined
   const readOnly = mode.readOnly === true
   let last: Statement | undefined
   const { session, scope, result } = await runCallback(context, options, run)
-  await commitTransaction(context, session, { last, alone, readOnly, deadline, transactionId })
-  if (transactionId !== undefined) context.onCommitMarker()
+  await commitTransaction(context, session, { last, alone, readOnly, deadline })
   if (scope.hooks.length > 0) await runHooks(scope, result)
   return result
 
@@ -101,7 +97,6 @@ async function runOnce<T>(
     // An autocommit statement has no separate COMMIT, so the failpoint comes before the statement.
     if (alone && !readOnly) await failpoint('store.commit.before')
     const result = await work(tx, attempt)
-    if (transactionId !== undefined) tx.beforeCommit(writeCommitMarker, transactionId)
     last = await tx.flush()
     if (last === undefined || session.commitWith !== undefined) return result
     await tx.runLast(last)

@@ -30,22 +30,15 @@ export const URGENT = { urgent: true, timeoutMs: 10_000, retry: DEFAULT_LIMITS.r
 const ISOLATION_LEVELS = ['read-committed', 'repeatable-read', 'serializable'] as const
 export const isolation = oneOf(...ISOLATION_LEVELS)
 
-const Options = v.pipe(
-  v.object({
-    isolation: v.optional(isolation),
-    readOnly: v.optional(flag),
-    timeoutMs: v.optional(durationMs(), DEFAULT_LIMITS.timeoutMs),
-    retry: transactionRetry,
-    signal: v.optional(abortSignal),
-    commitMarker: v.optional(flag),
-    urgent: v.optional(flag),
-    application: v.optional(flag),
-  } satisfies EntriesOf<TransactionOptions>),
-  v.check(
-    ({ readOnly, commitMarker }) => !(readOnly && commitMarker),
-    'the option commitMarker needs a transaction that can write, but readOnly is set',
-  ),
-)
+const Options = v.object({
+  isolation: v.optional(isolation),
+  readOnly: v.optional(flag),
+  timeoutMs: v.optional(durationMs(), DEFAULT_LIMITS.timeoutMs),
+  retry: transactionRetry,
+  signal: v.optional(abortSignal),
+  urgent: v.optional(flag),
+  application: v.optional(flag),
+} satisfies EntriesOf<TransactionOptions>)
 
 /**
  * Validates the options and applies the defaults.

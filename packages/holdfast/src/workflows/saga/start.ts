@@ -178,8 +178,7 @@ async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<b
     }
     await clock.sleep(backoffMs(polls, { initialDelayMs: 20, maxDelayMs: 500 }, clock))
   }
-  const details = { transactionId: randomUUID(), hasCommitMarker: false, atMs: clock.now() }
-  throw new HoldfastError('COMMIT_UNKNOWN', details, { cause })
+  throw new HoldfastError('COMMIT_UNKNOWN', undefined, { cause })
 }
 
 function roomFor(store: Store, row: NewSaga) {

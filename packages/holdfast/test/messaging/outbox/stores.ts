@@ -7,9 +7,8 @@ import { OUTBOX_PARTITIONS, outboxTables } from '../../../src/messaging/outbox/t
 import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { storeTables } from '../../../src/store/transaction/commit-marker-tables.ts'
 
-const tableSets = [storeTables, leaseTables, outboxTables, deadLetterTables]
+const tableSets = [leaseTables, outboxTables, deadLetterTables]
 
 export function openStore(kind: StoreKind): Promise<StoreAt> {
   return freshStore(kind, { tables: tableSets, pool: { max: 20 } })

@@ -1,24 +1,22 @@
+import { holdfast } from 'holdfast'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import type { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { Deadline } from '../../../src/store/engine/deadline.ts'
-import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { PostgresSession } from '../../../src/store/postgres/postgres-session.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Isolation } from '../../../src/store/sql/dialect.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store, TransactionOptions } from '../../../src/store/store.ts'
-import { storeTables } from '../../../src/store/transaction/commit-marker-tables.ts'
 
 let database: FreshPool
 let direct: Store
 beforeAll(async () => {
   database = await freshPool({ max: 20 })
   direct = postgres(database.pool)
-  await migrate(direct, [storeTables])
   await direct.execute('create table item (id int primary key, n int not null default 0)')
 })
 afterAll(() => database.drop())
@@ -99,37 +97,34 @@ describe('a connection failure around COMMIT', () => {
 
   const attempt = (options: TransactionOptions = {}): Promise<HoldfastError<'COMMIT_UNKNOWN'>> =>
     store
-      .transaction((tx) => put(tx, 1), { commitMarker: true, ...options })
+      .transaction((tx) => put(tx, 1), options)
       .then(
         () => expect.unreachable('the commit went through'),
         (error) => error,
       )
-  const UNKNOWN = { code: 'COMMIT_UNKNOWN', outcome: 'unknown', details: { hasCommitMarker: true } }
+  const UNKNOWN = { code: 'COMMIT_UNKNOWN', outcome: 'unknown' }
 
-  it('resolves to not-applied if COMMIT did not reach the server', async () => {
+  it('reports COMMIT_UNKNOWN if COMMIT did not reach the server', async () => {
     onCommit = () => 'cut'
     const error = await attempt()
     expect(error).toMatchObject(UNKNOWN)
-    expect(await direct.resolve(error)).toBe('not-applied')
     expect(await ids()).toEqual([])
   })
 
-  it('resolves to applied if only the reply to COMMIT was lost', async () => {
+  it('reports COMMIT_UNKNOWN if only the reply to COMMIT was lost', async () => {
     onCommit = () => {
       cutReply = true
       return undefined
     }
     const error = await attempt()
     expect(error).toMatchObject(UNKNOWN)
-    expect(await direct.resolve(error)).toBe('applied')
     expect(await ids()).toEqual([1])
   })
 
-  it('resolves to the stored outcome if the connection breaks right after COMMIT is sent', async () => {
+  it('reports COMMIT_UNKNOWN if the connection breaks right after COMMIT is sent', async () => {
     onCommit = () => 'cut-after'
     const error = await attempt()
     expect(error).toMatchObject(UNKNOWN)
-    expect(await direct.resolve(error)).toBe((await ids()).length === 1 ? 'applied' : 'not-applied')
   })
 
   it('reports COMMIT_UNKNOWN if no reply arrives within timeoutMs', async () => {
@@ -139,7 +134,7 @@ describe('a connection failure around COMMIT', () => {
     }
     const error = await attempt({ timeoutMs: 300 })
     expect(error).toMatchObject({ ...UNKNOWN, cause: { code: 'TRANSACTION_TIMEOUT' } })
-    expect(await direct.resolve(error)).toBe('applied')
+    await expect.poll(ids).toEqual([1])
   })
 
   it('reports COMMIT_UNKNOWN with the abort reason as cause if aborted during COMMIT', async () => {
@@ -155,35 +150,37 @@ describe('a connection failure around COMMIT', () => {
     expect(error.cause).toBe(reason)
   })
 
-  it('resolves to not-applied while the transaction is still open on the server', async () => {
+  it('reports COMMIT_UNKNOWN while the transaction is still open on the server', async () => {
     onCommit = () => {
-      proxy.blackHole() // drops the commit marker and COMMIT, so the transaction stays open on the server
+      proxy.blackHole() // drops COMMIT, so the transaction stays open on the server
       return undefined
     }
     const error = await attempt({ timeoutMs: 300 })
     expect(error).toMatchObject(UNKNOWN)
-    expect(await direct.resolve(error)).toBe('not-applied')
     await proxy.close()
     expect(await ids()).toEqual([])
   })
 
-  it('waits in resolve if the commit marker is inserted but not yet committed', async () => {
-    const lost = await database.pool.connect()
-    const error = new HoldfastError(
-      'COMMIT_UNKNOWN',
-      { transactionId: 'slow', hasCommitMarker: true, atMs: Date.now() },
-      { cause: undefined },
-    )
-    await lost.query('begin')
-    await lost.query(
-      "insert into holdfast_commit_marker (id, decision, decided_at_ms) values ('slow', 'applied', 1)",
-    )
-    const answer = direct.resolve(error)
-    await until(async () => (await lockWaits()) === 1, { what: 'resolve to wait for the open transaction' })
-    await lost.query('commit')
-    lost.release()
-    expect(await answer).toBe('applied')
-  })
+  it.each(['cut', 'cut-after', 'reply lost'] as const)(
+    'settles a lost COMMIT with hf.once: %s',
+    async (fault) => {
+      const [lossy, sound] = [holdfast(pool), holdfast(database.pool)]
+      await sound.migrate()
+      const add = (hf: typeof sound) =>
+        hf.once(fault, (tx) => tx.execute('insert into item (id) select count(*) + 1 from item'))
+      onCommit = () => {
+        cutReply = fault === 'reply lost'
+        return fault === 'reply lost' ? undefined : fault
+      }
+      await expect(add(lossy)).rejects.toMatchObject({
+        ...UNKNOWN,
+        message: expect.stringContaining('hf.once'),
+      })
+      await add(sound)
+      expect(await ids()).toEqual([1])
+      await Promise.all([lossy.close(), sound.close()])
+    },
+  )
 
   it('reports not-applied without a retry if the connection breaks during the callback', async () => {
     let runs = 0

@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Isolation } from '../../../src/store/sql/dialect.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../src/store/store.ts'
-import { storeTables } from '../../../src/store/transaction/commit-marker-tables.ts'
 
 let database: FreshPool
 let store: Store
@@ -136,7 +136,7 @@ describe('isolation levels of PostgreSQL', () => {
     const strict = await freshPool({ options: '-c default_transaction_isolation=serializable' })
     try {
       const done = await Promise.all(
-        Array.from({ length: 6 }, () => migrate(postgres(strict.pool), [storeTables])),
+        Array.from({ length: 6 }, () => migrate(postgres(strict.pool), [leaseTables])),
       )
       expect(done.flat()).toHaveLength(1)
     } finally {

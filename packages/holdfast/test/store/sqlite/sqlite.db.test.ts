@@ -4,13 +4,10 @@ import { type TempFolder, tempFolder } from '../../../../../test/support/files.t
 import { startFixture } from '../../../../../test/support/process.ts'
 import { openSqlite, sqliteDrivers } from '../../../../../test/support/sqlite.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
-import type { HoldfastError } from '../../../src/core/errors/errors.ts'
-import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { SqliteDatabaseLike } from '../../../src/store/sqlite/sqlite-client.ts'
 import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
 import type { JoinedTransaction, OwnTransaction, Store } from '../../../src/store/store.ts'
-import { storeTables } from '../../../src/store/transaction/commit-marker-tables.ts'
 import { join } from '../orm/join.ts'
 
 type Options = Partial<Parameters<typeof sqlite>[0]>
@@ -443,14 +440,10 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     expect(await codeOf(put(fresh, 'b'))).toBe('STORE_CLOSED')
   })
 
-  it.each(['before', 'after'])('resolves the unknown outcome of a failure %s COMMIT', async (when) => {
-    await migrate(store, [storeTables])
+  it.each(['before', 'after'])('reports an unknown outcome for a failure %s COMMIT', async (when) => {
     failpoints.arm(`store.commit.${when}`, 'throw', { times: 1 })
-    const error = await store.transaction((tx) => put(tx, 'a'), { commitMarker: true }).catch((e) => e)
+    const error = await store.transaction((tx) => put(tx, 'a')).catch((e) => e)
     expect(error).toMatchObject({ code: 'COMMIT_UNKNOWN', outcome: 'unknown' })
-    expect(await store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe(
-      when === 'after' ? 'applied' : 'not-applied',
-    )
     expect(await ids()).toBe(when === 'after' ? 'a' : '')
   })
 })

@@ -10,7 +10,7 @@ import type { Store } from '../../../store/store.ts'
 import { findLogId, markFinished } from '../../../workflows/two-phase/decision-log.ts'
 import { type MessageAddress, parseAddress } from '../input.ts'
 import type { FailingMessageFilter, WaitingMessage } from '../model.ts'
-import { COUNT_MAX, type Context } from '../paging/reader.ts'
+import { ANY_PART, COUNT_MAX, type Context } from '../paging/reader.ts'
 import { readBlockers, TRANSACTION_OF_SESSION } from '../queries/database.ts'
 import { listMessages, PART_OF, showMessage } from '../queries/messages.ts'
 import { readTransactions } from '../queries/two-phase.ts'
@@ -139,7 +139,7 @@ export function workers(
 export function sessions({ store, read }: Context, ids: readonly string[]): Targets {
   return oneByOne(
     async () =>
-      ((await read('store', readBlockers)) ?? [])
+      ((await read(ANY_PART, readBlockers)) ?? [])
         .filter(({ id }) => id !== '0' && ids.includes(id))
         .map(({ id, seen }) => [id, seen]),
     async (id, seen) => {

@@ -19,12 +19,15 @@ export interface BoundedReader {
   readonly maxContentBytes?: number
 }
 
+/** The `part` of a query that reads none of Holdfast's tables. */
+export const ANY_PART = '%'
+
 export interface Context extends AdminOptions {
   readonly store: Store
   readonly statementTimeoutMs: number
   /**
    * Runs `work` in a read-only transaction with a time limit. Returns null if the tables of `part` (such as
-   * `outbox`) are not installed.
+   * `outbox`) are not installed. With `ANY_PART`, the tables of one part are enough.
    */
   read<T>(part: string, work: (reader: BoundedReader) => Promise<T>): Promise<T | null>
 }
@@ -45,7 +48,7 @@ export function createContext(store: Store, options: AdminOptions & { statementT
         return await asOwnWork(() =>
           store.transaction(async (tx) => {
             const [row] = await tx.query<{ now_ms: unknown }>(
-              sql`select ${store.dialect.nowMs} as now_ms${settings(store, statementTimeoutMs)} from ${store.table('revision')} where capability = ${part}`,
+              sql`select ${store.dialect.nowMs} as now_ms${settings(store, statementTimeoutMs)} from ${store.table('revision')} where capability like ${part} limit 1`,
             )
             if (row === undefined) return null
             isInstalled = true

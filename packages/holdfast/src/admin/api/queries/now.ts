@@ -1,7 +1,7 @@
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { readGroupStats } from '../../../messaging/queue/stats.ts'
 import type { DeliveryOverview, Now, Warning } from '../model.ts'
-import { type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
+import { ANY_PART, type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
 import { listBlockers, readDatabase } from './database.ts'
 import { readOutboxes, readParkedGroups } from './delivery.ts'
 import { readGaveUp } from './gave-up.ts'
@@ -65,7 +65,7 @@ export async function readNow(context: Context): Promise<Now> {
   return {
     ...(await readDelivery({ ...context, read })),
     database: await readDatabase(context.store),
-    blockers: (await read('store', listBlockers)) ?? [],
+    blockers: (await read(ANY_PART, listBlockers)) ?? [],
     paused: (await read('lease', readWorkers))?.filter(({ pausedBy }) => pausedBy !== null) ?? [],
     sagas: await read('saga', (reader) => groupSagas(reader, UNFINISHED)),
     gaveUp: await readGaveUp({ read }),
