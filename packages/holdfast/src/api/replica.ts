@@ -1,12 +1,6 @@
 import { checkArguments, isFunction, isObject } from '../core/validation/arguments.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
 import type { Collections, ValueOf } from '../replication/replica/collection.ts'
-import {
-  handleRecordRequest as handleOn,
-  type RecordAnswer,
-  type RecordEndpoint,
-  type RecordRequest,
-} from '../replication/replica/http/answer-record.ts'
 import type { FoundRecord, ReadOptions } from '../replication/replica/read.ts'
 import { createReplica as createReplicaOn, type Replica } from '../replication/replica/replica.ts'
 import type { ReplicaOptions } from '../replication/replica/replica-options.ts'
@@ -77,16 +71,6 @@ export interface RecordReplica<Tx, C extends Collections>
     key: string,
     options?: ReadOptions & { readonly tx?: Tx },
   ): Promise<FoundRecord<ValueOf<C, Name>>>
-  /**
-   * Handles GET, HEAD, PUT and DELETE of one record, with its context as the ETag. An invalid request results
-   * in an error status, not in an exception.
-   * @see RFC 9110, section 13
-   */
-  handleRecordRequest(
-    collection: CollectionName<C>,
-    request: RecordRequest,
-    options?: Pick<RecordEndpoint, 'waitTimeoutMs' | 'allowBlind'>,
-  ): Promise<RecordAnswer>
   /** Declares the work of sending and receiving changes, pulling from peers and pruning, for `hf.worker`. */
   replication(options: ReplicationOptions): ReplicationDefinition
 }
@@ -130,8 +114,6 @@ export function createReplica<Tx, const C extends Collections>(
       if (!('tx' in given)) return replica.get(store, collection, key, rest)
       return inTransactionOf('replica.get', hf, tx, (open) => replica.get(open, collection, key, rest))
     },
-    handleRecordRequest: (collection, request, given) =>
-      handleOn({ ...given, replica, store, collection }, request),
     confirmed: (change, given) => replica.confirmed(change, given),
     answer: (request) => replica.answer(request),
     staleness: () => replica.staleness(),

@@ -203,9 +203,6 @@ it('replicates a record from one database to another', async () => {
   await replication.pull('a')
   await worker.stop()
   expect((await b.get('cart', 'ada')).value).toEqual(['soup'])
-  expect(
-    await b.handleRecordRequest('cart', { method: 'GET', key: 'ada', header: () => undefined }),
-  ).toMatchObject({ status: 200, body: '["soup"]' })
 })
 
 it('shows a waiting saga to operators', async () => {

@@ -9,7 +9,6 @@ export {
 } from '../../replication/replica/collection.ts'
 export type { Conflict } from '../../replication/replica/conflicts.ts'
 export { handlePeerRequest } from '../../replication/replica/http/answer-peer.ts'
-export type { RecordAnswer, RecordRequest } from '../../replication/replica/http/answer-record.ts'
 export { httpPeer } from '../../replication/replica/http/http-peer.ts'
 export type { PeerLink, PeerRequest } from '../../replication/replica/peer-link.ts'
 export type { MergeFunction, MergePolicy, RecordVersion } from '../../replication/replica/policy.ts'
