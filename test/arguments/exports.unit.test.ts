@@ -245,7 +245,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   'holdfast/rabbitmq': { rabbitmqBroker: [must(driver), options()] },
   'holdfast/prometheus': { createMetrics: [HF, options()] },
   'holdfast/etcd': { etcdLocks: [must(driver), options()] },
-  'holdfast/redis': { redisGuard: [must(driver), options()], redisLocks: [must(driver), options()] },
+  'holdfast/redis': { redisLocks: [must(driver), options()] },
   'holdfast/zookeeper': { zookeeperLocks: [fn, options()] },
   'holdfast/opentelemetry': { instrument: [must(openTelemetry), options()] },
   'holdfast/nestjs': {

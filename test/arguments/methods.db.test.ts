@@ -3,7 +3,6 @@
  * HoldfastError with the outcome `not-applied` before it does any work. Add a row for each new method.
  */
 
-import { redisGuard } from 'holdfast/redis'
 import { TransactionHistoryBuilder } from 'holdfast-devtools/check'
 import { afterAll, describe, expect, it } from 'vitest'
 import {
@@ -53,7 +52,7 @@ import {
   type Row,
   required,
 } from './rows.ts'
-import { broker, driver, hf, tx } from './stubs.ts'
+import { broker, hf, tx } from './stubs.ts'
 
 const opened = await freshStore('sqlite')
 const { store } = opened
@@ -68,7 +67,7 @@ const TX = must(tx)
 const FN = must(() => {}, 'a function')
 const TEXT = must('select 1', 'a text')
 const STOP = options()
-const LOCK = { mode: 'exclusive', name: 'n', token: 1n, holder: 'h' }
+const _LOCK = { mode: 'exclusive', name: 'n', token: 1n, holder: 'h' }
 const CALL = { saga: 's', step: 'a', phase: 'do', epoch: 1n }
 const MESSAGE = { id: 'i', topic: 't', key: null, payload: '{}', headers: {}, publishedAtMs: 0 }
 const BROKER_CALLS = new Exempt(
@@ -315,14 +314,6 @@ const SUBJECTS: readonly Subject[] = [
     name: 'candidate',
     open: () => election(createLocks(store), 'c').run(async () => {}),
     rows: BACKGROUND,
-  },
-  {
-    name: 'redis guard',
-    open: () => redisGuard(driver as never),
-    rows: {
-      set: [must(LOCK), must('k', 'a text'), must('v', 'a text')],
-      eval: [must(LOCK), required({ script: 'return 1', keys: [] })],
-    },
   },
   {
     name: 'permuted ids',

@@ -267,23 +267,16 @@ const ownershipErrors = {
   },
   STALE_FENCE: {
     outcome: 'not-applied',
-    message: (d: {
-      readonly resource: string
-      readonly presented: bigint
-      readonly current: bigint
-      readonly redisKey?: string
-    }) => {
+    message: (d: { readonly resource: string; readonly presented: bigint; readonly current: bigint }) => {
       const problem =
         d.presented === d.current
           ? 'belongs to another holder'
           : `is stale, because the resource has accepted the newer token ${d.current}`
-      const remedy =
-        d.redisKey === undefined ? 'see "holdfast fences reset"' : `delete the Redis key "${d.redisKey}"`
-      return `fencing token ${d.presented} of "${d.resource}" ${problem} (if new lock holders also get this error, ${remedy})`
+      return `fencing token ${d.presented} of "${d.resource}" ${problem} (if new lock holders also get this error, see "holdfast fences reset")`
     },
     cause: 'The resource has accepted a newer token, or the same token from another holder.',
     remedy:
-      'Let the transaction roll back. If new holders are refused too, the stored token is too high. In that case run `holdfast fences reset RESOURCE`, or delete `redisKey` if the guard is in Redis.',
+      'Let the transaction roll back. If new holders are refused too, the stored token is too high. In that case run `holdfast fences reset RESOURCE`.',
   },
   FENCING_TOKEN_INVALID: {
     outcome: 'not-applied',

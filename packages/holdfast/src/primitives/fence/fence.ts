@@ -89,8 +89,8 @@ function isLockList(given: object): given is readonly FencedLock[] {
 }
 
 /**
- * Validates the lock or token that is passed to `fence`, `redisGuard` or `fencingHeader`. Refuses shared
- * locks, because their tokens could lock out the exclusive holder.
+ * Validates the lock or token that is passed to `fence` or `fencingHeader`. Refuses shared locks, because
+ * their tokens could lock out the exclusive holder.
  * @throws CONFIG_INVALID
  */
 export function toFenceOptions(subject: string, given: FenceOptions | FencedLock): FenceOptions {

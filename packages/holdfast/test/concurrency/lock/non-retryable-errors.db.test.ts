@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { promisify } from 'node:util'
 import { Etcd3 } from 'etcd3'
 import { etcdLocks } from 'holdfast/etcd'
-import { redisGuard, redisLocks } from 'holdfast/redis'
+import { redisLocks } from 'holdfast/redis'
 import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Cluster, Redis, type RedisOptions } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
@@ -134,9 +134,8 @@ describeWith(installed('redis-server'), 'acquire on Redis', () => {
     // A command without a key would go to a random node.
     for (let i = 0; i < 20; i++) expect(await ann.list()).toMatchObject([{ name: '{a}' }])
     await first.release()
-    await redisGuard(cluster).set(await waiting, '{a}:value', '1')
+    await waiting
 
-    await expect(redisGuard(cluster).set(await waiting, 'value', '1')).rejects.toThrow(/same hash tag/)
     await expectNoRetry(redisLocks(cluster, { prefix: 'app:' }), /prefix with a hash tag/)
     await expectNoRetry(redisLocks(one), /Redis.Cluster/)
   })

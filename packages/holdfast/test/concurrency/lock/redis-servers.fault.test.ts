@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { inspect } from 'node:util'
 import { holdfast } from 'holdfast'
 import { createLocks, defineLeader, type Term } from 'holdfast/lock'
-import { redisGuard, redisLocks } from 'holdfast/redis'
+import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
@@ -51,11 +51,11 @@ async function addressOf(first: OwnServer) {
 }
 
 describeWith(installed, 'Redis', () => {
-  it('warns once of a policy that can evict locks or fences', async () => {
+  it('warns once of a policy that can evict locks', async () => {
     const client = clientOf((await start()).url)
     for (const [maxmemory, policy, warnings] of [
       ['40mb', 'volatile-lru', [/volatile-lru.*second holder/]],
-      ['40mb', 'allkeys-lfu', [/allkeys-lfu.*second holder/, /allkeys-lfu.*stale holders/]],
+      ['40mb', 'allkeys-lfu', [/allkeys-lfu.*second holder/]],
       ['40mb', 'noeviction', []],
       ['0', 'allkeys-lru', []],
     ] as const) {
@@ -63,8 +63,7 @@ describeWith(installed, 'Redis', () => {
       await client.config('SET', 'maxmemory-policy', policy)
       const log = { warn: vi.fn(), error: vi.fn() }
       await using locks = createLocks(holdfast('sqlite::memory:'), { engine: redisLocks(client), log })
-      const guard = redisGuard(client, { log })
-      for (const value of ['1', '2']) await locks.withLock('payout', (lock) => guard.set(lock, 'key', value))
+      for (const name of ['first', 'second']) await locks.withLock(name, async () => {})
       expect(log.warn.mock.calls.map(String)).toEqual(warnings.map((text) => expect.stringMatching(text)))
     }
   })

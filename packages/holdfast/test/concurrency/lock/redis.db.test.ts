@@ -1,12 +1,11 @@
 import { randomUUID } from 'node:crypto'
-import { redisGuard, redisLocks } from 'holdfast/redis'
+import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
 import { describeWith, redisServer } from '../../../../../test/support/servers.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { createLocks, type Locks } from '../../../src/concurrency/lock/locks.ts'
-import type { FencedLock } from '../../../src/primitives/fence/fence.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 
@@ -126,41 +125,5 @@ describeWith(await redisServer(), 'Redis', (url) => {
     await (await locks.acquire('a')).release()
     await client.script('FLUSH')
     await (await locks.acquire('a')).release()
-  })
-
-  it('redisGuard refuses a lower token, and an equal token from another holder', async () => {
-    const [client, at] = [connect(), prefix()]
-    const guard = redisGuard(client, { prefix: at })
-    const lock = (token: bigint, holder: string): FencedLock => ({
-      mode: 'exclusive',
-      name: 'a',
-      token,
-      holder,
-    })
-    await guard.set(lock(9n, 'x'), `${at}value`, 'nine')
-    await guard.set(lock(10n, 'y'), `${at}value`, 'ten')
-    await expect(guard.set(lock(9n, 'x'), `${at}value`, 'late')).rejects.toMatchObject({
-      code: 'STALE_FENCE',
-    })
-    await expect(guard.set(lock(10n, 'z'), `${at}value`, 'other')).rejects.toMatchObject({
-      details: { current: 10n },
-    })
-    await guard.set(lock(2n ** 53n, 'y'), `${at}value`, 'high')
-    await expect(guard.set(lock(2n ** 53n - 1n, 'y'), `${at}value`, 'late')).rejects.toMatchObject({
-      code: 'STALE_FENCE',
-    })
-    await guard.set(lock(2n ** 53n + 1n, 'y'), `${at}value`, 'higher')
-    await expect(guard.set(lock(2n ** 53n, 'y'), `${at}value`, 'late')).rejects.toMatchObject({
-      code: 'STALE_FENCE',
-    })
-    expect(await client.get(`${at}value`)).toBe('higher')
-    const script = "return {#KEYS, #ARGV, KEYS[1], ARGV[2], redis.call('INCRBY', KEYS[1], ARGV[1])}"
-    expect(await guard.eval(lock(2n ** 60n, 'y'), { script, keys: [`${at}n`], args: [5, 'b'] })).toEqual([
-      1,
-      2,
-      `${at}n`,
-      'b',
-      5,
-    ])
   })
 })

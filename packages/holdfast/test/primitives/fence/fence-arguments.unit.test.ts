@@ -1,4 +1,3 @@
-import { redisGuard } from 'holdfast/redis'
 import { describe, expect, it } from 'vitest'
 import { fence } from '../../../src/primitives/fence/fence.ts'
 import { fencingHeader } from '../../../src/primitives/fence/http.ts'
@@ -7,10 +6,8 @@ const lock = { mode: 'exclusive', name: 'invoice:42', token: 7n, holder: 'host:1
 
 /** Validation must fail before these stubs are called. */
 const tx = { query: unreached, store: {} }
-const client = { eval: unreached, evalsha: unreached }
 const GUARDS = {
   fence: (given: unknown) => fence(tx as never, given as never),
-  redisGuard: (given: unknown) => redisGuard(client as never).set(given as never, 'key', 'value'),
   fencingHeader: async (given: unknown) => fencingHeader(given as never),
 }
 

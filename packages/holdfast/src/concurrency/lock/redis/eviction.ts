@@ -2,23 +2,18 @@ import type { Log } from '../../../core/diagnostics/log.ts'
 import type { RedisLike } from './redis-client.ts'
 
 /**
- * Warns if the server that holds `key` may evict Holdfast's keys. `volatile` says whether they have a time to
- * live. Never rejects, because an ACL or a hosted service may forbid INFO.
+ * Warns if the server that holds `key` may evict Holdfast's keys. Never rejects, because an ACL or a hosted
+ * service may forbid INFO.
  * @see Redis documentation, "Key eviction"
  */
-export async function warnIfEvicting(
-  client: RedisLike,
-  { key, volatile, harm }: { readonly key: string; readonly volatile: boolean; readonly harm: string },
-  log: Log,
-): Promise<void> {
+export async function warnIfEvicting(client: RedisLike, key: string, log: Log): Promise<void> {
   try {
     // A script reaches the node of the key in a cluster too.
     const info = String(await client.eval("return redis.call('INFO', 'memory')", 1, key))
     const policy = /^maxmemory_policy:(\S+)/m.exec(info)?.[1] ?? 'noeviction'
-    const evicts = policy.startsWith('allkeys') || (volatile && policy !== 'noeviction')
-    if (!evicts || /^maxmemory:0\s/m.test(info)) return
+    if (policy === 'noeviction' || /^maxmemory:0\s/m.test(info)) return
     log.warn(
-      `Redis evicts keys when its memory is full (maxmemory-policy ${policy}), and ${harm}; use a server with maxmemory-policy noeviction`,
+      `Redis evicts keys when its memory is full (maxmemory-policy ${policy}), and an evicted lock gets a second holder; use a server with maxmemory-policy noeviction`,
     )
   } catch (error) {
     log.debug('could not read the eviction policy of Redis', { error })

@@ -1,3 +1,2 @@
 export type { RedisDuplicateLike, RedisLike } from './redis-client.ts'
 export { type RedisLocksOptions, redisLocks } from './redis-engine.ts'
-export { type RedisGuard, redisGuard } from './redis-guard.ts'

@@ -110,8 +110,7 @@ class RedisEngine implements LockEngine {
   }
 
   warnOfRisks(log: Log): Promise<void> {
-    const keys = { key: this.#tokenKey, volatile: true, harm: 'an evicted lock gets a second holder' }
-    return warnIfEvicting(this.#client, keys, log)
+    return warnIfEvicting(this.#client, this.#tokenKey, log)
   }
 
   async enqueue(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockReply> {
