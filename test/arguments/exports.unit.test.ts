@@ -170,7 +170,6 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     createLocks: [HF, options()],
     defineLeader: [HF, must('leader'), fn, options()],
     fence: [HF, TX, must(LOCK, 'an array')],
-    fenceSql: [HF],
     lockRows: [HF, TX],
     mergeFields: [must({ base: {}, mine: {}, theirs: {} }), options()],
     mergeVersioned: [HF, must('t'), must({ id: 1 }), fn, options()],

@@ -12,7 +12,6 @@ import { createLocks as createLocksOn, type Locks, type LocksOptions } from '../
 import { type StoreLocksOptions, storeLocks } from '../concurrency/lock/store/store-engine.ts'
 import { checkArguments, isFunction, isObject, isOptions } from '../core/validation/arguments.ts'
 import { type FencedLock, type FenceOptions, fence as fenceIn } from '../primitives/fence/fence.ts'
-import { fenceSql as fenceSqlOf } from '../primitives/fence/sql.ts'
 import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf } from './in-transaction.ts'
 import { type AnyHoldfast, internalsOf, WORK, type WorkDefinition } from './internals.ts'
@@ -145,21 +144,4 @@ export function fence<Tx>(
   lock: FenceOptions | FencedLock | readonly FencedLock[],
 ): Promise<void> {
   return inTransactionOf('fence', hf, tx, (open) => fenceIn(open, lock))
-}
-
-/**
- * Returns statements that make the check of `fence` available to programs that use plain SQL. Run them once,
- * with the role that runs migrations.
- *
- * On PostgreSQL they create the function `holdfast_present(resource, token, holder)` next to Holdfast's
- * tables. It raises SQLSTATE `HF001` for a stale token. On SQLite they create a view with that name to insert
- * into.
- *
- * @example
- * ```ts
- * console.log(fenceSql(hf).join(';\n'))
- * ```
- */
-export function fenceSql(hf: AnyHoldfast): string[] {
-  return fenceSqlOf(internalsOf('fenceSql', hf).store)
 }

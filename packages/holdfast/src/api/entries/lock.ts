@@ -24,7 +24,6 @@ export {
   createLocks,
   defineLeader,
   fence,
-  fenceSql,
   type LeaderDefinition,
   type LeaderOptions,
 } from '../locks.ts'

@@ -13,7 +13,7 @@
  * 4. Recognize the driver in the adapters of database libraries, in `integrations/libraries/`.
  * 5. Extend the code that tests `dialect.name`. The compiler reports few of these places, and most would
  *    send PostgreSQL's or SQLite's SQL to a third database. `git grep 'dialect\.name'` finds most:
- *    - `fence/sql.ts`, `lock/store/statements.ts`, `outbox/outbox.ts`, `concurrency/optimistic/column.ts`
+ *    - `lock/store/statements.ts`, `outbox/outbox.ts`, `concurrency/optimistic/column.ts`
  *    - `admin/api/paging/groups.ts`, `admin/api/paging/reader.ts`, `admin/api/queries/sagas.ts`,
  *      `admin/api/paging/scan.ts`
  *    - `cli/missing-tables.ts`, `cli/revisions.ts`, `cli/status/measure-rates.ts`

@@ -7,7 +7,6 @@ import { createLocks, type Locks } from '../../../src/concurrency/lock/locks.ts'
 import { isHoldfastError } from '../../../src/core/errors/errors.ts'
 import { type FencedLock, fence } from '../../../src/primitives/fence/fence.ts'
 import { fencingHeader, readFencingHeader } from '../../../src/primitives/fence/http.ts'
-import { fenceSql } from '../../../src/primitives/fence/sql.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
@@ -79,24 +78,6 @@ describe.each(stores)('fence on $name', ({ name, open }) => {
     expect(await codeOf(store.transaction((tx) => fence(tx, list as never)))).toBe('CONFIG_INVALID')
   })
 
-  it('behaves the same when called through fenceSql', async () => {
-    for (const text of fenceSql(store)) await store.execute(text)
-    const call = (lock: FencedLock) =>
-      store.transaction<unknown>((tx) =>
-        name === 'sqlite'
-          ? tx.execute(
-              sql`insert into ${store.table('present')} values (${lock.name}, ${lock.token}, ${lock.holder})`,
-            )
-          : tx.query(sql`select ${store.table('present')}(${lock.name}, ${lock.token}, ${lock.holder})`),
-      )
-    await call(old)
-    await call(next)
-    await expect(call(old)).rejects.toThrow()
-    await expect(call({ ...stub(next), holder: 'b' })).rejects.toThrow()
-    await call(next)
-    expect(await codeOf(present(old))).toBe('STALE_FENCE')
-  })
-
   it('works over HTTP', async () => {
     const app = express()
     app.post('/invoices/:id/close', async (request, response) => {
@@ -131,6 +112,6 @@ describe.each(stores)('fence on $name', ({ name, open }) => {
   })
 })
 
-function stub({ name, token, holder }: FencedLock): FencedLock {
+function _stub({ name, token, holder }: FencedLock): FencedLock {
   return { mode: 'exclusive', name, token, holder }
 }
