@@ -50,8 +50,7 @@ const REPLICA = {
  */
 const LIBRARY = [must(driver)]
 const LOCK = { mode: 'exclusive', name: 'n', token: 1n, holder: 'h' }
-const KIT = { describe: () => {}, it: () => {} }
-const SUITE = [must(KIT), text('suite'), must(async () => {}, 'a function')]
+const _KIT = { describe: () => {}, it: () => {} }
 const JSON_TEXT = '{"type":"ok"}'
 
 const TYPE_GUARD = new Exempt('a predicate that accepts any value')
@@ -219,7 +218,6 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   },
   'holdfast/testing': {
     advance: [must(hf.worker([])), must(1, 'a number')],
-    describeParticipantConformance: [...SUITE, options()],
     faultyBroker: [must(broker), options()],
     memoryBroker: [options()],
   },

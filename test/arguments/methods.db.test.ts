@@ -33,7 +33,6 @@ import {
   observedRemoveSet,
 } from '../../packages/holdfast/src/replication/crdt/index.ts'
 import { createReplica } from '../../packages/holdfast/src/replication/replica/replica.ts'
-import { ConformanceClient } from '../../packages/holdfast/src/workflows/participant/conformance/client.ts'
 import { createParticipant } from '../../packages/holdfast/src/workflows/participant/participant.ts'
 import { sagaHandle } from '../../packages/holdfast/src/workflows/saga/handle.ts'
 import { sagaRunner } from '../../packages/holdfast/src/workflows/saga/runner/runner.ts'
@@ -360,15 +359,6 @@ const SUBJECTS: readonly Subject[] = [
       transaction: [must(CALL), FN, options()],
       advance: [TX, must(CALL)],
       prune: [options()],
-    },
-  },
-  {
-    name: 'conformance client',
-    open: () => new ConformanceClient('http://localhost', 1_000),
-    rows: {
-      call: new Exempt('the checks of the conformance suite call it'),
-      send: new Exempt('same reason as call'),
-      readAccount: new Exempt('same reason as call'),
     },
   },
   {

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { describeParticipantConformance } from '../../packages/holdfast/src/api/testing/index.ts'
+import { describeParticipantContract } from '../contracts/participant.ts'
 import { storeKinds } from '../support/stores.ts'
 import { python } from './python.ts'
 import { freshStoreForPython } from './store.ts'
@@ -31,7 +31,5 @@ describe.each(storeKinds)('on %s', (kind) => {
 
   // The barrier is the same for both transports, so each database needs only one of them.
   const transport = kind === 'sqlite' ? 'thrift' : 'http'
-  describeParticipantConformance({ describe, it }, `Python over ${transport}`, () => `${url}/${transport}`, {
-    timeoutMs: 120_000,
-  })
+  describeParticipantContract({ describe, it }, `Python over ${transport}`, () => `${url}/${transport}`)
 })

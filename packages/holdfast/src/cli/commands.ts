@@ -6,7 +6,6 @@ import { idCommands } from './commands/id.ts'
 import { lockCommands } from './commands/locks.ts'
 import { messageCommands } from './commands/messages.ts'
 import { migrateCommand } from './commands/migrate.ts'
-import { participantCheckCommand } from './commands/participant.ts'
 import { replicaCommands } from './commands/replicas.ts'
 import { routeCommand } from './commands/route.ts'
 import { sagaCommands } from './commands/sagas.ts'
@@ -35,7 +34,7 @@ import { workerCommand } from './commands/worker.ts'
  *    process. To try the command by hand, run `npm run holdfast -- NAME`.
  */
 export const commandSections: CommandSections = {
-  'Set up:': [migrateCommand, doctorCommand, participantCheckCommand],
+  'Set up:': [migrateCommand, doctorCommand],
   'Operate:': [
     statusCommand,
     workerCommand,
@@ -55,7 +54,6 @@ export const commandSections: CommandSections = {
 
 /** The summaries of the words that only group subcommands. */
 export const GROUP_SUMMARIES: Readonly<Record<string, string>> = {
-  participant: 'test a service that takes part in sagas over HTTP',
   'dead-letters': 'inspect, retry and purge messages that failed permanently',
   workers: 'list, pause and resume consumers and kinds of sagas',
   sessions: 'find and end database sessions that block others',

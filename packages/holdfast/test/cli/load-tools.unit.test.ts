@@ -23,7 +23,6 @@ it.each([
   ['--help', 0],
   ['--version', 0],
   ['migrate --help', 0],
-  ['participant check --help', 0],
   ['sagas show race', 0],
   ['hnut', 0],
   ['hunt --help', 1],

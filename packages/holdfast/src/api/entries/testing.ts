@@ -1,4 +1,3 @@
 export { advance } from '../testing/advance.ts'
 export { type Fault, type FaultyBrokerOptions, faultyBroker } from '../testing/faulty-broker.ts'
 export { type MemoryBroker, memoryBroker } from '../testing/memory-broker.ts'
-export { describeParticipantConformance } from '../testing/participant-conformance.ts'

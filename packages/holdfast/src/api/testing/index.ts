@@ -15,5 +15,4 @@ export {
 export { type Fault, type FaultyBrokerOptions, faultyBroker } from './faulty-broker.ts'
 export { type ManualClock, manualClock } from './manual-clock.ts'
 export { type MemoryBroker, memoryBroker, testMessage } from './memory-broker.ts'
-export { describeParticipantConformance } from './participant-conformance.ts'
 export { seededRandom } from './seeded-random.ts'

@@ -1,4 +1,4 @@
-/** The account service that the conformance suite tests, for each supported web framework. */
+/** The account service that the participant contract tests, for each supported web framework. */
 
 import { createServer } from 'node:http'
 import express from 'express'

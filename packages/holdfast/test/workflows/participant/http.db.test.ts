@@ -2,17 +2,18 @@ import { createServer } from 'node:http'
 import express from 'express'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { z } from 'zod'
+import { conformanceChecks } from '../../../../../test/contracts/participant/checks.ts'
+import { ConformanceClient } from '../../../../../test/contracts/participant/client.ts'
+import { describeParticipantContract } from '../../../../../test/contracts/participant.ts'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { toNodeHandler } from '../../../src/api/http/to-node-handler.ts'
-import { describeParticipantConformance } from '../../../src/api/testing/index.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
 import { stepRoute } from '../../../src/workflows/participant/http/answer-step.ts'
 import { callStep } from '../../../src/workflows/participant/http/call-step.ts'
 import { createParticipant } from '../../../src/workflows/participant/participant.ts'
-import { holdfast } from '../../cli/run.ts'
 import { accountStep, frameworks, prepareAccounts, readAccount, serveAccounts } from './account-step.ts'
 import { listen, type Service } from './listen.ts'
 
@@ -29,17 +30,16 @@ for (const framework of frameworks) {
     service = await serveAccounts(framework, postgres(database.pool))
   })
   afterAll(() => service[Symbol.asyncDispose]())
-  describeParticipantConformance({ describe, it }, `${framework} on PostgreSQL`, () => service.url)
+  describeParticipantContract({ describe, it }, `${framework} on PostgreSQL`, () => service.url)
 }
 
-describe('holdfast participant check', () => {
+describe('the participant contract', () => {
   it('passes for a participant on SQLite', async () => {
     using folder = tempFolder('participant')
     await using store = sqlite({ open: () => openSqlite(folder.file('a.db')), synchronous: 'normal' })
     await prepareAccounts(store)
     await using service = await serveAccounts('express', store)
-    const { code, out } = await holdfast(['participant', 'check', service.url])
-    expect([code, out]).toEqual([0, expect.stringMatching(/(\d+) of \1 passed/)])
+    for (const check of conformanceChecks) await check.run(new ConformanceClient(service.url))
   })
 
   it('reports a participant that accepts a step after its compensation', async () => {
@@ -60,19 +60,12 @@ describe('holdfast participant check', () => {
     app.post('/step', step)
     app.get('/accounts/:id', async (q, a) => void a.json(await readAccount(store, q.params.id)))
     await using service = await listen(createServer(app))
-    const { code, json } = await holdfast(['participant', 'check', service.url, '--json'])
-    expect(code).toBe(1)
-    expect(json().results).toContainEqual({
-      name: 'rejects a step whose compensation arrived first',
-      passed: false,
-      problem: 'do, late: the status: expected 410, got 200',
-    })
-  })
-
-  it('reports an unreachable service and rejects an invalid URL', async () => {
-    const { code, out } = await holdfast(['participant', 'check', 'http://127.0.0.1:1/x'])
-    expect([code, out]).toEqual([1, expect.stringMatching(/ECONNREFUSED|bad port/)])
-    expect((await holdfast(['participant', 'check', 'shop'])).code).toBe(64)
+    const check = conformanceChecks.find(
+      ({ name }) => name === 'rejects a step whose compensation arrived first',
+    )
+    await expect(check?.run(new ConformanceClient(service.url))).rejects.toThrow(
+      'do, late: the status: expected 410, got 200',
+    )
   })
 })
 

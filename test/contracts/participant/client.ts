@@ -1,10 +1,11 @@
 import { randomUUID } from 'node:crypto'
-import { checkArguments, isDuration, isUrl } from '../../../core/validation/arguments.ts'
-import { parseJsonOr } from '../../../core/validation/json.ts'
-import { STEP_HEADERS } from '../http/wire.ts'
-import type { StepPhase } from '../step.ts'
+import { parseJsonOr } from '../../../packages/holdfast/src/core/validation/json.ts'
+import { STEP_HEADERS } from '../../../packages/holdfast/src/workflows/participant/http/wire.ts'
+import type { StepPhase } from '../../../packages/holdfast/src/workflows/participant/step.ts'
 
-/** The state that the service under test stores for each account. See docs/reference/participants.md. */
+const TIMEOUT_MS = 120_000
+
+/** The state that the service under test stores for each account. See ../participant.ts. */
 export interface Account {
   readonly balance: number
   readonly held: number
@@ -30,14 +31,11 @@ export interface ConformanceResponse {
 /** Sends the calls of one saga. It uses plain `fetch`, so that the checks do not depend on `callStep`. */
 export class ConformanceClient {
   readonly #url: string
-  readonly #timeoutMs: number
   readonly account = `acc-${randomUUID()}`
   readonly saga = `conformance/${randomUUID()}`
 
-  constructor(url: string, timeoutMs: number) {
-    checkArguments('ConformanceClient', isUrl('url', url), isDuration('timeoutMs', timeoutMs))
+  constructor(url: string) {
     this.#url = url.replace(/\/+$/, '')
-    this.#timeoutMs = timeoutMs
   }
 
   call(
@@ -64,7 +62,7 @@ export class ConformanceClient {
       method: 'POST',
       headers: { 'content-type': 'application/json', ...request.headers },
       body: request.body,
-      signal: AbortSignal.timeout(this.#timeoutMs),
+      signal: AbortSignal.timeout(TIMEOUT_MS),
     })
     return {
       status: response.status,
@@ -76,7 +74,7 @@ export class ConformanceClient {
 
   async readAccount(account = this.account): Promise<Account> {
     const response = await fetch(`${this.#url}/accounts/${encodeURIComponent(account)}`, {
-      signal: AbortSignal.timeout(this.#timeoutMs),
+      signal: AbortSignal.timeout(TIMEOUT_MS),
     })
     if (response.status !== 200)
       throw new Error(`GET /accounts/…: expected status 200, got ${response.status}`)
