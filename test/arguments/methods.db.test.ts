@@ -5,12 +5,7 @@
 
 import { TransactionHistoryBuilder } from 'holdfast-devtools/check'
 import { afterAll, describe, expect, it } from 'vitest'
-import {
-  failpoints,
-  faultyBroker,
-  manualClock,
-  memoryBroker,
-} from '../../packages/holdfast/src/api/testing/index.ts'
+import { failpoints, faultyBroker, memoryBroker } from '../../packages/holdfast/src/api/testing/index.ts'
 import { election } from '../../packages/holdfast/src/concurrency/lock/election.ts'
 import { createLocks } from '../../packages/holdfast/src/concurrency/lock/locks.ts'
 import { feistel } from '../../packages/holdfast/src/id/feistel.ts'
@@ -451,18 +446,6 @@ const SUBJECTS: readonly Subject[] = [
         new Exempt('parsers call it millions of times, so it relies on static types'),
       ]),
     ),
-  },
-  {
-    name: 'manual clock',
-    open: () => manualClock(),
-    rows: {
-      advance: [must(1, 'a number')],
-      jump: [must(1, 'a number')],
-      now: NOTHING,
-      monotonic: NOTHING,
-      random: NOTHING,
-      sleep: new Exempt('callers validate their durations'),
-    },
   },
   {
     name: 'armed failpoint',

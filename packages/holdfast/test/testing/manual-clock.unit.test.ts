@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { manualClock, seededRandom } from '../../src/api/testing/index.ts'
+import { manualClock } from '../../../../test/support/manual-clock.ts'
+import { seededRandom } from '../../src/api/testing/index.ts'
 
 describe('manualClock', () => {
   it('resolves sleeps in order, including sleeps that start during advance', async () => {

@@ -13,6 +13,5 @@ export {
   failpoints,
 } from './failpoints.ts'
 export { type Fault, type FaultyBrokerOptions, faultyBroker } from './faulty-broker.ts'
-export { type ManualClock, manualClock } from './manual-clock.ts'
 export { type MemoryBroker, memoryBroker, testMessage } from './memory-broker.ts'
 export { seededRandom } from './seeded-random.ts'

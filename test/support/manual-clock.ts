@@ -1,8 +1,8 @@
 import * as v from 'valibot'
-import type { Clock } from '../../core/time/clock.ts'
-import { checkArguments, show } from '../../core/validation/arguments.ts'
-import { resolveOptions, valueThat } from '../../core/validation/option-schemas.ts'
-import { seededRandom, seedOption } from './seeded-random.ts'
+import { seededRandom, seedOption } from '../../packages/holdfast/src/api/testing/seeded-random.ts'
+import type { Clock } from '../../packages/holdfast/src/core/time/clock.ts'
+import { checkArguments, show } from '../../packages/holdfast/src/core/validation/arguments.ts'
+import { resolveOptions, valueThat } from '../../packages/holdfast/src/core/validation/option-schemas.ts'
 
 /** A clock that advances only when a test moves it. */
 export interface ManualClock extends Clock {
