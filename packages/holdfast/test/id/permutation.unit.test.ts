@@ -1,5 +1,4 @@
-import { existsSync, readFileSync } from 'node:fs'
-import { fileURLToPath } from 'node:url'
+import { readFileSync } from 'node:fs'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { feistel } from '../../src/id/feistel.ts'
@@ -182,15 +181,25 @@ describe('a generator', () => {
   })
 })
 
-const vectors = fileURLToPath(new URL('../../../../../shared/vectors/permid64.json', import.meta.url))
-/** An optional file with more test vectors. Without it, the test uses `OWN`. */
-const known = [
-  vectors,
-  fileURLToPath(new URL('../../../../../../shared/vectors/permid64.json', import.meta.url)),
-].find(existsSync)
+interface KnownAnswers {
+  readonly ids: readonly ({ readonly instance: number } & Record<
+    | 'sequence'
+    | 'multiplicative'
+    | 'base62'
+    | 'crockford32'
+    | 'feistel'
+    | 'feistelBase62'
+    | 'feistelCrockford32',
+    string
+  >)[]
+  readonly codec: readonly Record<'value' | 'base62' | 'crockford32', string>[]
+}
+
 describe('compatibility with permid64', () => {
-  it('matches all available test vectors', () => {
-    const { ids, codec } = known === undefined ? OWN : (JSON.parse(readFileSync(known, 'utf8')) as typeof OWN)
+  it('matches the known answers', () => {
+    const { ids, codec }: KnownAnswers = JSON.parse(
+      readFileSync(new URL('permid64.json', import.meta.url), 'utf8'),
+    )
     for (const v of ids) {
       const raw = composeRaw({ instance: v.instance, sequence: BigInt(v.sequence) })
       const m = multiplicative('public').encode(raw)
@@ -210,20 +219,3 @@ describe('compatibility with permid64', () => {
     expect(ids.length).toBeGreaterThan(0)
   })
 })
-
-/** Test vectors computed with the reference implementations above. */
-const OWN = {
-  ids: [
-    {
-      instance: 42,
-      sequence: '1',
-      multiplicative: '4784898791635981200',
-      base62: '5hSt0VheoqW',
-      crockford32: '44SV035WTH4WG',
-      feistel: '6717605060875388645',
-      feistelBase62: '80EhYCtY1X3',
-      feistelCrockford32: '5TEDT6RHDG1Q5',
-    },
-  ],
-  codec: [{ value: '42', base62: '0000000000g', crockford32: '000000000001A' }],
-}
