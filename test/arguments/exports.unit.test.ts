@@ -50,7 +50,6 @@ const REPLICA = {
  */
 const LIBRARY = [must(driver)]
 const LOCK = { mode: 'exclusive', name: 'n', token: 1n, holder: 'h' }
-const _KIT = { describe: () => {}, it: () => {} }
 const JSON_TEXT = '{"type":"ok"}'
 
 const TYPE_GUARD = new Exempt('a predicate that accepts any value')

@@ -11,7 +11,7 @@ import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
 
-describe.each(stores)('fence on $name', ({ name, open }) => {
+describe.each(stores)('fence on $name', ({ open }) => {
   let opened: Awaited<ReturnType<typeof open>>
   let store: Store
   let locks: Locks
