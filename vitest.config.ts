@@ -85,9 +85,6 @@ const further = [
   }),
   system('readme', 'test/docs/readme.test.ts', { globalSetup: [], testTimeout: 600_000 }),
   system('apps', 'test/apps/apps.test.ts', { hookTimeout: 600_000 }),
-  system('reference-histories', 'packages/devtools/test/check/reference/histories.test.ts', {
-    globalSetup: [],
-  }),
   system('demo-histories', 'test/demo/histories.test.ts', { globalSetup: [], testTimeout: 600_000 }),
   system('hunt-toolchains', 'packages/devtools/test/cli/hunt/toolchains.test.ts', { testTimeout: 600_000 }),
   // A run that never ends, which test/interrupted kills.

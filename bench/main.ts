@@ -10,7 +10,6 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   brokers: () => import('./brokers/bench.ts'),
   locks: () => import('./locks/bench.ts'),
   saga: () => import('./saga/bench.ts'),
-  check: () => import('./check/bench.ts'),
   'two-phase': () => import('./two-phase/bench.ts'),
   thrift: () => import('./thrift/bench.ts'),
   race: () => import('./race/bench.ts'),

@@ -11,7 +11,6 @@ import type { createReplica, HybridClock } from 'holdfast/replica'
 import type { holdfast as onSequelize } from 'holdfast/sequelize'
 import type { TwoPhaseCoordinator } from 'holdfast/two-phase'
 import type { Race } from 'holdfast-devtools'
-import type { HistoryEvent } from 'holdfast-devtools/check'
 import type { Pool } from 'pg'
 import type { DataSource, EntityManager } from 'typeorm'
 import type { ZodType } from 'zod'
@@ -31,7 +30,7 @@ declare global {
   const checkout: H.SagaDefinition<Tx, Order, string>, tickets: H.TopicConsumer, nightly: H.WorkDefinition
   const both: TwoPhaseCoordinator<{ shop: Hf; bank: Hf }>, bank: Hf
   const locks: Locks, lock: ExclusiveLock, clock: HybridClock, replica: ReturnType<typeof createReplica>
-  const race: Race, events: HistoryEvent[]
+  const race: Race
 
   const Order: Schema<Order>, Charge: Schema<{ cents: number }>, Scan: Schema<{ sku: string }>
   const order: Order, user: Order, input: object, form: { version: bigint }, error: unknown

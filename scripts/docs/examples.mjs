@@ -14,7 +14,6 @@ for (const [, entry, names] of read('docs/reference/entry-points.md').matchAll(
 for (const [entry, index] of [
   ['holdfast-devtools', 'race/index.ts'],
   ['holdfast-devtools', 'hunt/index.ts'],
-  ['holdfast-devtools/check', 'check/index.ts'],
 ])
   for (const [, list] of read(`packages/devtools/src/${index}`).matchAll(/^export \{([^}]*)\}/gm))
     for (const name of list.split(',')) if (/^\s*\w+\s*$/.test(name)) entryOf.set(name.trim(), entry)

@@ -4,18 +4,16 @@
  * - The table `sent` contains the publishes that survived all failovers.
  * - The `handled` tables contain one row per committed run of a handler.
  */
-import { spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
-import type { HistoryEvent } from 'holdfast-devtools/check'
+import { checkDelivery } from '../../test/support/history/check-delivery.ts'
+import type { HistoryEvent } from '../../test/support/history/event.ts'
+import { describeVerdict } from '../../test/support/history/verdict.ts'
 import { openSqlite } from '../../test/support/sqlite.ts'
 import { query } from './cluster.ts'
 import { GROUPS, type Group, type JournalLine, type Places } from './routes.ts'
 
-const CLI = fileURLToPath(new URL('../../packages/holdfast/dist/cli/main.js', import.meta.url))
-
-/** Writes one history per group into `folder`. Returns true if `holdfast check` finds all of them valid. */
+/** Writes one history per group into `folder`. Returns true if all of them are valid. */
 export async function checkHistories(places: Places, folder: string): Promise<boolean> {
   const lines = readFileSync(places.journal, 'utf8').trimEnd().split('\n')
   const journal = lines.map((line) => JSON.parse(line) as JournalLine)
@@ -30,11 +28,9 @@ export async function checkHistories(places: Places, folder: string): Promise<bo
     const events = [...publishes(journal, survivors, group), ...deliveries]
     const file = join(folder, `${group.name}.jsonl`)
     writeFileSync(file, events.map((event) => `${JSON.stringify(event)}\n`).join(''))
-    console.log(`--- ${group.name}`)
-    const { status } = spawnSync(process.execPath, [CLI, 'check', file, '--model', 'delivery'], {
-      stdio: 'inherit',
-    })
-    isValid &&= status === 0
+    const result = checkDelivery(events)
+    console.log(`${group.name}: ${describeVerdict(result)}`)
+    isValid &&= result.verdict === 'valid'
   }
   return isValid
 }

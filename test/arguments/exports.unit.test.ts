@@ -6,7 +6,6 @@ import { readFileSync } from 'node:fs'
 import * as openTelemetry from '@opentelemetry/api'
 import { createReplica, gCounter } from 'holdfast/replica'
 import { defineRace } from 'holdfast-devtools'
-import { pairOperations } from 'holdfast-devtools/check'
 import { describe, expect, it } from 'vitest'
 import {
   type Argument,
@@ -29,11 +28,6 @@ const HF = must(hf)
 const TX = must(tx)
 const STAMP = { wallMs: 1, logical: 0, replica: 'a' }
 const VECTOR = new Map([['a', 1]])
-const EVENTS = [
-  { process: 0, type: 'invoke', f: 'read', value: null },
-  { process: 0, type: 'ok', f: 'read', value: 1 },
-]
-const VERDICT = { verdict: 'valid', model: 'register', operations: 1, anomalies: [], seconds: 0 }
 const REPORT = { name: 'r', tasks: ['a', 'b'], ok: true }
 const RACE = defineRace('r', {
   store: driver as never,
@@ -50,10 +44,8 @@ const REPLICA = {
  */
 const LIBRARY = [must(driver)]
 const LOCK = { mode: 'exclusive', name: 'n', token: 1n, holder: 'h' }
-const JSON_TEXT = '{"type":"ok"}'
 
 const TYPE_GUARD = new Exempt('a predicate that accepts any value')
-const A_MODEL = new Exempt('only the checker calls a model, with validated operations')
 
 /** Keyed by entry point, then by export name. Methods of exported objects are written as `object.method`. */
 const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
@@ -86,37 +78,6 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     renderReport: [must(REPORT), options({ width: 100 })],
     yieldPoint: [text('file')],
     'raceMatchers.toBeSerializable': [must(RACE), options()],
-  },
-  'holdfast-devtools/check': {
-    TransactionHistoryBuilder: NOTHING,
-    checkDelivery: [must([], 'an array'), options()],
-    checkHistory: [must({ events: EVENTS }), required({ model: 'register' }, 'initial')],
-    checkLinearizable: [
-      must(pairOperations(EVENTS as never), 'an array'),
-      required({ model: 'register' }, 'initial'),
-    ],
-    checkTransactions: [must(EVENTS, 'an array'), required({ model: 'rw-register' })],
-    drawAnomaly: [must({ type: 'lost', explanation: '', operations: [] })],
-    htmlReport: [must(VERDICT), required({ title: 't' })],
-    pairOperations: [must(EVENTS, 'an array'), options()],
-    parseEdnHistory: [text('')],
-    parseJsonLines: [text(JSON_TEXT)],
-    parsePorcupine: [text('')],
-    parseText: [text('')],
-    record: [must(driver), required({ versions: { account: 'version' } })],
-    transactionsFromJsonLines: [must([], 'an array'), must('list-append')],
-    transactionsFromOperations: [must(EVENTS, 'an array'), must('rw-register')],
-    counter: A_MODEL,
-    fencedLock: A_MODEL,
-    lock: A_MODEL,
-    mutex: A_MODEL,
-    queue: A_MODEL,
-    unorderedQueue: A_MODEL,
-    set: A_MODEL,
-    stack: A_MODEL,
-    register: [anything()],
-    casRegister: [anything()],
-    kv: [anything()],
   },
   'holdfast/adapter': {
     fromAdapter: [

@@ -3,7 +3,6 @@
  * HoldfastError with the outcome `not-applied` before it does any work. Add a row for each new method.
  */
 
-import { TransactionHistoryBuilder } from 'holdfast-devtools/check'
 import { afterAll, describe, expect, it } from 'vitest'
 import { failpoints, faultyBroker, memoryBroker } from '../../packages/holdfast/src/api/testing/index.ts'
 import { election } from '../../packages/holdfast/src/concurrency/lock/election.ts'
@@ -436,16 +435,6 @@ const SUBJECTS: readonly Subject[] = [
     name: 'two-phase recovery',
     open: () => createTwoPhase(store, { participants: { a: store } }).recovery(),
     rows: BACKGROUND,
-  },
-  {
-    name: 'history builder',
-    open: () => new TransactionHistoryBuilder(),
-    rows: Object.fromEntries(
-      ['begin', 'read', 'write', 'readList', 'finish'].map((name) => [
-        name,
-        new Exempt('parsers call it millions of times, so it relies on static types'),
-      ]),
-    ),
   },
   {
     name: 'armed failpoint',

@@ -5,7 +5,6 @@ import pg from 'pg'
 import { describe, expect, inject, it, onTestFinished } from 'vitest'
 import { startHoldfast } from '../../examples/food-delivery/holdfast/start.ts'
 import { createTables } from '../../examples/food-delivery/shared/schema.ts'
-import { pairOperations } from '../../packages/devtools/src/check/index.ts'
 import { storeQueue } from '../../packages/holdfast/src/messaging/queue/store-queue.ts'
 import { queueTables } from '../../packages/holdfast/src/messaging/queue/tables.ts'
 import { tempFolder } from '../support/files.ts'
@@ -162,8 +161,14 @@ describe('npm start', () => {
       expect(placed.filter((l) => l.type === 'invoke')).toHaveLength(20 + repeated)
       expect(placed.filter((l) => l.type === 'ok')).toHaveLength(20)
       expect(lines.map((l) => l.index)).toEqual(lines.map((_, i) => i))
-      const ended = pairOperations(lines).filter((o) => o.f === 'end-order')
-      expect(ended.map((o) => o.known)).toEqual(Array(20).fill(true))
+      const ended = lines.filter((l) => l.f === 'end-order')
+      expect(ended).toHaveLength(40)
+      // A process has one operation in flight, so its lines alternate between an invocation and its response.
+      for (const process of new Set(lines.map((l) => l.process))) {
+        const own = lines.filter((l) => l.process === process)
+        expect(own.map((l) => l.type === 'invoke')).toEqual(own.map((_, i) => i % 2 === 0))
+      }
+      expect(ended.filter((l) => l.type === 'ok')).toHaveLength(20)
       for (const service of ['order', 'payment', 'restaurant', 'delivery', 'queue'])
         expect(existsSync(`${keep}/holdfast/${service}.db`)).toBe(true)
     },

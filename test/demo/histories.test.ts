@@ -1,6 +1,4 @@
 /**
- * Checks Holdfast with its own history checkers.
- *
  * Runs the demo under heavy faults, and builds two kinds of history by reading its databases directly:
  * - Bank: all balances, read repeatedly while processes are killed. The total must never change.
  * - Delivery: the payment service, the restaurant and the courier must each handle an order exactly once.
@@ -8,18 +6,19 @@
  * With Holdfast, all histories must be valid. The naive version must show a wrong total and lost or
  * duplicated orders, which proves that the checks can detect these failures.
  */
-import { spawn, spawnSync } from 'node:child_process'
-import { writeFileSync } from 'node:fs'
+import { spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { expect, it } from 'vitest'
 import { openReadOnly, type ReadOnly } from '../../examples/food-delivery/audit/read-only.ts'
-import type { HistoryEvent } from '../../packages/devtools/src/check/index.ts'
 import { tempFolder } from '../support/files.ts'
+import { checkBank } from '../support/history/check-bank.ts'
+import { checkDelivery } from '../support/history/check-delivery.ts'
+import type { HistoryEvent } from '../support/history/event.ts'
+import { describeVerdict, type Verdict } from '../support/history/verdict.ts'
 
 const ORDERS = '200'
-const main = fileURLToPath(new URL('../../packages/holdfast/dist/cli/main.js', import.meta.url))
 const demoMain = fileURLToPath(new URL('../../dist/examples/food-delivery/main.js', import.meta.url))
 const READ_EVERY_MS = 20
 
@@ -38,15 +37,10 @@ async function verdictsOf(version: 'holdfast' | 'naive') {
   using folder = tempFolder('histories')
   const { path } = folder
   const { bank, total } = await runDemo(version, path)
-  const delivery = ['--model', 'delivery']
   return {
-    bank: check('bank', write(path, 'bank.jsonl', bank), ['--model', 'bank', '--total', String(total)]),
-    placed: check('orders placed', write(path, 'placed.jsonl', await placed(path, version)), delivery),
-    dispatched: check(
-      'orders dispatched',
-      write(path, 'dispatched.jsonl', await dispatched(path, version)),
-      delivery,
-    ),
+    bank: summarize('bank', checkBank(bank, { total })),
+    placed: summarize('orders placed', checkDelivery(await placed(path, version))),
+    dispatched: summarize('orders dispatched', checkDelivery(await dispatched(path, version))),
   }
 }
 
@@ -166,33 +160,7 @@ function deliveries(sent: readonly Row[], groups: Readonly<Record<string, readon
   )
 }
 
-function write(folder: string, name: string, events: readonly HistoryEvent[]): string {
-  const file = join(folder, name)
-  writeFileSync(file, events.map((event) => `${JSON.stringify(event)}\n`).join(''))
-  return file
-}
-
-function check(
-  name: string,
-  file: string,
-  args: readonly string[],
-): { readonly verdict: string; readonly types: readonly string[] } {
-  const { stdout, stderr } = spawnSync(process.execPath, [main, 'check', file, ...args, '--json'], {
-    encoding: 'utf8',
-    maxBuffer: 1 << 28,
-  })
-  const { verdict, operations, anomalies, reason, error } = JSON.parse(stdout) as {
-    verdict?: string
-    operations: number
-    anomalies: { type: string; explanation: string }[]
-    reason?: string
-    error?: { message: string }
-  }
-  if (verdict === undefined) throw new Error(error?.message ?? stderr)
-  const types = [...new Set(anomalies.map((a) => a.type))]
-  console.log(
-    `       ${name}: ${verdict}, ${operations} operations${types.length === 0 ? '' : `: ${types.join(', ')}`}${verdict === 'unknown' ? ` (${reason})` : ''}`,
-  )
-  if (anomalies[0] !== undefined) console.log(`         example: ${anomalies[0].explanation}`)
-  return { verdict, types }
+function summarize(name: string, result: Verdict) {
+  console.log(`${name}: ${describeVerdict(result)}`)
+  return { verdict: result.verdict, types: [...new Set(result.anomalies.map(({ type }) => type))] }
 }

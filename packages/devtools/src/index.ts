@@ -1,4 +1,3 @@
-// The race explorer, and the marker for work that `holdfast hunt` should record. The history checkers are in
-// holdfast-devtools/check.
+// The race explorer, and the marker for work that `holdfast hunt` should record.
 export * from './hunt/index.ts'
 export * from './race/index.ts'

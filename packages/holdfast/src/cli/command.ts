@@ -10,7 +10,6 @@ export const EXIT = {
   /** The arguments are invalid, and nothing was changed. EX_USAGE in sysexits.h. */
   usage: 64,
   /** An input file is malformed. EX_DATAERR in sysexits.h. */
-  data: 65,
 } as const
 
 export interface OptionSpec {

@@ -17,7 +17,7 @@ import { workCommands } from './commands/work.ts'
 import { workerCommand } from './commands/worker.ts'
 
 /**
- * The commands under their headings in `holdfast --help`. See `load-tools.ts` for `hunt`, `race` and `check`.
+ * The commands under their headings in `holdfast --help`. See `load-tools.ts` for `hunt` and `race`.
  *
  * To add a command:
  * 1. Create `commands/NAME.ts` and export a `Command` (see `command.ts`) with a name, a summary, options, at

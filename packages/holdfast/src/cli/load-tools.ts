@@ -8,7 +8,6 @@ export type ImportTools = () => Promise<{ readonly toolCommands: readonly Comman
 export const TOOL_SUMMARIES: Readonly<Record<string, string>> = {
   hunt: 'record your tests, and find requests that race or that a crash leaves half done',
   race: 'run your own functions in every interleaving, and show the one that breaks',
-  check: 'check a recorded history against a model',
 }
 
 /** Not a literal in `import`, so that this package compiles before the tools, and bundlers leave them out. */

@@ -28,7 +28,6 @@ it.each([
   ['hunt --help', 1],
   ['help hunt', 1],
   ['--json race', 1],
-  ['check', 1],
 ])('"%s" loads the tools %i times', async (line, times) => {
   const importTools = vi.fn(async () => ({ toolCommands }))
   await holdfast(line.split(' '), {}, { importTools })

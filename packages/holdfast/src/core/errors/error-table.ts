@@ -572,28 +572,6 @@ const replicaErrors = {
   },
 } as const satisfies Record<string, ErrorKind>
 
-const historyErrors = {
-  HISTORY_MALFORMED: {
-    outcome: 'not-applied',
-    message: (d: { readonly line: number; readonly unit: string; readonly problem: string }) =>
-      `malformed history, ${d.unit} ${d.line}: ${d.problem}`,
-    cause: 'A history cannot be parsed. `line` and `problem` show the place and the reason.',
-    remedy: 'Correct the line, or specify the format with `--format`.',
-  },
-  HISTORY_OPERATION: {
-    outcome: 'not-applied',
-    message: (d: {
-      readonly line: number
-      readonly operation: string
-      readonly model: string
-      readonly known: readonly string[]
-    }) =>
-      `line ${d.line}: the model ${d.model} has no operation "${d.operation}" (it has ${d.known.join(', ')}); choose another model with --model`,
-    cause: 'The history contains an operation that the model does not define.',
-    remedy: 'Choose another model.',
-  },
-} satisfies Record<string, ErrorKind>
-
 const causalityErrors = {
   CLOCK_DRIFT: {
     outcome: 'not-applied',
@@ -847,7 +825,6 @@ export const ERROR_SECTIONS = {
   'Outbox, inbox, brokers': messageErrors,
   Ids: idErrors,
   Replicas: replicaErrors,
-  Histories: historyErrors,
   'Values that merge': causalityErrors,
   Sagas: sagaErrors,
   Participants: participantErrors,
@@ -866,7 +843,6 @@ export const ERRORS = {
   ...messageErrors,
   ...idErrors,
   ...replicaErrors,
-  ...historyErrors,
   ...causalityErrors,
   ...sagaErrors,
   ...participantErrors,
