@@ -164,10 +164,12 @@ describe('a connection failure around COMMIT', () => {
   it.each(['cut', 'cut-after', 'reply lost'] as const)(
     'settles a lost COMMIT with hf.once: %s',
     async (fault) => {
-      const [lossy, sound] = [holdfast(pool), holdfast(database.pool)]
+      const [lossy, sound] = [holdfast(pool.options.connectionString), holdfast(database.url)]
       await sound.migrate()
       const add = (hf: typeof sound) =>
-        hf.once(fault, (tx) => tx.execute('insert into item (id) select count(*) + 1 from item'))
+        hf.once({ scope: 'test', key: fault }, (tx) =>
+          tx.execute('insert into item (id) select count(*) + 1 from item'),
+        )
       onCommit = () => {
         cutReply = fault === 'reply lost'
         return fault === 'reply lost' ? undefined : fault
