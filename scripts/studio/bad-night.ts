@@ -18,10 +18,9 @@ import { defineCollection } from '../../packages/holdfast/src/replication/replic
 import { createReplica } from '../../packages/holdfast/src/replication/replica/replica.ts'
 import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../packages/holdfast/src/store/store.ts'
-import { sagaRunner } from '../../packages/holdfast/src/workflows/saga/runner/runner.ts'
-import { saga } from '../../packages/holdfast/src/workflows/saga/saga.ts'
 import { createTwoPhase } from '../../packages/holdfast/src/workflows/two-phase/two-phase.ts'
 import { install } from '../../packages/holdfast/test/integrations/libraries/install.ts'
+import { saga, sagaRunner } from '../../packages/holdfast/test/workflows/saga/engine.ts'
 import { until } from '../../test/support/wait.ts'
 import { type Fault, openShop, type Shop } from './shop.ts'
 

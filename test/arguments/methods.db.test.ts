@@ -27,10 +27,6 @@ import {
   observedRemoveSet,
 } from '../../packages/holdfast/src/replication/crdt/index.ts'
 import { createReplica } from '../../packages/holdfast/src/replication/replica/replica.ts'
-import { createParticipant } from '../../packages/holdfast/src/workflows/participant/participant.ts'
-import { sagaHandle } from '../../packages/holdfast/src/workflows/saga/handle.ts'
-import { sagaRunner } from '../../packages/holdfast/src/workflows/saga/runner/runner.ts'
-import { saga } from '../../packages/holdfast/src/workflows/saga/saga.ts'
 import { createTwoPhase } from '../../packages/holdfast/src/workflows/two-phase/two-phase.ts'
 import { freshStore } from '../support/stores.ts'
 import {
@@ -60,8 +56,6 @@ const TX = must(tx)
 const FN = must(() => {}, 'a function')
 const TEXT = must('select 1', 'a text')
 const STOP = options()
-const _LOCK = { mode: 'exclusive', name: 'n', token: 1n, holder: 'h' }
-const CALL = { saga: 's', step: 'a', phase: 'do', epoch: 1n }
 const MESSAGE = { id: 'i', topic: 't', key: null, payload: '{}', headers: {}, publishedAtMs: 0 }
 const BROKER_CALLS = new Exempt(
   'relays and consumers call it with validated arguments; the broker contract suite covers it',
@@ -346,16 +340,6 @@ const SUBJECTS: readonly Subject[] = [
     },
   },
   {
-    name: 'participant',
-    open: () => createParticipant(store),
-    rows: {
-      run: [TX, must(CALL), FN],
-      transaction: [must(CALL), FN, options()],
-      advance: [TX, must(CALL)],
-      prune: [options()],
-    },
-  },
-  {
     name: 'replica',
     open: () => replica(),
     rows: {
@@ -380,36 +364,21 @@ const SUBJECTS: readonly Subject[] = [
   },
   {
     name: 'saga',
-    open: () =>
-      saga('s', async () => {}, {
-        schema: { '~standard': { version: 1, vendor: 'none', validate: (value) => ({ value }) } },
-      }),
+    open: () => hf.saga('s', async () => {}, { schema: SCHEMA as never }),
     rows: {
-      code: new Exempt('the runner calls it'),
-      start: [must(tx), anything(undefined), options()],
-      run: [must(tx.store), anything(undefined), options()],
-      get: [must(tx.store), must('i')],
+      start: [TX, anything(undefined), options()],
+      run: [anything(undefined), options()],
+      get: [must('i')],
     },
   },
   {
     name: 'saga handle',
-    open: () => sagaHandle(store, 'i'),
+    open: () => hf.saga('s', async () => {}).get('i'),
     rows: {
       result: [options()],
       state: NOTHING,
       cancel: [options()],
       signal: [must('n'), anything(), options()],
-    },
-  },
-  {
-    name: 'saga runner',
-    open: () => sagaRunner(store, { sagas: [saga('s', async () => {})] }),
-    rows: {
-      ...BACKGROUND,
-      stats: NOTHING,
-      ...Object.fromEntries(
-        ['has', 'holds', 'offer', 'wake', 'room', 'startSaga'].map((name) => [name, INSIDE]),
-      ),
     },
   },
   {

@@ -7,7 +7,7 @@ export type { Holdfast, HoldfastOptions, TxOf } from './api/holdfast.ts'
 export type { WorkDefinition } from './api/internals.ts'
 export type { OnceRequest } from './api/once.ts'
 export { holdfast } from './api/open-url.ts'
-export type { CronOptions, SagaDefinition } from './api/saga.ts'
+export type { CronOptions, SagaDefinition, SagaOptions } from './api/saga.ts'
 export { defineSagaReplies, replyToSaga, type SagaCommandContext, sagaHandler } from './api/saga-messages.ts'
 export type {
   BatchConsumerOptions,
@@ -51,4 +51,3 @@ export type {
 } from './workflows/saga/definition.ts'
 export type { SagaHandle } from './workflows/saga/handle.ts'
 export type { SagaState } from './workflows/saga/journal/rows.ts'
-export type { SagaOptions } from './workflows/saga/saga.ts'

@@ -24,10 +24,16 @@ import { DEFAULT_SCHEMA } from '../store/migrations/private-schema.ts'
 import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
 import type { TransactionOptions } from '../store/store.ts'
 import type { SagaContext } from '../workflows/saga/definition.ts'
-import type { SagaOptions } from '../workflows/saga/saga.ts'
 import { type AnyHoldfast, INTERNALS, type Internals, type WorkDefinition } from './internals.ts'
 import { OnceOptions, type OnceRequest, type OnceSettings, runOnce } from './once.ts'
-import { type CronOptions, type CronWork, defineCron, defineSaga, type SagaDefinition } from './saga.ts'
+import {
+  type CronOptions,
+  type CronWork,
+  defineCron,
+  defineSaga,
+  type SagaDefinition,
+  type SagaOptions,
+} from './saga.ts'
 import { defineTopic, type Events, type Topic, type TopicDefinition } from './topic.ts'
 import { createWorker, type Worker } from './worker.ts'
 import type { WorkerOptions } from './worker-options.ts'

@@ -1,16 +1,69 @@
 import * as v from 'valibot'
-import { checkArguments, isName, isObject } from '../core/validation/arguments.ts'
+import { checkArguments, isFunction, isName, show } from '../core/validation/arguments.ts'
 import type { Stored } from '../core/validation/codec.ts'
-import { durationMs, type EntriesOf, resolveOptions, storedName } from '../core/validation/option-schemas.ts'
-import { callIn } from '../store/orm/call-in.ts'
+import {
+  ageMs,
+  count,
+  durationMs,
+  type EntriesOf,
+  functionOf,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/validation/option-schemas.ts'
+import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
+import { stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction } from '../store/store.ts'
+import { wait } from '../store/transaction/steps.ts'
 import { retryPolicy } from '../workflows/saga/attempts/retry-policy.ts'
 import type { AnySaga, SagaContext, StartOptions, StepOptions } from '../workflows/saga/definition.ts'
-import type { SagaHandle } from '../workflows/saga/handle.ts'
-import { type Recurring, recurringChecks } from '../workflows/saga/runner/recurring.ts'
-import { type SagaOptions, saga } from '../workflows/saga/saga.ts'
+import { type SagaHandle, sagaHandle } from '../workflows/saga/handle.ts'
+import { SAGA_ID_LENGTH_MAX } from '../workflows/saga/journal/rows.ts'
+import { standardSchema } from '../workflows/saga/journal/value.ts'
+import { canParse } from '../workflows/saga/runner/recurring.ts'
+import { prepareStart, startAlone, startSteps } from '../workflows/saga/start.ts'
 import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
 import { INTERNALS, WORK } from './internals.ts'
+
+export interface SagaOptions<Input> {
+  /** Cancels a saga that has neither ended nor reached its pivot within this time. Default: no limit. */
+  readonly timeoutMs?: number
+  /** Validates the input when the saga is started. Default: no validation. */
+  readonly schema?: StandardSchemaV1<unknown, Input>
+  /**
+   * The maximum number of sagas of this definition that run concurrently, across all processes. Default: no
+   * limit.
+   */
+  readonly concurrency?: number
+  /** Groups sagas for `concurrencyPerKey` and `rate`, for example by customer. Default: a single group. */
+  readonly key?: (input: Input) => string
+  /** The maximum number of sagas with the same `key` that run concurrently. Default: no limit. */
+  readonly concurrencyPerKey?: number
+  /** At most `limit` sagas per key begin in each window of `perMs`. Default: no limit. */
+  readonly rate?: { readonly limit: number; readonly perMs: number }
+}
+
+const limitSize = count(1, 1_000_000)
+const perMs = valueThat<number>(
+  'a number of milliseconds, 1 or more',
+  (ms) => Number.isFinite(ms) && (ms as number) >= 1,
+)
+
+const SagaSchema = v.object({
+  timeoutMs: v.optional(ageMs),
+  schema: v.optional(standardSchema),
+  concurrency: v.optional(limitSize),
+  key: v.optional(functionOf<(input: never) => string>()),
+  concurrencyPerKey: v.optional(limitSize),
+  rate: v.optional(v.object({ limit: limitSize, perMs }, 'must be { limit, perMs }')),
+} satisfies EntriesOf<SagaOptions<unknown>>)
+
+const StartSchema = v.object({
+  id: v.optional(storedName(SAGA_ID_LENGTH_MAX)),
+  priority: v.optional(count(0, 1_000)),
+  delayMs: v.optional(ageMs),
+  timeoutMs: v.optional(ageMs),
+} satisfies EntriesOf<StartOptions>)
 
 /** The result of `hf.saga`. Add it to the list of a worker. Any process can start it. */
 export interface SagaDefinition<Tx, Input, Output> extends WorkDefinition {
@@ -55,25 +108,34 @@ export function defineSaga<Tx, Input, Output>(
   code: (s: SagaContext<Tx>, input: Input) => Promise<Output>,
   options?: SagaOptions<Input>,
 ): SagaDefinition<Tx, Input, Stored<Output>> {
+  checkArguments('hf.saga', isName('the name', name, 150), isFunction('the code', code))
+  const resolved = resolveOptions('hf.saga', SagaSchema, options)
+  const isLimited = (resolved.concurrency ?? resolved.concurrencyPerKey ?? resolved.rate) !== undefined
+  const saga: AnySaga = { name, options: resolved, isLimited, code: code as never }
   const { store } = owner
-  const engine = saga(name, code as never, options) as AnySaga
   const subject = `start of saga "${name}"`
-  async function startAlone(target: Internals, input: Input, given: StartOptions | undefined) {
-    checkArguments(subject, target === owner || 'the saga was defined with another result of holdfast(db)')
-    return engine.start(store, input, given)
+  const handleOf = (id: string) => sagaHandle(store, id) as SagaHandle<Stored<Output>, Tx>
+  async function startOn(target: Internals, input: Input, given: StartOptions | undefined, call = subject) {
+    checkArguments(call, target === owner || 'the saga was defined with another result of holdfast(db)')
+    return handleOf(await startAlone(store, saga, input, resolveOptions(call, StartSchema, given)))
   }
   return {
-    [WORK]: { owner, saga: engine },
+    [WORK]: { owner, saga },
     name,
     start(tx, input, given) {
       const target = (tx as Partial<AnyHoldfast> | undefined)?.[INTERNALS]
-      const started = target
-        ? startAlone(target, input, given)
-        : callIn(tx as AnyTransaction, { subject, store }, (open) => engine.start(open, input, given))
-      return started as Promise<SagaHandle<Stored<Output>, Tx>>
+      if (target) return startOn(target, input, given)
+      return stepsIn(tx as AnyTransaction, { subject, store }, function* (open) {
+        const row = yield* wait(prepareStart(store, saga, input, resolveOptions(subject, StartSchema, given)))
+        yield* startSteps(open, row)
+        return handleOf(row.id)
+      })
     },
-    run: (input, given) => engine.run(store, input, given),
-    get: (id) => engine.get(store, id) as SagaHandle<Stored<Output>, Tx>,
+    run: async (input, given) => (await startOn(owner, input, given, `run of saga "${name}"`)).result(),
+    get(id) {
+      checkArguments('saga.get', isName('id', id, 500))
+      return handleOf(id)
+    },
   }
 }
 
@@ -82,7 +144,7 @@ export interface CronOptions extends Pick<StepOptions<undefined, void>, 'retry' 
   readonly timezone?: string
 }
 
-const Options = v.object({
+const CronSchema = v.object({
   timezone: v.optional(storedName(100)),
   retry: v.optional(retryPolicy),
   timeoutMs: v.optional(durationMs()),
@@ -106,26 +168,22 @@ export function defineCron<Tx>(
     typeof work === 'function' ||
       (given?.owner === owner && given.saga !== undefined) ||
       'the work must be a function or a saga of the same hf',
-    isObject('options', options),
   )
-  resolveOptions(subject, Options, options)
+  resolveOptions(subject, CronSchema, options)
   const { timezone, ...step } = options
   checkArguments(
     subject,
     given === undefined ||
       (step.retry ?? step.timeoutMs) === undefined ||
       'set retry and timeoutMs on the steps of the saga',
+    canParse(cron, timezone) || `cannot read the cron expression ${show(cron)} or the timezone`,
   )
-  const job =
-    given?.saga ??
-    saga(name, (s, tick: Date) =>
-      s.transaction(
-        'run',
-        async (tx) => void (await (work as (tx: unknown, tick: Date) => unknown)(tx, tick)),
-        step,
-      ),
-    )
-  const recurring: Recurring = { name, cron, saga: job, input: (tick) => tick, ...(timezone && { timezone }) }
-  checkArguments(subject, ...recurringChecks([recurring]))
-  return { [WORK]: { owner, saga: job, recurring } }
+  const run = work as (tx: unknown, tick: Date) => unknown
+  const saga: AnySaga = given?.saga ?? {
+    name,
+    options: {},
+    isLimited: false,
+    code: (s, tick: Date) => s.transaction('run', async (tx) => void (await run(tx, tick)), step),
+  }
+  return { [WORK]: { owner, saga, recurring: { name, cron, timezone, saga } } }
 }

@@ -14,7 +14,7 @@ import { type StoreQueueOptions, storeQueue } from '../messaging/queue/store-que
 import { leaseTtlMs } from '../primitives/lease/acquire.ts'
 import { OWNER_LABEL_MAX } from '../primitives/lease/owner.ts'
 import { stepRetentionMs } from '../workflows/participant/participant.ts'
-import { resolveRunner, type SagaRunnerOptions } from '../workflows/saga/runner/runner-options.ts'
+import { type SagaRunnerOptions, SagaRunnerSchema } from '../workflows/saga/runner/runner-options.ts'
 import type { DefinedWork, Internals } from './internals.ts'
 
 type SetByWorker = 'broker' | 'autostart' | 'log' | 'signal' | 'owner' | 'sagas' | 'recurring' | 'source'
@@ -49,7 +49,7 @@ export interface WorkerOptions {
    * Tunes how sagas and schedules run, for example their `concurrency` and `retentionMs`. Default: see
    * `SagaRunnerOptions`.
    */
-  readonly sagas?: Omit<SagaRunnerOptions, SetByWorker> | undefined
+  readonly sagas?: SagaRunnerOptions | undefined
 }
 
 export interface WorkerDrainOptions {
@@ -73,7 +73,7 @@ const Options = v.object({
   queue: tuning<WorkerOptions['queue']>(),
   inbox: v.optional(v.object({ retentionMs: inboxEntries.retentionMs }), {}),
   participants: v.optional(v.object({ retentionMs: stepRetentionMs }), {}),
-  sagas: tuning<WorkerOptions['sagas']>(),
+  sagas: v.optional(SagaRunnerSchema, {}),
 } satisfies EntriesOf<WorkerOptions>)
 
 export const DrainOptions = v.object({
@@ -101,12 +101,12 @@ export function resolveWorkerOptions(
   resolveRelayOptions({ ...relay, broker: storeQueue(store, parts.queue) })
   const sagas = {
     owner,
-    ttlMs,
     ...parts.sagas,
+    ttlMs: parts.sagas.ttlMs ?? ttlMs,
     sagas: [...new Set(all.flatMap(({ saga }) => saga ?? []))],
     recurring: all.flatMap(({ recurring }) => recurring ?? []),
   }
-  const sagaRetentionMs = sagas.sagas.length > 0 && resolveRunner(sagas).retentionMs
+  const sagaRetentionMs = sagas.sagas.length > 0 && sagas.retentionMs
   return { owner, ttlMs, inbox, participants, relay, queue: parts.queue, sagas, sagaRetentionMs }
 }
 

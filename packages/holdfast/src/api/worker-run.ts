@@ -12,8 +12,7 @@ import { type GroupHealth, healthOfParts } from '../primitives/worker/group.ts'
 import { runTogether } from '../primitives/worker/run-together.ts'
 import { requireRevision } from '../store/migrations/migration-runner.ts'
 import { purgeEnded } from '../workflows/saga/runner/retention.ts'
-import type { SagaRunner } from '../workflows/saga/runner/runner.ts'
-import { sagaRunner } from '../workflows/saga/runner/runner.ts'
+import { SagaRunner } from '../workflows/saga/runner/runner.ts'
 import { pruneParticipants } from './barriers.ts'
 import { hasDueWork } from './due-work.ts'
 import type { DefinedConsumer, DefinedWork, Internals } from './internals.ts'
@@ -74,7 +73,7 @@ export class WorkerRun {
     const others = new Map<string, Background>()
     if (options.sagas.sagas.length > 0) {
       const forDrain = pick({ pollIntervalMs: DRAIN_POLL_MS, parkDelayMs: 0 })
-      this.#sagas = sagaRunner(store, { ...options.sagas, ...forDrain, log, autostart: false })
+      this.#sagas = new SagaRunner(store, { ...options.sagas, ...forDrain, log })
       others.set('sagas', this.#sagas)
     }
     for (const { part } of all) if (part !== undefined && !isDrain) others.set(part.name, part.create())

@@ -9,7 +9,7 @@ import { putDeadLetter } from '../../src/messaging/dead-letters/insert-dead-lett
 import { createOutbox } from '../../src/messaging/outbox/outbox.ts'
 import { fence } from '../../src/primitives/fence/fence.ts'
 import { acquireLease } from '../../src/primitives/lease/acquire.ts'
-import { saga } from '../../src/workflows/saga/saga.ts'
+import { saga } from '../workflows/saga/engine.ts'
 import { holdfast } from './run.ts'
 
 const BAD = 'x\u001b[2J\u001b]0;title\u0007\r\nall is well\t\u009b1m\u202ey\u2028z'

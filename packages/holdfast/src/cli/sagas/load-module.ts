@@ -11,11 +11,7 @@ export async function loadSagas(path: string): Promise<AnySaga[]> {
 }
 
 function sagasOf(module: Record<string, unknown>): AnySaga[] {
-  const sagas = exportsOf(module)
-    .map((value) => value?.[WORK]?.saga ?? value)
-    .filter(
-      (value): value is AnySaga => typeof value?.code === 'function' && typeof value?.start === 'function',
-    )
+  const sagas: AnySaga[] = exportsOf(module).flatMap((value) => value?.[WORK]?.saga ?? [])
   return [...new Map(sagas.map((saga) => [saga.name, saga])).values()]
 }
 

@@ -34,13 +34,7 @@ const Options = v.object({
    */
   allowPlaintext: v.optional(flag, false),
   /** The only sagas that clients can start, read and signal. The server does not run them. */
-  sagas: v.optional(
-    valueThat<readonly AnySaga[]>(
-      'an array of sagas',
-      (sagas) => Array.isArray(sagas) && sagas.every((saga) => typeof saga?.start === 'function'),
-    ),
-    [],
-  ),
+  sagas: v.optional(valueThat<readonly AnySaga[]>('an array of sagas', Array.isArray), []),
   /** The engine that stores the clients' locks. By default, locks are kept in the store. */
   lockEngine: v.optional(objectWith<LockEngine>('a lock engine', 'enqueue', 'renew', 'release')),
   /** The id generator. The default uses `storeCounter`, instance 0 and publicly known permutation keys. */

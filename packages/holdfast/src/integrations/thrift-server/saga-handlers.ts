@@ -11,6 +11,8 @@ import type { Store } from '../../store/store.ts'
 import type { SagaInfo } from '../../workflows/saga/admin/queries.ts'
 import type { AnySaga } from '../../workflows/saga/definition.ts'
 import { sagaHandle } from '../../workflows/saga/handle.ts'
+import { SAGA_ID_LENGTH_MAX } from '../../workflows/saga/journal/rows.ts'
+import { startAlone } from '../../workflows/saga/start.ts'
 import { firstLine } from './exceptions.ts'
 import { handler, type MethodHandler } from './handler.ts'
 import { DURATION_MAX_MS } from './options.ts'
@@ -47,7 +49,8 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
     handler(startSaga, async ({ name, id, inputJson }) => {
       const saga = byName.get(name)
       checkArguments('startSaga', saga !== undefined || `the server does not offer the saga ${show(name)}`)
-      await saga?.start(store, parseOptionalJson('input', inputJson), { id })
+      checkArguments('startSaga', isName('id', id, SAGA_ID_LENGTH_MAX))
+      await startAlone(store, saga as AnySaga, parseOptionalJson('input', inputJson), { id })
     }),
     handler(readSaga, async ({ id, waitTimeoutMs = 0 }, signal) => {
       checkArguments('readSaga', isCount('waitTimeoutMs', waitTimeoutMs, 0, DURATION_MAX_MS))

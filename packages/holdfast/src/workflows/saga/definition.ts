@@ -1,6 +1,6 @@
 /**
  * The types and guarantees of a saga definition, and of `s`, the first argument of its code. They share a
- * file because each refers to the other. saga.ts implements the definition, and calls/ implements `s`.
+ * file because each refers to the other. api/saga.ts builds the definition, and calls/ implements `s`.
  */
 
 import type { Stored } from '../../core/validation/codec.ts'
@@ -9,47 +9,29 @@ import type { SchemaInput, StandardSchemaV1 } from '../../core/validation/standa
 import type { OutboundMessage } from '../../messaging/outbox/message.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { ThriftClientTls } from '../../primitives/thrift/client-connection.ts'
-import type { AnyTransaction, OwnTransaction, Store } from '../../store/store.ts'
+import type { OwnTransaction, Store } from '../../store/store.ts'
 import type { RunOptions } from '../two-phase/options.ts'
 import type { TwoPhase } from '../two-phase/two-phase.ts'
 import type { RetryPolicy } from './attempts/retry-policy.ts'
 import type { AttemptContext } from './attempts/single-attempt.ts'
-import type { SagaHandle } from './handle.ts'
 
-/** A saga definition: a named durable function with methods to start it. */
-export interface Saga<Input, Output> {
+/** A saga definition, as the engine needs it: a named durable function and its checked options. */
+export interface AnySaga {
   readonly name: string
   readonly options: ResolvedSagaOptions
   /** True if the definition has a concurrency or rate limit. */
   readonly isLimited: boolean
-  readonly code: (s: SagaContext, input: Input) => Promise<Output>
-
-  /**
-   * Starts the saga. If `target` is a transaction, the saga exists if and only if that transaction commits.
-   * If `target` is a store, the start has committed when the promise resolves.
-   *
-   * Guarantee: idempotent by `id`. Repeating a start changes nothing. Reusing an id with a different
-   * definition or input is an error.
-   *
-   * @throws PAYLOAD_INVALID, CONFIG_INVALID before anything was written; SAGA_ID_TAKEN
-   */
-  start(target: AnyTransaction | Store, input: Input, options?: StartOptions): Promise<SagaHandle<Output>>
-  /** Starts the saga and waits for its result. */
-  run(store: Store, input: Input, options?: StartOptions): Promise<Output>
-  /** Returns a handle for an existing saga, which any process may have started. */
-  get(store: Store, id: string): SagaHandle<Output>
+  // biome-ignore lint/suspicious/noExplicitAny: sagas of any input
+  readonly code: (s: SagaContext, input: any) => Promise<unknown>
 }
 
-// biome-ignore lint/suspicious/noExplicitAny: sagas of any input and output
-export type AnySaga = Saga<any, any>
-
 export interface ResolvedSagaOptions {
-  readonly timeoutMs: number | undefined
-  readonly schema: StandardSchemaV1<unknown, unknown> | undefined
-  readonly concurrency: number | undefined
-  readonly key: ((input: never) => string) | undefined
-  readonly concurrencyPerKey: number | undefined
-  readonly rate: { readonly limit: number; readonly perMs: number } | undefined
+  readonly timeoutMs?: number | undefined
+  readonly schema?: StandardSchemaV1<unknown, unknown> | undefined
+  readonly concurrency?: number | undefined
+  readonly key?: ((input: never) => string) | undefined
+  readonly concurrencyPerKey?: number | undefined
+  readonly rate?: { readonly limit: number; readonly perMs: number } | undefined
 }
 
 export interface StartOptions {

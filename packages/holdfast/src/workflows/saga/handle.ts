@@ -5,7 +5,6 @@ import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isName } from '../../core/validation/arguments.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
 import { abortSignal, resolveOptions, storedName, valueThat } from '../../core/validation/option-schemas.ts'
-import { isStore } from '../../store/arguments.ts'
 import { callIn, wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
@@ -69,8 +68,6 @@ const CancelOptions = v.object({ tx: transaction })
 const SignalOptions = v.object({ id: v.optional(storedName(400)), tx: transaction })
 
 export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output> {
-  checkArguments('saga handle', isStore(store), isName('id', id, 500))
-
   /** Runs a change in the `given` transaction or a new transaction. Wakes local runners after the commit. */
   function change(
     subject: string,

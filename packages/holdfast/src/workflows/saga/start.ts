@@ -1,54 +1,37 @@
 import { randomUUID } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import * as v from 'valibot'
+import { captureContext } from '../../core/context/carrier.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
-import {
-  ageMs,
-  count,
-  type EntriesOf,
-  resolveOptions,
-  storedName,
-} from '../../core/validation/option-schemas.ts'
 import { checkSchema } from '../../core/validation/standard-schema.ts'
 import { partitionOf } from '../../messaging/broker/partition.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { query, runSteps, type Steps } from '../../store/transaction/steps.ts'
-import type { Saga, StartOptions } from './definition.ts'
+import type { AnySaga } from './definition.ts'
 import type { Guard } from './journal/journal-statements.ts'
 import { ownedLeases } from './journal/owned-leases.ts'
-import {
-  incarnationOfChild,
-  isReady,
-  type NewSaga,
-  newIncarnation,
-  SAGA_ID_LENGTH_MAX,
-  SAGA_PARTITIONS,
-} from './journal/rows.ts'
+import { incarnationOfChild, isReady, type NewSaga, newIncarnation, SAGA_PARTITIONS } from './journal/rows.ts'
 import { insertSaga } from './journal/start-statements.ts'
 import { encodeSagaValue, hashValue } from './journal/value.ts'
 import { runnersOf, wakeRunners } from './local-runners.ts'
 
-const Options = v.object({
-  id: v.optional(storedName(SAGA_ID_LENGTH_MAX)),
-  priority: v.optional(count(0, 1_000), 0),
-  delayMs: v.optional(ageMs, 0),
-  timeoutMs: v.optional(ageMs),
-} satisfies EntriesOf<StartOptions>)
+interface ResolvedStart {
+  readonly id?: string | undefined
+  readonly priority?: number | undefined
+  readonly delayMs?: number | undefined
+  readonly timeoutMs?: number | undefined
+}
 
 /** Builds the row of a new saga that no runner holds yet. */
 export function newSaga(
-  saga: Saga<never, unknown>,
+  saga: AnySaga,
   id: string,
   input: string | null,
-  about: {
+  about: Omit<ResolvedStart, 'id'> & {
     readonly parentId?: string
     readonly parentIncarnation?: number
-    readonly priority?: number
-    readonly delayMs?: number
-    readonly timeoutMs?: number | undefined
     readonly key?: string | undefined
     readonly context: string | null
   },
@@ -76,32 +59,22 @@ export function newSaga(
 }
 
 /**
- * Validates the input and the options, and builds the row. Returns a promise only if the schema is async.
- * @throws PAYLOAD_INVALID, CONFIG_INVALID
+ * Validates the input, and builds the row. Returns a promise only if the schema is async.
+ * @throws PAYLOAD_INVALID
  */
-export function prepareStart<Input>(
-  saga: Saga<Input, unknown>,
-  given: Input,
-  options: StartOptions,
-  context: string | null,
+export function prepareStart(
+  store: Store,
+  saga: AnySaga,
+  given: unknown,
+  { id = randomUUID(), ...options }: ResolvedStart,
 ): NewSaga | Promise<NewSaga> {
-  const {
-    id = randomUUID(),
-    priority,
-    delayMs,
-    timeoutMs,
-  } = resolveOptions(`start of saga "${saga.name}"`, Options, options)
   const { schema, key } = saga.options
-  const make = (input: Input): NewSaga =>
-    newSaga(saga as Saga<never, unknown>, id, encodeSagaValue(`input of saga "${saga.name}"`, input), {
-      priority,
-      delayMs,
-      timeoutMs,
-      key: key?.(input as never),
-      context,
-    })
+  const subject = `input of saga "${saga.name}"`
+  const context = captureContext(store.context)
+  const make = (input: unknown): NewSaga =>
+    newSaga(saga, id, encodeSagaValue(subject, input), { ...options, key: key?.(input as never), context })
   if (schema === undefined) return make(given)
-  const checked = checkSchema(`input of saga "${saga.name}"`, schema, given) as Input | Promise<Input>
+  const checked = checkSchema(subject, schema, given)
   return checked instanceof Promise ? checked.then(make) : make(checked)
 }
 
@@ -127,21 +100,29 @@ export function* startSteps(tx: Transaction, row: NewSaga): Steps<void> {
 }
 
 /**
- * Starts a saga and commits the start. If possible, adds the start to a local runner's next journal commit,
- * so that many starts share one commit. Falls back to a separate transaction.
+ * Starts a saga, commits the start, and returns the saga's id. If possible, adds the start to a local runner's
+ * next journal commit, so that many starts share one commit. Falls back to a separate transaction.
  */
-export async function startOnStore(store: Store, row: NewSaga): Promise<void> {
+export async function startAlone(
+  store: Store,
+  saga: AnySaga,
+  input: unknown,
+  options: ResolvedStart,
+): Promise<string> {
+  const row = await prepareStart(store, saga, input, options)
   for (const runner of runnersOf(store)) {
     const guard = runner.holds(row.name)
     if (guard === undefined) continue
     const outcome = await runner.startSaga(row, guard)
-    if (outcome === 'started' || (outcome === 'unknown' && (await findStarted(store, row, guard)))) return
+    if (outcome === 'started' || (outcome === 'unknown' && (await findStarted(store, row, guard))))
+      return row.id
     break
   }
   if (store.dialect.singleWriter) await ownTurn(store)
   await store.transaction(async (tx) => {
     await runSteps(startSteps(tx, row))
   })
+  return row.id
 }
 
 const lastTurns = new WeakMap<Store, Promise<void>>()

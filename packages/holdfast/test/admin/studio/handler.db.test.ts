@@ -12,7 +12,7 @@ import type { StudioOptions } from '../../../src/admin/studio/options.ts'
 import { ACTIONS, READS } from '../../../src/admin/studio/protocol.ts'
 import { studio } from '../../../src/admin/studio/studio.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { saga } from '../../../src/workflows/saga/saga.ts'
+import { saga } from '../../workflows/saga/engine.ts'
 import { type HeaderValues, listen, proxyTo, readUrl, send } from './http.ts'
 
 const order = saga('order', async (_, _input: { card: string }) => {})

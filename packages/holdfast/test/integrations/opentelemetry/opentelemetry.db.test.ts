@@ -29,10 +29,9 @@ import { fence } from '../../../src/primitives/fence/fence.ts'
 import { backgroundGroup } from '../../../src/primitives/worker/group.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { sagaRunner } from '../../../src/workflows/saga/runner/runner.ts'
-import { saga } from '../../../src/workflows/saga/saga.ts'
 import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 import { freshShop } from '../../api/messages/shop.ts'
+import { saga, sagaRunner } from '../../workflows/saga/engine.ts'
 
 class Reader extends MetricReader {
   protected async onShutdown() {}

@@ -9,8 +9,7 @@ import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
 import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import { outboxTables } from '../../../src/messaging/outbox/tables.ts'
 import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
-import { sagaRunner } from '../../../src/workflows/saga/runner/runner.ts'
-import { saga } from '../../../src/workflows/saga/saga.ts'
+import { saga, sagaRunner } from '../../workflows/saga/engine.ts'
 
 const FRESH = { refreshIntervalMs: 0, timeoutMs: 120_000 }
 

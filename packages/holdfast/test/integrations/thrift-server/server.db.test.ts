@@ -16,9 +16,8 @@ import {
   startSaga,
 } from '../../../src/primitives/thrift/idl.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { sagaRunner } from '../../../src/workflows/saga/runner/runner.ts'
-import { saga } from '../../../src/workflows/saga/saga.ts'
 import { sagaOperations } from '../../workflows/saga/admin/operations.ts'
+import { saga, sagaRunner } from '../../workflows/saga/engine.ts'
 import { clientOf, frameOf, LOGIN, rawSocket, serve } from './served.ts'
 
 const sagas = [saga('offered', async () => {})]

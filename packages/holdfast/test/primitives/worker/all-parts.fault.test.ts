@@ -21,10 +21,9 @@ import { createReplica } from '../../../src/replication/replica/replica.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { sagaRunner } from '../../../src/workflows/saga/runner/runner.ts'
-import { saga } from '../../../src/workflows/saga/saga.ts'
 import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 import { COLLECTIONS, MEMBERS } from '../../replication/replica/world.ts'
+import { saga, sagaRunner } from '../../workflows/saga/engine.ts'
 
 interface Shared {
   readonly log: Logger
@@ -45,7 +44,11 @@ const PARTS: Record<string, Create> = {
       handler: nothing,
       ...shared,
     }),
-  'saga runner': (store, shared) => sagaRunner(store, { sagas: [saga('s', nothing)], ...shared }),
+  'saga runner': (store, { log, autostart, signal }) => {
+    const runner = sagaRunner(store, { sagas: [saga('s', nothing)], log }, autostart)
+    signal?.addEventListener('abort', () => void runner.stop(), { once: true })
+    return runner
+  },
   'lease keeper': (store, shared) =>
     keepLeases(store, { scope: 's', names: ['0'], onGained: nothing, ...shared }),
   candidate: (store, { log, ...shared }) =>

@@ -6,7 +6,7 @@ import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { systemClock } from '../../../src/core/time/clock.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
-import { saga } from '../../../src/workflows/saga/saga.ts'
+import { saga } from './engine.ts'
 import { startRunner } from './stores.ts'
 
 const job = saga('job', (s) => s.step('step', () => 'done'))

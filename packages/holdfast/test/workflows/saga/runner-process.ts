@@ -1,7 +1,7 @@
 /** A child process that runs random programs. If `failpoint` is set, it kills or pauses itself there. */
 
 import { armFailpointsFromEnv } from '../../../src/api/testing/index.ts'
-import { sagaRunner } from '../../../src/workflows/saga/runner/runner.ts'
+import { sagaRunner } from './engine.ts'
 import { toChild, toSaga } from './program.ts'
 import { openPrograms } from './program-stores.ts'
 

@@ -5,8 +5,8 @@ import { deferred } from '../../../src/core/time/deferred.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import type { AnySaga } from '../../../src/workflows/saga/definition.ts'
-import { type SagaRunner, sagaRunner } from '../../../src/workflows/saga/runner/runner.ts'
-import type { SagaRunnerOptions } from '../../../src/workflows/saga/runner/runner-options.ts'
+import type { SagaRunner } from '../../../src/workflows/saga/runner/runner.ts'
+import { type RunnerOptions, sagaRunner } from './engine.ts'
 
 export interface OpenedStore extends StoreAt {
   /** Opens a second database of the same kind, with the same tables. */
@@ -45,7 +45,7 @@ export const stores: readonly { readonly name: StoreKind; open(): Promise<Opened
 export async function startRunner(
   store: Store,
   sagas: readonly AnySaga[],
-  options: Partial<SagaRunnerOptions> = {},
+  options: Partial<RunnerOptions> = {},
 ): Promise<SagaRunner> {
   const runner = sagaRunner(store, { sagas, pollIntervalMs: 20, parkDelayMs: 0, ttlMs: 5_000, ...options })
   await runner.ready

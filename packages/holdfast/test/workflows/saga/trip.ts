@@ -4,8 +4,8 @@ import { failpoint } from '../../../src/api/testing/index.ts'
 import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../src/store/store.ts'
-import type { Saga } from '../../../src/workflows/saga/definition.ts'
-import { saga } from '../../../src/workflows/saga/saga.ts'
+import type { Saga } from './engine.ts'
+import { saga } from './engine.ts'
 import { commands, database, replies } from './parts.ts'
 
 export interface TripServices {
@@ -48,8 +48,8 @@ export function tripSaga({ other, url }: TripServices): Saga<Trip, string> {
 }
 
 /** Defines a saga that records the tick for which it was started. */
-export function tickSaga(): Saga<string, number> {
-  return saga('tick', (s, at: string) => s.transaction('note', (tx) => note(tx, 'tick', at)))
+export function tickSaga(): Saga<Date, number> {
+  return saga('tick', (s, at: Date) => s.transaction('note', (tx) => note(tx, 'tick', at.toISOString())))
 }
 
 /** Defines a saga that sends a message and returns the reply. */

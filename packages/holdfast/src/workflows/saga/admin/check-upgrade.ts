@@ -1,7 +1,5 @@
 import { silentLog } from '../../../core/diagnostics/log.ts'
-import { checkArguments } from '../../../core/validation/arguments.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
-import { isStore } from '../../../store/arguments.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { contextOf } from '../calls/context-of.ts'
@@ -33,12 +31,6 @@ const BATCH = 200
  * including calls in flight. Runs no steps and writes nothing: each replay stops at the first new call.
  */
 export async function checkUpgrade(store: Store, sagas: readonly AnySaga[]): Promise<UpgradeReport> {
-  checkArguments(
-    'checkUpgrade',
-    isStore(store),
-    (Array.isArray(sagas) && sagas.every((saga) => typeof saga?.code === 'function')) ||
-      'sagas must be an array of definitions created by saga()',
-  )
   const known = new Map(sagas.map((saga) => [saga.name, saga]))
   const problems: UpgradeProblem[] = []
   let checked = 0

@@ -36,11 +36,11 @@ export function callChild(
 ): Promise<unknown> {
   return branch.begin('child', name, async (call) => {
     const { run } = branch
-    const { saga = definition as AnySaga, owner } = definition?.[WORK] ?? {}
+    const { saga, owner } = definition?.[WORK] ?? {}
     const { compensate = !branch.forward } = options
     checkArguments(
       `child "${name}"`,
-      typeof saga?.code === 'function' || 'the child must be a result of hf.saga',
+      saga !== undefined || 'the child must be a result of hf.saga',
       owner === undefined ||
         owner.store === run.env.store ||
         run.env.dry ||
@@ -63,10 +63,10 @@ export function callChild(
     })
     let { row } = call
     if (row === undefined) {
-      const start = newSaga(saga, child.id, text, {
+      const start = newSaga(saga as AnySaga, child.id, text, {
         parentId: run.id,
         parentIncarnation: run.row.incarnation,
-        key: saga.options.key?.(input as never),
+        key: saga?.options.key?.(input as never),
         context: run.row.context,
       })
       await mayBegin(branch)

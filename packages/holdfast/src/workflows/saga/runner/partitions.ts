@@ -60,7 +60,7 @@ export class Partitions {
 
   /** Holds partitions until the runner stops, then waits for their sagas and releases them. */
   async run(running: Life): Promise<void> {
-    const { sagas, ttlMs } = this.#options
+    const { sagas, ttlMs = 10_000 } = this.#options
     for (const { name } of sagas) this.#pending.add(scopeOf(name))
     await runTogether(
       running,

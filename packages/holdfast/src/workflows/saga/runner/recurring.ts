@@ -1,11 +1,11 @@
 import { Cron } from 'croner'
 import { isPermanent } from '../../../core/errors/errors.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
-import { type Check, isName, isObject, show } from '../../../core/validation/arguments.ts'
 import type { Life } from '../../../primitives/worker/background.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
+import { startAlone } from '../start.ts'
 
 /** A saga that starts on a schedule. Each scheduled time is called a tick. */
 export interface Recurring {
@@ -14,31 +14,12 @@ export interface Recurring {
   /** A cron expression with five or six fields, or a shortcut such as `@daily`. */
   readonly cron: string
   /** An IANA time zone, such as `Europe/Berlin`. Default: UTC. */
-  readonly timezone?: string
+  readonly timezone?: string | undefined
+  /** The saga receives the tick as its input. */
   readonly saga: AnySaga
-  /** Returns the input for the saga that is scheduled at the time `tick`. Default: no input. */
-  readonly input?: (tick: Date) => unknown
 }
 
-export function recurringChecks(list: readonly Recurring[]): Check[] {
-  return [
-    new Set(list.map((r) => r?.name)).size === list.length || 'two recurring sagas have the same name',
-    ...list.flatMap((one) => {
-      const object = isObject('a recurring saga', one)
-      if (object !== true) return [object]
-      const { name, cron, timezone, saga } = one
-      return [
-        isName('the name of a recurring saga', name, 100),
-        typeof saga?.start === 'function' ||
-          `recurring ${show(name)}: saga must be a definition created by saga()`,
-        canParse(cron, timezone) ||
-          `recurring ${show(name)}: cannot read the cron expression ${show(cron)} or the timezone`,
-      ]
-    }),
-  ]
-}
-
-function canParse(cron: string, timezone: string | undefined): boolean {
+export function canParse(cron: string, timezone: string | undefined): boolean {
   try {
     return nextTick(cron, timezone, new Date()) !== null
   } catch {
@@ -84,9 +65,9 @@ const POLL_MS = 600_000
  * if many processes run the schedule.
  */
 export async function startRecurring(life: Life, store: Store, recurring: Recurring): Promise<void> {
-  const { name, cron, timezone, saga, input } = recurring
+  const { name, cron, timezone, saga } = recurring
   const { clock, stopping } = life
-  const activity = life.activity(`start the recurring saga "${name}"`)
+  const activity = life.activity(`start a saga for the schedule "${name}"`)
   while (!stopping.aborted) {
     let waitMs: number
     try {
@@ -99,9 +80,9 @@ export async function startRecurring(life: Life, store: Store, recurring: Recurr
       const tick = latestTick(recurring, lastMs, nowMs)
       if (tick !== undefined) {
         const id = `${name}@${tick.toISOString()}`
-        await saga.start(store, input?.(tick), { id }).catch((error: unknown) => {
-          // SAGA_ID_TAKEN is harmless here: another process has already started this saga with a different
-          // input, perhaps because `input` reads the clock.
+        await startAlone(store, saga, tick, { id }).catch((error: unknown) => {
+          // SAGA_ID_TAKEN is harmless here: another process has already started a saga for this tick,
+          // perhaps with an older version of the schedule.
           if ((error as { code?: string }).code !== 'SAGA_ID_TAKEN') throw error
         })
         await writeLastTick(store, name, tick)

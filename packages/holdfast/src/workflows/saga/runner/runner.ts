@@ -1,13 +1,11 @@
 import { asOwnWork } from '../../../core/diagnostics/channels.ts'
 import { isPermanent } from '../../../core/errors/errors.ts'
 import { Wakeup } from '../../../core/time/wakeup.ts'
-import { checkArguments } from '../../../core/validation/arguments.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
 import { leaseTables } from '../../../primitives/lease/tables.ts'
-import { type Background, BackgroundPart, type Life } from '../../../primitives/worker/background.ts'
+import { BackgroundPart, type Life } from '../../../primitives/worker/background.ts'
 import { runTogether } from '../../../primitives/worker/run-together.ts'
-import { isStore } from '../../../store/arguments.ts'
 import { requireRevision } from '../../../store/migrations/migration-runner.ts'
 import type { Store } from '../../../store/store.ts'
 import { contextOf } from '../calls/context-of.ts'
@@ -28,7 +26,7 @@ import { SagaLoader } from './loader.ts'
 import { Partitions } from './partitions.ts'
 import { startRecurring } from './recurring.ts'
 import { deleteOldSagas } from './retention.ts'
-import { type ResolvedRunner, resolveRunner, type SagaRunnerOptions } from './runner-options.ts'
+import type { ResolvedRunner } from './runner-options.ts'
 import { SagasInMemory } from './sagas-in-memory.ts'
 
 export interface SagaRunnerStats extends JournalStats {
@@ -43,29 +41,19 @@ export interface SagaRunnerStats extends JournalStats {
   readonly stuck: number
 }
 
-export interface SagaRunner extends Background {
-  stats(): SagaRunnerStats
-}
-
 const DRAIN_MS = 5_000
 
 /** The table check has a timeout, so that the runner logs an error if a migration blocks the check. */
 const CHECK_TABLES = { readOnly: true, isolation: 'read-committed', timeoutMs: 5_000 } as const
 
 /**
- * Runs sagas until it is stopped. Any number of processes can run sagas; they share the partitions.
+ * Runs sagas from `start` until `stop`. Any number of processes can run sagas; they share the partitions.
  *
  * Guarantee: only one runner at a time runs a saga. If a paused runner loses its lease, its later writes are
  * rejected. After a crash, other runners resume its sagas within `ttlMs` + 1 s + `pollIntervalMs`.
  * `stop` waits up to `drainTimeoutMs` for each saga to finish its current step.
- * @throws CONFIG_INVALID
  */
-export function sagaRunner(store: Store, options: SagaRunnerOptions): SagaRunner {
-  checkArguments('sagaRunner', isStore(store))
-  return new StoreSagaRunner(store, resolveRunner(options))
-}
-
-class StoreSagaRunner extends BackgroundPart implements SagaRunner, LocalRunner {
+export class SagaRunner extends BackgroundPart implements LocalRunner {
   readonly #store: Store
   readonly #options: ResolvedRunner
   readonly #known: ReadonlyMap<string, AnySaga>
@@ -77,9 +65,9 @@ class StoreSagaRunner extends BackgroundPart implements SagaRunner, LocalRunner 
   #working: { readonly partitions: Partitions; readonly loader: SagaLoader } | undefined
 
   constructor(store: Store, options: ResolvedRunner) {
-    const { log, autostart, signal } = options
+    const { log } = options
     super(
-      { name: 'saga runner', clock: store.clock, log, drainTimeoutMs: DRAIN_MS, autostart: false, signal },
+      { name: 'saga runner', clock: store.clock, log, drainTimeoutMs: DRAIN_MS, autostart: false },
       (life) => this.#run(life),
     )
     this.#store = store
@@ -91,7 +79,6 @@ class StoreSagaRunner extends BackgroundPart implements SagaRunner, LocalRunner 
       maxBatch: 500,
       log,
     })
-    if (autostart !== false) this.start()
   }
 
   stats(): SagaRunnerStats {

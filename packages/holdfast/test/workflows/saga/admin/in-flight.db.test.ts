@@ -7,7 +7,7 @@ import { sql } from '../../../../src/store/sql/sql.ts'
 import { sqlite } from '../../../../src/store/sqlite/sqlite-store.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { readInFlight } from '../../../../src/workflows/saga/admin/in-flight.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
+import { saga } from '../engine.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { startRunner } from '../stores.ts'
 

@@ -6,8 +6,8 @@ import { deferred } from '../../../../src/core/time/deferred.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import { checkUpgrade } from '../../../../src/workflows/saga/admin/check-upgrade.ts'
 import { latestTick, nextTick } from '../../../../src/workflows/saga/runner/recurring.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
 import { holdfast } from '../../../cli/run.ts'
+import { saga } from '../engine.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { quick, startRunner } from '../stores.ts'
 import { sagaOperations } from './operations.ts'
@@ -231,10 +231,8 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     await using opened = await open()
     const { store } = opened
     const ticks: string[] = []
-    const tick = saga('tick', async (s, at: string) => s.step('note', () => void ticks.push(at)))
-    const recurring = [
-      { name: 'every second', cron: '* * * * * *', saga: tick, input: (t: Date) => t.toISOString() },
-    ]
+    const tick = saga('tick', async (s, at: Date) => s.step('note', () => void ticks.push(at.toISOString())))
+    const recurring = [{ name: 'every second', cron: '* * * * * *', saga: tick }]
     await using _a = await startRunner(store, [tick], { recurring })
     await using _b = await startRunner(store, [tick], { recurring })
     await until(() => ticks.length >= 2)
@@ -245,8 +243,8 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     await using opened = await open()
     const { store } = opened
     const ticks: string[] = []
-    const tick = saga('tick', async (s, at: string) => s.step('note', () => void ticks.push(at)))
-    const recurring = [{ name: 'yearly', cron: '0 0 1 1 *', saga: tick, input: (t: Date) => t.toISOString() }]
+    const tick = saga('tick', async (s, at: Date) => s.step('note', () => void ticks.push(at.toISOString())))
+    const recurring = [{ name: 'yearly', cron: '0 0 1 1 *', saga: tick }]
     const missedSince = Date.UTC(2000, 5, 1)
     await store.execute(
       sql`insert into ${store.table('saga_schedule')} (name, last_tick_ms, cron, timezone) values ('yearly', ${missedSince}, '', '')`,

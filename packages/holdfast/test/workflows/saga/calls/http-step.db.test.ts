@@ -11,7 +11,6 @@ import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { STEP_HEADERS } from '../../../../src/workflows/participant/http/wire.ts'
 import type { HttpCall, SagaContext } from '../../../../src/workflows/saga/definition.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
 import {
   accountStep,
   frameworks,
@@ -20,6 +19,7 @@ import {
   serveAccounts,
 } from '../../participant/account-step.ts'
 import type { Service } from '../../participant/listen.ts'
+import { saga } from '../engine.ts'
 import { type OpenedStore, quick, startRunner, stores } from '../stores.ts'
 
 let journal: OpenedStore

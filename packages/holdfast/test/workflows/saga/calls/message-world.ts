@@ -10,14 +10,14 @@ import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { createParticipant } from '../../../../src/workflows/participant/participant.ts'
 import type { StepPhase } from '../../../../src/workflows/participant/step.ts'
-import type { MessageOptions, Saga } from '../../../../src/workflows/saga/definition.ts'
+import type { MessageOptions } from '../../../../src/workflows/saga/definition.ts'
 import {
   deliverReply,
   MESSAGE_HEADERS,
   replyAddressOf,
   replyMessage,
 } from '../../../../src/workflows/saga/message-step.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
+import { type Saga, saga } from '../engine.ts'
 import { commands, replies } from '../parts.ts'
 
 export interface Topics {

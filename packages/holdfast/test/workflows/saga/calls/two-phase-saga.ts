@@ -3,10 +3,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../../src/store/store.ts'
-import type { Saga, SagaContext } from '../../../../src/workflows/saga/definition.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
+import type { SagaContext } from '../../../../src/workflows/saga/definition.ts'
 import type { TwoPhase } from '../../../../src/workflows/two-phase/two-phase.ts'
 import { type Addresses, coordinatorOf, openStores, type Place, type Stores } from '../../two-phase/stores.ts'
+import type { Saga } from '../engine.ts'
+import { saga } from '../engine.ts'
 import { coordinator } from '../parts.ts'
 import { quick } from '../stores.ts'
 

@@ -6,7 +6,7 @@ import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { systemClock } from '../../../../src/core/time/clock.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
+import { saga } from '../engine.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { gate, startRunner } from '../stores.ts'
 

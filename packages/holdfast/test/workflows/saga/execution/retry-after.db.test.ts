@@ -3,8 +3,8 @@ import { createServer, type RequestListener } from 'node:http'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { SagaContext } from '../../../../src/workflows/saga/definition.ts'
 import type { SagaRunner } from '../../../../src/workflows/saga/runner/runner.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
 import { listen } from '../../participant/listen.ts'
+import { saga } from '../engine.ts'
 import { type OpenedStore, startRunner, stores } from '../stores.ts'
 
 interface Call {

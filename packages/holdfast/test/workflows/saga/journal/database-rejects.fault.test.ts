@@ -5,7 +5,7 @@ import { freshPool } from '../../../../../../test/support/postgres.ts'
 import { failpoints } from '../../../../src/api/testing/index.ts'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { postgres } from '../../../../src/store/postgres/postgres-store.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
+import { saga } from '../engine.ts'
 import { startRunner, stores } from '../stores.ts'
 
 afterEach(() => failpoints.reset())

@@ -6,8 +6,8 @@ import { describe, expect, it } from 'vitest'
 import { judgeSagas, readSagaFacts } from '../../../../src/cli/doctor/sagas.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { SagaContext } from '../../../../src/workflows/saga/definition.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
 import { sagaOperations } from '../admin/operations.ts'
+import { saga } from '../engine.ts'
 import { startRunner, stores } from '../stores.ts'
 
 const times = <T>(length: number, make: (i: number) => Promise<T>) =>

@@ -2,8 +2,8 @@
 
 import { describe, expect, it } from 'vitest'
 import { sql } from '../../../../src/store/sql/sql.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
 import { sagaOperations } from '../admin/operations.ts'
+import { saga } from '../engine.ts'
 import { database } from '../parts.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, startRunner } from '../stores.ts'

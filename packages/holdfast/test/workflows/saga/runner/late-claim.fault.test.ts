@@ -6,8 +6,7 @@ import { until } from '../../../../../../test/support/wait.ts'
 import { failpoints } from '../../../../src/api/testing/index.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
-import { sagaRunner } from '../../../../src/workflows/saga/runner/runner.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
+import { saga, sagaRunner } from '../engine.ts'
 import { startRunner, stores } from '../stores.ts'
 
 async function lowestEpoch(store: Store): Promise<number> {

@@ -11,7 +11,7 @@ import type { Store } from '../../../../src/store/store.ts'
 import { claim } from '../../../../src/workflows/saga/runner/claim.ts'
 import { markRead, readEvents } from '../../../../src/workflows/saga/runner/events.ts'
 import { release } from '../../../../src/workflows/saga/runner/release.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
+import { saga } from '../engine.ts'
 import { note } from '../program.ts'
 import { effectsOf, gate, journalOf, keepStateAt, startRunner, stores } from '../stores.ts'
 

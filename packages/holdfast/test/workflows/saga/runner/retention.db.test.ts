@@ -9,7 +9,7 @@ import { sqlite } from '../../../../src/store/sqlite/sqlite-store.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { Barriers } from '../../../../src/workflows/saga/execution/barriers.ts'
 import { pruneBarriers, purgeEnded } from '../../../../src/workflows/saga/runner/retention.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
+import { saga } from '../engine.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { quick, startRunner } from '../stores.ts'
 

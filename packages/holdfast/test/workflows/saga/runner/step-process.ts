@@ -5,7 +5,7 @@
 
 import { openStoreAt, type StoreAt } from '../../../../../../test/support/store-at.ts'
 import { armFailpointsFromEnv } from '../../../../src/api/testing/index.ts'
-import { sagaRunner } from '../../../../src/workflows/saga/runner/runner.ts'
+import { sagaRunner } from '../engine.ts'
 import { askSaga, type TripServices, tickSaga, tripSaga } from '../trip.ts'
 
 const {
@@ -47,9 +47,7 @@ armFailpointsFromEnv(failpoint)
 const tick = tickSaga()
 const runner = sagaRunner(services.own, {
   sagas: [tripSaga(services), tick, askSaga(services)],
-  recurring: ticks
-    ? [{ name: 'each second', cron: '* * * * * *', saga: tick, input: (at) => at.toISOString() }]
-    : [],
+  recurring: ticks ? [{ name: 'each second', cron: '* * * * * *', saga: tick }] : [],
   ttlMs,
   pollIntervalMs: 20,
   parkDelayMs,

@@ -4,7 +4,7 @@ import { describe, expect, expectTypeOf, it, vi } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
 import type { ForwardContext, SagaContext } from '../../../../src/workflows/saga/definition.ts'
-import { saga } from '../../../../src/workflows/saga/saga.ts'
+import { saga } from '../engine.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { quick, startRunner } from '../stores.ts'
 
