@@ -7,20 +7,21 @@ import pg from 'pg'
 import { z } from 'zod'
 import { openHoldfast } from '../../examples/food-delivery/shared/open-holdfast.ts'
 import { internalsOf } from '../../packages/holdfast/src/api/internals.ts'
+import { createReplica } from '../../packages/holdfast/src/api/replica.ts'
 import { failpoints } from '../../packages/holdfast/src/api/testing/index.ts'
-import { createLocks } from '../../packages/holdfast/src/concurrency/lock/locks.ts'
 import { HoldfastError } from '../../packages/holdfast/src/core/errors/errors.ts'
 import { checkSchema } from '../../packages/holdfast/src/core/validation/standard-schema.ts'
 import { holdfast } from '../../packages/holdfast/src/integrations/libraries/drizzle.ts'
 import { createInbox } from '../../packages/holdfast/src/messaging/inbox/inbox.ts'
 import { createOutbox } from '../../packages/holdfast/src/messaging/outbox/outbox.ts'
 import { defineCollection } from '../../packages/holdfast/src/replication/replica/collection.ts'
-import { createReplica } from '../../packages/holdfast/src/replication/replica/replica.ts'
 import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../packages/holdfast/src/store/store.ts'
-import { createTwoPhase } from '../../packages/holdfast/src/workflows/two-phase/two-phase.ts'
 import { install } from '../../packages/holdfast/test/integrations/libraries/install.ts'
 import { saga, sagaRunner } from '../../packages/holdfast/test/workflows/saga/engine.ts'
+
+import { hfOn, locksOn, startReplication, twoPhaseOn } from '../../test/support/on-store.ts'
+
 import { until } from '../../test/support/wait.ts'
 import { type Fault, openShop, type Shop } from './shop.ts'
 
@@ -169,7 +170,7 @@ async function requestRefunds(store: Store, orderIds: string[], atStop: AtStop) 
 }
 
 async function holdLocks(store: Store, atStop: AtStop) {
-  const locks = createLocks(store, { owner: 'back-office' })
+  const locks = locksOn(store, { owner: 'back-office' })
   atStop(() => locks.close())
   await locks.acquire('menu-import')
   await locks.acquire('daily-settlement')
@@ -182,9 +183,9 @@ async function holdLocks(store: Store, atStop: AtStop) {
  */
 async function leavePayoutInDoubt(shop: Store, bank: Store, atStop: AtStop) {
   await bank.transaction((tx) => tx.execute('create table payout (courier text, cents integer)'))
-  const twoPhase = createTwoPhase(shop, { participants: { shop, bank }, owner: 'payouts' })
+  const twoPhase = twoPhaseOn(shop, { participants: { shop, bank }, owner: 'payouts' })
   const hang = failpoints.arm('two-phase.decided', 'pause', { times: 1 })
-  const payout = twoPhase([shop, bank], async ([atShop, atBank]) => {
+  const payout = twoPhase.run([shop, bank], async ([atShop, atBank]) => {
     await atShop.execute(sql`update courier set earned_cents = 0 where id = 'kim'`)
     await atBank.execute(sql`insert into payout values ('kim', 4250)`)
   })
@@ -202,7 +203,7 @@ async function createConflicts({ store: berlin, broker }: Shop, paris: Store, at
     dish: defineCollection<{ priceCents: number }>({ merge: 'last-writer-wins' }),
   }
   const write = async (store: Store, id: string, item: string, priceCents: number) => {
-    const replica = createReplica(store, { id, members: ['berlin', 'paris'], collections })
+    const replica = createReplica(hfOn(store), { id, members: ['berlin', 'paris'], collections })
     await store.transaction(async (tx) => {
       await replica.put(tx, 'cart', 'ada', ['ramen', item])
       await replica.put(tx, 'dish', 'gyoza', { priceCents })
@@ -213,7 +214,7 @@ async function createConflicts({ store: berlin, broker }: Shop, paris: Store, at
     await write(berlin, 'berlin', 'gyoza', 650),
     await write(paris, 'paris', 'mochi', 700),
   ]) {
-    const running = replica.start({ broker })
+    const running = startReplication(replica, { broker })
     atStop(() => running.stop())
   }
   await untilRows(berlin, 2, 'holdfast.holdfast_replica_conflict')

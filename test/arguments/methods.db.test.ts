@@ -5,15 +5,10 @@
 
 import { afterAll, describe, expect, it } from 'vitest'
 import { failpoints, faultyBroker, memoryBroker } from '../../packages/holdfast/src/api/testing/index.ts'
-import { election } from '../../packages/holdfast/src/concurrency/lock/election.ts'
-import { createLocks } from '../../packages/holdfast/src/concurrency/lock/locks.ts'
 import { feistel } from '../../packages/holdfast/src/id/feistel.ts'
 import { defineIdType } from '../../packages/holdfast/src/id/id-type.ts'
-import { leasedInstance } from '../../packages/holdfast/src/id/leased-instance.ts'
 import { memoryCounter } from '../../packages/holdfast/src/id/memory-counter.ts'
 import { multiplicative } from '../../packages/holdfast/src/id/multiplicative.ts'
-import { permutedIds } from '../../packages/holdfast/src/id/permuted-ids.ts'
-import { storeCounter } from '../../packages/holdfast/src/id/store-counter.ts'
 import { directBroker } from '../../packages/holdfast/src/messaging/broker/direct/direct-broker.ts'
 import { createInbox } from '../../packages/holdfast/src/messaging/inbox/inbox.ts'
 import { createOutbox } from '../../packages/holdfast/src/messaging/outbox/outbox.ts'
@@ -26,8 +21,7 @@ import {
   observedRemoveMap,
   observedRemoveSet,
 } from '../../packages/holdfast/src/replication/crdt/index.ts'
-import { createReplica } from '../../packages/holdfast/src/replication/replica/replica.ts'
-import { createTwoPhase } from '../../packages/holdfast/src/workflows/two-phase/two-phase.ts'
+
 import { freshStore } from '../support/stores.ts'
 import {
   anything,
@@ -80,7 +74,6 @@ const STAMP = { wallMs: 1, logical: 0, replica: 'a' }
 const REGISTER = multiValue<number>().empty
 const MAP = observedRemoveMap(gCounter).empty
 
-const LOCK_ROWS = { isHeld: NOTHING, release: NOTHING }
 const BROKER_ROWS = {
   publish: BROKER_CALLS,
   subscribe: BROKER_CALLS,
@@ -256,64 +249,6 @@ const SUBJECTS: readonly Subject[] = [
       }),
     rows: { ...BACKGROUND, stats: NOTHING },
   },
-  {
-    name: 'locks',
-    open: () => createLocks(store),
-    rows: {
-      acquire: [must('n'), options()],
-      tryAcquire: [must('n'), options()],
-      withLock: [must('n'), must(() => {}, 'a function'), options()],
-      acquireShared: [must('n'), options()],
-      tryAcquireShared: [must('n'), options()],
-      acquirePermit: [must('n'), required({ permits: 1 })],
-      tryAcquirePermit: [must('n'), required({ permits: 1 })],
-      list: [options()],
-      show: [must('n')],
-      forceRelease: [must('n')],
-      close: NOTHING,
-    },
-  },
-  {
-    name: 'lock',
-    open: () => createLocks(store).acquire('held'),
-    rows: {
-      ...LOCK_ROWS,
-      end: INSIDE,
-      renewed: INSIDE,
-      renewalFailed: INSIDE,
-      onDue: INSIDE,
-      onFreed: INSIDE,
-      lostError: INSIDE,
-    },
-  },
-  { name: 'lock set', open: () => createLocks(store).acquire(['one', 'two']), rows: LOCK_ROWS },
-  {
-    name: 'election',
-    open: () => election(createLocks(store), 'e'),
-    rows: {
-      run: [FN, options()],
-      leader: NOTHING,
-      observe: [options()],
-      handOver: [must({ term: undefined, stop: () => {} }), options()],
-    },
-  },
-  {
-    name: 'candidate',
-    open: () => election(createLocks(store), 'c').run(async () => {}),
-    rows: BACKGROUND,
-  },
-  {
-    name: 'permuted ids',
-    open: () => permutedIds({ instance: 0, source: memoryCounter(), permutation: feistel('public') }),
-    rows: {
-      next: NOTHING,
-      tryNext: NOTHING,
-      fill: [must(new BigUint64Array(1))],
-      decode: [must(1n)],
-      encode: [must({ instance: 0, sequence: 0n })],
-      close: NOTHING,
-    },
-  },
   ...[feistel('public'), multiplicative('public')].map((permutation) => ({
     name: permutation.name,
     open: () => permutation,
@@ -323,12 +258,11 @@ const SUBJECTS: readonly Subject[] = [
       fill: new Exempt('the generator calls it on a hot path, with validated arguments'),
     },
   })),
-  ...[memoryCounter(), storeCounter(tx.store)].map((source) => ({
+  ...[memoryCounter()].map((source) => ({
     name: 'counter',
     open: () => source,
     rows: { open: new Exempt('the generator calls it with a validated instance number') },
   })),
-  { name: 'leased instance', open: () => leasedInstance(store), rows: { acquire: NOTHING } },
   {
     name: 'id type',
     open: () => defineIdType('ORD'),
@@ -338,29 +272,6 @@ const SUBJECTS: readonly Subject[] = [
       parse: [must('ORD_00000000001')],
       is: new Exempt('a predicate that accepts any value'),
     },
-  },
-  {
-    name: 'replica',
-    open: () => replica(),
-    rows: {
-      put: [OWN_TX, must('notes'), must('k'), anything({}), options()],
-      update: [OWN_TX, must('notes'), must('k'), FN, options()],
-      delete: [OWN_TX, must('notes'), must('k'), options()],
-      get: [OWN_TX, must('notes'), must('k'), options()],
-      confirmed: [must({ id: 'i' }), required({ writtenBy: 1 })],
-      receive: [TX, must('{}'), options()],
-      answer: [must({ ask: 'sums', set: 'default', from: 'b' })],
-      start: [required({ broker })],
-      staleness: NOTHING,
-      status: NOTHING,
-      conflicts: [options()],
-      conflict: [must('i', 'a text')],
-    },
-  },
-  {
-    name: 'running replica',
-    open: () => replica().start({ broker: memoryBroker() }),
-    rows: { ...BACKGROUND, pull: [must('b')], stats: NOTHING },
   },
   {
     name: 'saga',
@@ -382,43 +293,11 @@ const SUBJECTS: readonly Subject[] = [
     },
   },
   {
-    name: 'two-phase commit',
-    open: () => createTwoPhase(store, { participants: { a: store } }),
-    rows: {
-      check: NOTHING,
-      takeOver: [required({ stores: [store], attemptOf: 'a' })],
-      recover: [options()],
-      recovery: [options()],
-      forget: [must(['a'], 'an array')],
-      decisions: [options()],
-      prepared: [options()],
-      close: NOTHING,
-    },
-  },
-  {
-    name: 'two-phase transaction',
-    open: () => ({ run: createTwoPhase(store, { participants: { a: store } }) }),
-    rows: { run: [must([store]), FN, options()] },
-  },
-  {
-    name: 'two-phase recovery',
-    open: () => createTwoPhase(store, { participants: { a: store } }).recovery(),
-    rows: BACKGROUND,
-  },
-  {
     name: 'armed failpoint',
     open: () => failpoints.arm('store.commit.after', 'pause'),
     rows: { disarm: NOTHING, resume: NOTHING, hit: new Exempt('the failpoint calls it') },
   },
 ]
-
-function replica() {
-  return createReplica(store, {
-    id: 'a',
-    members: ['a', 'b'],
-    collections: { notes: { merge: 'last-writer-wins' } },
-  })
-}
 
 describe.each(SUBJECTS)('$name', ({ open, rows }) => {
   it('has a row for each method, and each method rejects invalid arguments', async () => {

@@ -1,7 +1,8 @@
 import { randomUUID } from 'node:crypto'
 import type { LockEngine, LockRequest } from '../../packages/holdfast/src/concurrency/lock/engine.ts'
-import { createLocks, type Locks } from '../../packages/holdfast/src/concurrency/lock/locks.ts'
+import type { Locks } from '../../packages/holdfast/src/concurrency/lock/locks.ts'
 import { checkLockSpans, type LockSpan } from '../support/lock-history.ts'
+import { locksOn } from '../support/on-store.ts'
 import { codeOf } from './code-of.ts'
 import { describeLockAdministration } from './lock-administration.ts'
 import type { TestKit } from './test-kit.ts'
@@ -44,8 +45,8 @@ export function describeLockContract(
     let lockName: string
     kit.beforeEach(async () => {
       setup = await setUp()
-      a = createLocks(await setup.open(), { owner: `a-${randomUUID()}` })
-      b = createLocks(await setup.open(), { owner: `b-${randomUUID()}` })
+      a = locksOn(await setup.open(), { owner: `a-${randomUUID()}` })
+      b = locksOn(await setup.open(), { owner: `b-${randomUUID()}` })
       lockName = `lock ${randomUUID()}`
     })
     kit.afterEach(async () => {

@@ -13,10 +13,10 @@ import { createOutbox } from '../../packages/holdfast/src/messaging/outbox/outbo
 import { storeQueue } from '../../packages/holdfast/src/messaging/queue/store-queue.ts'
 import { acquireLease } from '../../packages/holdfast/src/primitives/lease/acquire.ts'
 import { postgres } from '../../packages/holdfast/src/store/postgres/postgres-store.ts'
-import { createTwoPhase } from '../../packages/holdfast/src/workflows/two-phase/two-phase.ts'
 import { holdfast } from '../../packages/holdfast/test/cli/run.ts'
 import { deadLetters } from '../../packages/holdfast/test/messaging/dead-letters/dead-letters.ts'
 import { tempFolder } from '../support/files.ts'
+import { twoPhaseOn } from '../support/on-store.ts'
 import { freshDatabase, freshPool } from '../support/postgres.ts'
 import { openSqlite } from '../support/sqlite.ts'
 import { until } from '../support/wait.ts'
@@ -78,8 +78,8 @@ it('the grants in rights.md are enough for everything except migrate', async () 
     expect(await acquireLease(store, { scope: 's', name: 'n', owner: 'o', ttlMs: 1_000 })).toBeDefined()
     await consumer.stop()
     await relay.stop()
-    const twoPhase = createTwoPhase(store, { participants: { store } })
-    await twoPhase([store], ([tx]) => tx.execute("insert into mine values ('2')"))
+    const twoPhase = twoPhaseOn(store, { participants: { store } })
+    await twoPhase.run([store], ([tx]) => tx.execute("insert into mine values ('2')"))
     const prepared = await store.prepared?.prepare(
       'app:1',
       (tx) => tx.execute("insert into mine values ('3')"),

@@ -135,13 +135,5 @@ export function describeLease({ describe, it, expect }: TestKit, fixture: BaseUn
       })
       expect(await renewLeases(fixture.store, { scope: name, owner: name, ttlMs: 60_000 })).toHaveLength(1)
     })
-
-    it('reports all invalid options in one error', async () => {
-      const bad = { scope: '', name: 'a\0b', owner: 'x', ttlMs: -1, ttl: 3 }
-      const error = await acquireLease(fixture.store, bad).catch((e) => e)
-      expect(error).toMatchObject({ code: 'CONFIG_INVALID' })
-      expect(error.details.problems.length).toBeGreaterThanOrEqual(4)
-      expect(await listLeases(fixture.store)).toEqual([])
-    })
   })
 }

@@ -7,10 +7,10 @@ import { holdfast } from 'holdfast/pg'
 import * as v from 'valibot'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { type Alteration, AlteredPool } from '../../../../test/support/altered-pool.ts'
+import { locksOn } from '../../../../test/support/on-store.ts'
 import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
 import { internalsOf } from '../../../holdfast/src/api/internals.ts'
 import { testMessage } from '../../../holdfast/src/api/testing/index.ts'
-import { createLocks } from '../../../holdfast/src/concurrency/lock/locks.ts'
 import { storeLocks } from '../../../holdfast/src/concurrency/lock/store/store-engine.ts'
 import { lockTables } from '../../../holdfast/src/concurrency/lock/store/tables.ts'
 import { readVersioned, updateVersioned } from '../../../holdfast/src/concurrency/optimistic/version.ts'
@@ -226,10 +226,10 @@ const guarantees: Record<string, Guarantee> = {
     // time is often equal in two runs, so the explorer cannot reliably learn that these values are noise.
     stopsClock: true,
     tasks: (store) => {
-      // Each schedule calls `createLocks` again, because an instance numbers its holders and stores the
+      // Each schedule calls `locksOn` again, because an instance numbers its holders and stores the
       // number in the row.
       const ask = (owner: string) => async () =>
-        (await createLocks(store, { owner }).tryAcquire('job', { ttlMs: 60_000 })) !== undefined
+        (await locksOn(store, { owner }).tryAcquire('job', { ttlMs: 60_000 })) !== undefined
       return { ann: ask('ann'), ben: ask('ben') }
     },
     invariant: hasOneRow(`select from holdfast_lock where name = 'job' and jsonb_array_length(entries) = 1

@@ -1,21 +1,46 @@
-import { checkArguments, isObject, isOptions } from '../core/validation/arguments.ts'
-import { type LeasedInstanceOptions, leasedInstance } from '../id/leased-instance.ts'
-import { type PermutedIds, type PermutedIdsOptions, permutedIds } from '../id/permuted-ids.ts'
-import type { SequenceSource } from '../id/source.ts'
-import { type StoreCounterOptions, storeCounter } from '../id/store-counter.ts'
+import * as v from 'valibot'
+import { consoleLog, type Log } from '../core/diagnostics/log.ts'
+import { checkArguments, hasMethods, isObject } from '../core/validation/arguments.ts'
+import { count, flag, objectWith, ownLog, resolveOptions } from '../core/validation/option-schemas.ts'
+import { INSTANCE_MAX } from '../id/layout.ts'
+import { LeasedInstanceOptions, leasedInstance } from '../id/leased-instance.ts'
+import { multiplicative } from '../id/multiplicative.ts'
+import type { Permutation } from '../id/permutation.ts'
+import { type IdGenerator, PermutedIds } from '../id/permuted-ids.ts'
+import { RESERVE_MAX, type SequenceSource } from '../id/source.ts'
+import { StoreCounterOptions, storeCounter } from '../id/store-counter.ts'
 import { type AnyHoldfast, INTERNALS, internalsOf } from './internals.ts'
 
-export interface IdGeneratorOptions extends Omit<PermutedIdsOptions, 'source' | 'instance'> {
+/** The options for a counter outside the database. */
+const Options = v.object({
+  instance: count(0, INSTANCE_MAX),
+  /** Converts sequence numbers to ids. Default: `multiplicative()`, which warns about its public keys. */
+  permutation: v.optional(objectWith<Permutation>('a permutation', 'fill'), () => multiplicative()),
+  /** How many numbers are reserved at a time. A crash wastes at most two such blocks. Default 4,096. */
+  blockSize: v.optional(count(1, RESERVE_MAX), 4096),
+  /** Whether to reserve the next block when 75% of the current block is used. Default true. */
+  prefetch: v.optional(flag, true),
+  /** Receives warnings. Default: the logger of `hf`, or else the console and `process.emitWarning`. */
+  log: ownLog,
+})
+const InDatabase = v.object({
+  ...Options.entries,
+  instance: v.optional(Options.entries.instance, 0),
+  counter: v.optional(StoreCounterOptions, {}),
+})
+const WithLease = v.object({ ...InDatabase.entries, instance: v.object({ leased: LeasedInstanceOptions }) })
+
+export interface IdGeneratorOptions extends Omit<v.InferInput<typeof Options>, 'instance'> {
   /**
    * The number of this generator, from 0 to 65,535, which each id contains. Generators can share a number if
    * they share the database's counter. Pass `{ leased: {} }` to lease a free number. Default 0.
    */
-  readonly instance?: number | { readonly leased: Omit<LeasedInstanceOptions, 'log'> } | undefined
+  readonly instance?: number | { readonly leased: v.InferInput<typeof LeasedInstanceOptions> } | undefined
   /**
    * The name of the database's counter, and its lowest value after a restore from a backup. Default: the
    * counter `ids`, with no lowest value.
    */
-  readonly counter?: StoreCounterOptions | undefined
+  readonly counter?: v.InferInput<typeof StoreCounterOptions> | undefined
 }
 
 /**
@@ -25,6 +50,9 @@ export interface IdGeneratorOptions extends Omit<PermutedIdsOptions, 'source' | 
  * The generator reserves blocks of a counter in the database of `hf`, and permutes their numbers. Without a
  * database, pass `fileCounter(path)` and give each process its own `instance`. Ids are unique if the counter
  * never loses a reservation.
+ *
+ * If you use these ids as primary keys, inserts are scattered over the index, as with random ids. It is
+ * better to use the sequence number as the key, and to `encode` it in your API.
  *
  * @throws CONFIG_INVALID with all problems of the options
  * @see Black and Rogaway, "Ciphers with arbitrary finite domains" (2002)
@@ -37,27 +65,39 @@ export interface IdGeneratorOptions extends Omit<PermutedIdsOptions, 'source' | 
 export function createIdGenerator(
   source: AnyHoldfast | SequenceSource,
   options: IdGeneratorOptions = {},
-): PermutedIds {
+): IdGenerator {
   const subject = 'createIdGenerator'
-  checkArguments(subject, isObject('the first argument', source), isOptions('options', options, 'source'))
-  const { instance, counter, ...rest } = options
-  if (!(INTERNALS in source)) {
+  if (!(INTERNALS in Object(source))) {
     checkArguments(
       subject,
-      typeof instance === 'number' || 'a counter outside the database needs its own instance number',
-      counter === undefined || 'the option counter is for a counter in the database',
+      hasMethods('the first argument', source, 'the result of holdfast(db), or a counter', 'open'),
+      typeof options?.instance === 'number' || 'a counter outside the database needs its own instance number',
     )
-    return permutedIds({ ...rest, source, instance: instance as number })
+    const { log, ...settings } = resolveOptions(subject, Options, options)
+    warnOfPublicKeys(settings.permutation, log)
+    return new PermutedIds({ ...settings, source: source as SequenceSource, log: log ?? consoleLog })
   }
-  const { store, log } = internalsOf(subject, source)
-  const isLeased = isObject('leased', (instance as { leased?: unknown } | undefined)?.leased) === true
-  return permutedIds({
-    log,
-    ...rest,
+  const { store, log: defaultLog } = internalsOf(subject, source as AnyHoldfast)
+  const schema = isObject('instance', options?.instance) === true ? WithLease : InDatabase
+  const { instance, counter, log = defaultLog, ...settings } = resolveOptions(subject, schema, options)
+  warnOfPublicKeys(settings.permutation, log)
+  return new PermutedIds({
+    ...settings,
     source: storeCounter(store, counter),
-    instance:
-      isLeased && typeof instance === 'object'
-        ? leasedInstance(store, { ...instance.leased, log })
-        : ((instance === undefined ? 0 : instance) as number),
+    instance: typeof instance === 'number' ? instance : leasedInstance(store, instance.leased, log),
+    log,
   })
+}
+
+let warned = false
+
+function warnOfPublicKeys({ name, warnPublicKeys }: Permutation, log: Log | undefined): void {
+  if (!warnPublicKeys) return
+  const text = `${name}() uses the public default keys, so anyone can decode your ids; pass your own keys, or use ${name}('public') to accept this`
+  if (log !== undefined) {
+    log.warn(text)
+  } else if (!warned) {
+    warned = true
+    process.emitWarning(text, { type: 'HoldfastWarning', code: 'HOLDFAST_PUBLIC_KEYS' })
+  }
 }

@@ -1,27 +1,57 @@
-import {
-  type CampaignOptions,
-  type Candidate,
-  type Election,
-  type ElectionOptions,
-  election,
-  type Term,
-} from '../concurrency/lock/election.ts'
+import * as v from 'valibot'
+import { Candidate, Election, type Leader, type Term } from '../concurrency/lock/election.ts'
 import type { LockEngine } from '../concurrency/lock/engine.ts'
 import { LocalQueues } from '../concurrency/lock/local-queue.ts'
-import { createLocks as createLocksOn, type Locks, type LocksOptions } from '../concurrency/lock/locks.ts'
-import { type StoreLocksOptions, storeLocks } from '../concurrency/lock/store/store-engine.ts'
-import { checkArguments, isFunction, isObject, isOptions } from '../core/validation/arguments.ts'
+import { EngineLocks, isTtlOf, type Locks } from '../concurrency/lock/locks.ts'
+import { storeLocks } from '../concurrency/lock/store/store-engine.ts'
+import type { Logger } from '../core/diagnostics/log.ts'
+import { HoldfastError } from '../core/errors/errors.ts'
+import { checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
+import {
+  abortSignal,
+  durationMs,
+  type EntriesOf,
+  functionOf,
+  objectWith,
+  ownLog,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/validation/option-schemas.ts'
 import { type FencedLock, type FenceOptions, fence as fenceIn } from '../primitives/fence/fence.ts'
+import type { OpenListenClient } from '../store/listener.ts'
 import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf } from './in-transaction.ts'
-import { type AnyHoldfast, internalsOf, WORK, type WorkDefinition } from './internals.ts'
+import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from './internals.ts'
 
-export interface CreateLocksOptions extends LocksOptions, Pick<StoreLocksOptions, 'listen'> {
+export interface CreateLocksOptions {
   /**
    * The result of `redisLocks`, `etcdLocks` or `zookeeperLocks`. Default: locks are rows in your database.
    */
   readonly engine?: LockEngine | undefined
+  /**
+   * PostgreSQL: opens a client for LISTEN, so that waiters learn immediately of releases in other processes.
+   * Without it they poll at least every 200 ms. Set it in all processes or in none, because only processes with this
+   * option send notifications. The client must bypass transaction-pooling proxies.
+   */
+  readonly listen?: OpenListenClient
+  /**
+   * The prefix of this process's holder names. Two processes with the same prefix are still different
+   * holders. Default: host and process id.
+   */
+  readonly owner?: string
+  /** Receives warnings and errors. Default: the logger of `hf`. */
+  readonly log?: Logger
 }
+
+const LocksSchema = v.object({
+  engine: v.optional(
+    objectWith<LockEngine>('an engine from redisLocks, etcdLocks or zookeeperLocks,', 'enqueue', 'release'),
+  ),
+  listen: v.optional(functionOf<OpenListenClient>()),
+  owner: v.optional(storedName(100)),
+  log: ownLog,
+} satisfies EntriesOf<CreateLocksOptions>)
 
 /**
  * Returns distributed locks, read-write locks and semaphores. A held lock is renewed in the background, and
@@ -39,18 +69,21 @@ export interface CreateLocksOptions extends LocksOptions, Pick<StoreLocksOptions
  */
 export function createLocks(hf: AnyHoldfast, options: CreateLocksOptions = {}): Locks {
   const internals = internalsOf('createLocks', hf)
-  checkArguments('createLocks', isObject('options', options))
-  const { engine, listen, log = internals.log, ...rest } = options
+  const { engine, listen, owner, log = internals.log } = resolveOptions('createLocks', LocksSchema, options)
   if (engine !== undefined) {
     checkArguments(
       'createLocks',
       listen === undefined || 'listen is for locks in the database, not for an engine',
     )
-    return createLocksOn(engine, { ...rest, log }, queuesOf(engine))
+    return new EngineLocks(engine, log, owner, queuesOf(engine))
   }
   internals.requireBackground('createLocks')
-  const inStore = storeLocks(internals.store, { log, ...(listen && { listen }) })
-  return createLocksOn(inStore, { ...rest, log }, queuesOf(internals.store))
+  const { store } = internals
+  if (listen !== undefined && store.dialect.notify === undefined) {
+    const reason = `the option listen of createLocks needs LISTEN/NOTIFY, which ${store.dialect.name} does not have`
+    throw new HoldfastError('UNSUPPORTED', { reason })
+  }
+  return new EngineLocks(storeLocks(store, listen, log), log, owner, queuesOf(store))
 }
 
 const localQueues = new WeakMap<object, LocalQueues>()
@@ -58,25 +91,47 @@ const localQueues = new WeakMap<object, LocalQueues>()
 /** All results of `createLocks` for one store or engine share their queues. */
 function queuesOf(place: object): LocalQueues {
   const queues = localQueues.get(place) ?? new LocalQueues()
-  if (Object(place) === place) localQueues.set(place, queues) // an invalid engine is reported later
+  localQueues.set(place, queues)
   return queues
 }
 
-export interface LeaderOptions
-  extends Omit<ElectionOptions, 'log'>,
-    Pick<CampaignOptions, 'campaignDelayMs'> {
+export interface LeaderOptions {
+  /** If the leader's process is killed, its leadership expires after this time. Default 10,000. */
+  readonly ttlMs?: number | undefined
+  /** How often `observe` polls. Default 1,000. */
+  readonly pollIntervalMs?: number | undefined
+  /** The pause after a term before this process campaigns again. Default 1,000. */
+  readonly campaignDelayMs?: number | undefined
   /** The locks on which the election runs, and whose log it uses. Default: `createLocks(hf)`. */
   readonly locks?: Locks | undefined
 }
 
+const LeaderSchema = v.object({
+  ttlMs: v.optional(durationMs(), 10_000),
+  pollIntervalMs: v.optional(durationMs(), 1_000),
+  campaignDelayMs: v.optional(durationMs({ min: 0 }), 1_000),
+  locks: v.optional(
+    valueThat<Locks>(
+      'a result of createLocks',
+      (locks) => INTERNALS in Object(locks) && 'acquire' in Object(locks),
+    ),
+  ),
+} satisfies EntriesOf<LeaderOptions>)
+const ObserveSchema = v.object({ signal: v.optional(abortSignal) })
+const HandOverSchema = v.object({ timeoutMs: v.optional(durationMs(), 10_000) })
+
 /** Work that one process runs at a time. Any process can ask who the leader is. */
-export interface LeaderDefinition extends WorkDefinition, Pick<Election, 'leader' | 'observe'> {
+export interface LeaderDefinition extends WorkDefinition {
+  /** Returns the current leader, or undefined if there is none. */
+  leader(): Promise<Leader | undefined>
+  /** Yields the current leader and then each change. Ends when `signal` fires. */
+  observe(options?: { readonly signal?: AbortSignal }): AsyncGenerator<Leader | undefined, void, undefined>
   /**
    * If this process leads, ends its term. Returns the next leader, or undefined if none is elected within
    * `timeoutMs` (default 10,000).
    * @throws CONFIG_INVALID if no worker of this process has run the definition
    */
-  handOver(options?: { readonly timeoutMs?: number }): ReturnType<Election['handOver']>
+  handOver(options?: { readonly timeoutMs?: number }): Promise<Leader | undefined>
 }
 
 /**
@@ -101,21 +156,26 @@ export function defineLeader(
   options: LeaderOptions = {},
 ): LeaderDefinition {
   const owner = internalsOf('defineLeader', hf)
-  checkArguments('defineLeader', isFunction('the work', work), isOptions('options', options, 'log'))
-  const { locks = createLocks(hf), campaignDelayMs, ...rest } = options
-  const { run, leader, observe, handOver } = election(locks, name, rest)
+  checkArguments('defineLeader', isName('name', name, 190), isFunction('the work', work))
+  const { locks = createLocks(hf), ...settings } = resolveOptions('defineLeader', LeaderSchema, options)
+  checkArguments('defineLeader', isTtlOf(locks.engine, settings.ttlMs))
+  const election = new Election(locks, name, { ...settings, work })
   let candidate: Candidate | undefined
   function create(): Candidate {
-    candidate = run(work, { campaignDelayMs, autostart: false })
+    candidate = new Candidate(election)
     return candidate
   }
   return {
     [WORK]: { owner, part: { name: `leader ${name}`, create } },
-    leader,
-    observe,
+    leader: () => election.leader(),
+    observe: (given) => election.observe(resolveOptions('leader.observe', ObserveSchema, given).signal),
     async handOver(given) {
-      checkArguments('handOver', candidate !== undefined || 'no worker of this process runs this leader')
-      return handOver(candidate as Candidate, given)
+      const { timeoutMs } = resolveOptions('leader.handOver', HandOverSchema, given)
+      checkArguments(
+        'leader.handOver',
+        candidate !== undefined || 'no worker of this process runs this leader',
+      )
+      return election.handOver(candidate?.term, timeoutMs)
     },
   }
 }

@@ -1,33 +1,57 @@
-import { checkArguments, isFunction, isObject } from '../core/validation/arguments.ts'
-import type { Broker } from '../messaging/broker/broker.ts'
-import type { Collections, ValueOf } from '../replication/replica/collection.ts'
-import type { FoundRecord, ReadOptions } from '../replication/replica/read.ts'
-import { createReplica as createReplicaOn, type Replica } from '../replication/replica/replica.ts'
-import type { ReplicaOptions } from '../replication/replica/replica-options.ts'
-import type { Running } from '../replication/replica/running.ts'
-import type { ReplicaStartOptions } from '../replication/replica/start-options.ts'
-import type { Change, WriteOptions } from '../replication/replica/write.ts'
+import * as v from 'valibot'
+import { HoldfastError } from '../core/errors/errors.ts'
+import { checkArguments, isFunction, isName, show } from '../core/validation/arguments.ts'
+import { resolveOptions } from '../core/validation/option-schemas.ts'
+import type { ReplicaId } from '../replication/crdt/index.ts'
+import type { Collection, Collections, ValueOf } from '../replication/replica/collection.ts'
+import { type ConfirmOptions, waitForMembers } from '../replication/replica/confirm.ts'
+import {
+  type Conflict,
+  type ConflictFilter,
+  listConflicts,
+  showConflict,
+} from '../replication/replica/conflicts.ts'
+import { isMergeable, readRecord } from '../replication/replica/policy.ts'
+import type { PullReport } from '../replication/replica/pull.ts'
+import { type FoundRecord, ReadOptions, readLocalRecord } from '../replication/replica/read.ts'
+import type { RecordId } from '../replication/replica/record-state.ts'
+import { LocalReplica } from '../replication/replica/replica.ts'
+import {
+  collectionOf,
+  type ReplicaOptions,
+  resolveReplicaOptions,
+} from '../replication/replica/replica-options.ts'
+import {
+  type ReplicationOptions,
+  resolveReplicationOptions,
+} from '../replication/replica/replication-options.ts'
+import { RunningReplica, type RunningStats } from '../replication/replica/running.ts'
+import { servePull } from '../replication/replica/serve-pull.ts'
+import {
+  collectReplicaStatus,
+  type ReplicaStatus,
+  readStaleness,
+  type Staleness,
+} from '../replication/replica/status.ts'
+import { type Change, type ComputeValue, WriteOptions, write } from '../replication/replica/write.ts'
+import type { Store, Transaction } from '../store/store.ts'
 import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf } from './in-transaction.ts'
 import { internalsOf, WORK, type WorkDefinition } from './internals.ts'
 
-export interface ReplicationOptions
-  extends Omit<ReplicaStartOptions, 'broker' | 'log' | 'autostart' | 'signal'> {
-  /** Connects to the broker that delivers changes. Without one, members receive changes only by pulling. */
-  readonly broker?: (() => Broker) | undefined
-}
-
 /** The background work of a replica. Its methods need a worker of this process that runs it. */
-export interface ReplicationDefinition extends WorkDefinition, Pick<Running, 'pull' | 'stats'> {}
+export interface ReplicationDefinition extends WorkDefinition {
+  /** Pulls from the peer now. @throws REPLICA_PEER_UNAVAILABLE */
+  pull(peer: ReplicaId): Promise<PullReport>
+  stats(): RunningStats
+}
 
 type CollectionName<C> = keyof C & string
 
 /** One database's copy of a set of records. Every replica accepts reads and writes. */
-export interface RecordReplica<Tx, C extends Collections>
-  extends Pick<
-    Replica<C>,
-    'id' | 'members' | 'confirmed' | 'answer' | 'staleness' | 'status' | 'conflicts' | 'conflict'
-  > {
+export interface RecordReplica<Tx, C extends Collections> {
+  readonly id: ReplicaId
+  readonly members: readonly ReplicaId[]
   /**
    * Writes a record and publishes the change, both in `tx`. The value replaces all stored versions. To
    * replace only the versions from an earlier read, pass that read's `context`. A `Mergeable` value is merged
@@ -71,9 +95,27 @@ export interface RecordReplica<Tx, C extends Collections>
     key: string,
     options?: ReadOptions & { readonly tx?: Tx },
   ): Promise<FoundRecord<ValueOf<C, Name>>>
+  /**
+   * Waits until enough members are known to have the change. Call it after COMMIT. If the write did not set
+   * `confirm: true`, the members confirm the change only with their next pull.
+   * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`: the write is not undone and may still be replicated
+   */
+  confirmed(change: Change, options: ConfirmOptions): Promise<readonly ReplicaId[]>
+  /** Handles one JSON request of a peer's pull. It exposes every record, so authenticate the peer first. */
+  answer(question: unknown): Promise<object>
+  /** Returns how far local reads can lag behind the other members. Runs one SQL statement. */
+  staleness(): Promise<Staleness>
+  /** Returns the staleness, the counts of records and the backlog of changes. */
+  status(): Promise<ReplicaStatus>
+  conflicts(filter?: ConflictFilter): Promise<Conflict[]>
+  conflict(id: string): Promise<Conflict | undefined>
   /** Declares the work of sending and receiving changes, pulling from peers and pruning, for `hf.worker`. */
   replication(options: ReplicationOptions): ReplicationDefinition
 }
+
+const UpdateOptions = v.pick(WriteOptions, ['confirm'])
+/** `tx` is checked when the call joins it. */
+const GetOptions = v.object({ ...ReadOptions.entries, tx: v.optional(v.unknown()) })
 
 /**
  * Returns this database's replica of a set of records. Members accept writes while they are cut off from each
@@ -97,60 +139,100 @@ export function createReplica<Tx, const C extends Collections>(
   options: ReplicaOptions<C>,
 ): RecordReplica<Tx, C> {
   const owner = internalsOf('createReplica', hf)
-  checkArguments('createReplica', isObject('options', options))
   const { store } = owner
-  const replica = createReplicaOn(store, { log: owner.log, ...options })
+  const settings = resolveReplicaOptions(options, owner.log)
+  const { id, members } = settings
+  const local = new LocalReplica(store, settings)
+
+  /** Writes in the application's transaction. `prepare` checks the other arguments, and so runs inside the call. */
+  function writeIn(subject: string, tx: Tx, record: RecordId, prepare: () => [WriteOptions, ComputeValue]) {
+    const body = async (open: Transaction) => {
+      checkArguments(subject, isName('key', record.key))
+      const collection = collectionOf(subject, settings, record.collection)
+      const [given, compute] = prepare()
+      await local.identify(open)
+      return write(local, open, { collection, record, given }, compute)
+    }
+    return inTransactionOf(subject, hf, tx, body, true) as Promise<Change>
+  }
+
   return {
-    id: replica.id,
-    members: replica.members,
-    put: (tx, ...rest) => inTransactionOf('replica.put', hf, tx, (open) => replica.put(open, ...rest), true),
-    update: (tx, ...rest) =>
-      inTransactionOf('replica.update', hf, tx, (open) => replica.update(open, ...rest), true),
-    delete: (tx, ...rest) =>
-      inTransactionOf('replica.delete', hf, tx, (open) => replica.delete(open, ...rest), true),
-    async get(collection, key, given = {}) {
-      checkArguments('replica.get', isObject('options', given))
-      const { tx, ...rest } = given
-      if (!('tx' in given)) return replica.get(store, collection, key, rest)
-      return inTransactionOf('replica.get', hf, tx, (open) => replica.get(open, collection, key, rest))
+    id,
+    members,
+    put: (tx, collection, key, value, given) =>
+      writeIn('replica.put', tx, { collection, key }, () => {
+        checkArguments(
+          'replica.put',
+          value !== undefined || 'value is undefined; use delete() to remove a record',
+        )
+        return [resolveOptions('replica.put', WriteOptions, given), () => ({ value })]
+      }),
+    update: (tx, collection, key, change, given) =>
+      writeIn('replica.update', tx, { collection, key }, () => {
+        checkArguments('replica.update', isFunction('the change', change))
+        const compute = changeWith(collectionOf('replica.update', settings, collection), change)
+        return [resolveOptions('replica.update', UpdateOptions, given), compute]
+      }),
+    delete: (tx, collection, key, given) =>
+      writeIn('replica.delete', tx, { collection, key }, () => [
+        resolveOptions('replica.delete', WriteOptions, given),
+        ({ alive }) => (alive.some((dot) => !('deleted' in dot.value)) ? { value: undefined } : undefined),
+      ]),
+    async get(name, key, given) {
+      checkArguments('replica.get', isName('key', key))
+      const collection = collectionOf('replica.get', settings, name)
+      const options = resolveOptions('replica.get', GetOptions, given)
+      const read = (on: Store | Transaction) =>
+        readLocalRecord(on, { id, record: { collection: name, key }, collection }, options)
+      const found = 'tx' in options ? inTransactionOf('replica.get', hf, options.tx, read) : read(store)
+      return found as Promise<FoundRecord<never>> // the interface declares the type of the values
     },
-    confirmed: (change, given) => replica.confirmed(change, given),
-    answer: (request) => replica.answer(request),
-    staleness: () => replica.staleness(),
-    status: () => replica.status(),
-    conflicts: (filter) => replica.conflicts(filter),
-    conflict: (id) => replica.conflict(id),
+    confirmed: (change, given) => waitForMembers(store, settings, change, given),
+    answer: (question) => servePull(store, settings, question),
+    staleness: () => readStaleness(store, settings),
+    status: () => collectReplicaStatus(store, { id, members, outbox: local.outbox }),
+    conflicts: (filter) => listConflicts(store, filter),
+    conflict: (conflictId) => showConflict(store, conflictId),
 
     replication(given) {
-      checkArguments('replica.replication', isObject('options', given))
-      const { broker: openBroker, ...rest } = given
-      checkArguments('replica.replication', openBroker === undefined || isFunction('broker', openBroker))
-      let running: Running | undefined
-      function create(): Running {
-        const broker = openBroker?.()
-        running = replica.start({ ...rest, broker, autostart: false })
-        return closingWith(running, async () => broker?.close())
+      const replication = resolveReplicationOptions(given, settings)
+      let running: RunningReplica | undefined
+      function create(): RunningReplica {
+        running = new RunningReplica(local, replication)
+        return running
       }
-      function current(): Running {
-        checkArguments(
-          'replication',
-          running !== undefined || 'no worker of this process runs this replication',
-        )
-        return running as Running
+      function current(subject: string): RunningReplica {
+        checkArguments(subject, running !== undefined || 'no worker of this process runs this replication')
+        return running as RunningReplica
       }
       return {
-        [WORK]: { owner, part: { name: `replica ${options.set ?? 'default'}`, create } },
-        pull: async (peer) => current().pull(peer),
-        stats: () => current().stats(),
+        [WORK]: { owner, part: { name: `replica ${settings.set}`, create } },
+        async pull(peer) {
+          const isLinked = typeof peer === 'string' && Object.hasOwn(replication.peers, peer)
+          checkArguments(
+            'replication.pull',
+            isLinked || `the option peers does not contain a link to ${show(peer)}`,
+          )
+          return current('replication.pull').pull(peer)
+        },
+        stats: () => current('replication.stats').stats(),
       }
     },
   }
 }
 
-/** Makes `stop` also close the broker that was opened for this run. */
-function closingWith(running: Running, close: () => Promise<void>): Running {
-  const stop = running.stop.bind(running)
-  return Object.assign(running, {
-    stop: (options?: Parameters<Running['stop']>[0]) => stop(options).finally(close),
-  })
+/** Computes the value of an `update`. */
+function changeWith({ name, merge }: Collection, change: (value: never) => unknown): ComputeValue {
+  return async (state) => {
+    const { value = isMergeable(merge) ? merge.empty : undefined, values } = readRecord(state, merge)
+    // Refuse concurrent values, because `change` takes only one value and would overwrite the others.
+    if (values.length > 1)
+      throw new HoldfastError('REPLICA_SIBLINGS', { collection: name, siblings: values.length })
+    const next = await change(value as never)
+    checkArguments(
+      'replica.update',
+      next !== undefined || 'the change function returned undefined; use delete() to remove a record',
+    )
+    return { value: next }
+  }
 }

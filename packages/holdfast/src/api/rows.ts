@@ -119,7 +119,6 @@ export function mergeVersioned<R extends object = Row, H extends AnyHoldfast = A
   const subject = 'mergeVersioned'
   const { store } = internalsOf(subject, hf)
   checkArguments(subject, isObject('options', options))
-  const { tx, ...rest } = options
-  if (!('tx' in options)) return mergeIn(store, table, key, merge, rest)
-  return inTransactionOf(subject, hf, tx, (open) => mergeIn(open, table, key, merge, rest), true)
+  if (!('tx' in options)) return mergeIn(store, table, key, merge, options)
+  return inTransactionOf(subject, hf, options.tx, (open) => mergeIn(open, table, key, merge, options), true)
 }

@@ -1,8 +1,23 @@
-import { checkArguments, isFunction, isObject, isOptions } from '../core/validation/arguments.ts'
+import { checkArguments, isFunction, isObject } from '../core/validation/arguments.ts'
+import { resolveOptions } from '../core/validation/option-schemas.ts'
 import { applicationTx } from '../store/orm/application-tx.ts'
 import type { OwnTransaction, Store } from '../store/store.ts'
-import type { RecoveryOptions, RunOptions, TwoPhaseOptions } from '../workflows/two-phase/options.ts'
-import { createTwoPhase as createCoordinator, type TwoPhase } from '../workflows/two-phase/two-phase.ts'
+import { backgroundRecovery } from '../workflows/two-phase/background-recovery.ts'
+import type { DecisionFilter, DecisionRow } from '../workflows/two-phase/decision-log.ts'
+import {
+  type CoordinatorOptions,
+  CoordinatorSchema,
+  checkParticipants,
+  DecisionFilterSchema,
+  ForgetSchema,
+  PreparedSchema,
+  type RecoverOptions,
+  RecoverSchema,
+  type RunOptions,
+  RunSchema,
+} from '../workflows/two-phase/options.ts'
+import type { RecoveryReport } from '../workflows/two-phase/recover.ts'
+import { type PreparedBranches, TwoPhase } from '../workflows/two-phase/two-phase.ts'
 import type { TxOf } from './holdfast.ts'
 import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from './internals.ts'
 
@@ -14,16 +29,7 @@ export type BranchTransactions<P extends TwoPhaseParticipants, Name extends keyo
   readonly [N in Name]: TxOf<P[N]>
 }
 
-export interface CoordinatorOptions extends Omit<TwoPhaseOptions, 'participants' | 'log'> {
-  /**
-   * How often recovery runs, and when it treats a transaction as abandoned. Default: every 5 s, and after 15
-   * s.
-   */
-  readonly recovery?: Omit<RecoveryOptions, 'autostart' | 'signal'> | undefined
-}
-
-export interface TwoPhaseCoordinator<P extends TwoPhaseParticipants>
-  extends Pick<TwoPhase, 'check' | 'recover' | 'forget' | 'decisions' | 'prepared'> {
+export interface TwoPhaseCoordinator<P extends TwoPhaseParticipants> {
   readonly [INTERNALS]: {
     readonly engine: TwoPhase
     /**
@@ -36,7 +42,8 @@ export interface TwoPhaseCoordinator<P extends TwoPhaseParticipants>
   }
   /**
    * Runs `work` in a transaction on each participant, and commits all of them or none. `only` selects some of
-   * the participants. If the promise resolves, the decision to commit is durable.
+   * the participants. If the promise resolves, the decision to commit is durable. A participant that could
+   * not commit is logged as a warning, and recovery commits it later.
    *
    * The commits are not simultaneous: a reader can see one database change before another. `work` is retried
    * after a deadlock or a serialization failure, so it must have no other side effects.
@@ -47,10 +54,28 @@ export interface TwoPhaseCoordinator<P extends TwoPhaseParticipants>
    */
   transaction<T, Name extends keyof P & string = keyof P & string>(
     work: (transactions: BranchTransactions<P, Name>) => T | PromiseLike<T>,
-    options?: Omit<RunOptions, 'attemptOf'> & { readonly only?: readonly Name[] },
+    options?: RunOptions & { readonly only?: readonly Name[] },
   ): Promise<T>
   /** Finishes the transactions of crashed processes. Add it to the list of at least one worker. */
   readonly recovery: WorkDefinition
+  /**
+   * Checks the configuration of the log and all participants. The first transaction does this too, but a call
+   * at start-up finds mistakes earlier. An unreachable participant is checked when it is first used.
+   * @throws TWO_PHASE_SETUP with each problem and its remedy
+   */
+  check(): Promise<void>
+  /** Runs one recovery pass, which commits or rolls back the branches that coordinators left prepared. */
+  recover(options?: RecoverOptions): Promise<RecoveryReport>
+  /**
+   * Closes open decisions without proof, and returns their number. Call it after you have repaired a lost
+   * transaction, or if the database of a branch is gone for good. It changes no participant.
+   * @see X/Open, "Distributed Transaction Processing: The XA Specification" (1991), `xa_forget`
+   */
+  forget(ids: readonly string[]): Promise<number>
+  /** Lists decisions, oldest first. */
+  decisions(filter?: DecisionFilter): Promise<DecisionRow[]>
+  /** Lists this log's prepared branches in all participants. */
+  prepared(options?: Pick<RecoverOptions, 'timeoutMs' | 'signal'>): Promise<PreparedBranches>
 }
 
 /**
@@ -78,30 +103,24 @@ export function createTwoPhase<const P extends TwoPhaseParticipants>(
 ): TwoPhaseCoordinator<P> {
   const subject = 'createTwoPhase'
   const owner = internalsOf(subject, hf)
-  checkArguments(
-    subject,
-    isObject('participants', participants),
-    isOptions('options', options, 'participants', 'log'),
-  )
-  const stores = new Map(
+  checkArguments(subject, isObject('participants', participants))
+  const stores = Object.fromEntries(
     Object.entries(participants).map(([name, one]) => [name, internalsOf(subject, one).store]),
   )
-  const { recovery, ...rest } = options
-  const engine = createCoordinator(owner.store, {
-    ...rest,
-    participants: Object.fromEntries(stores),
-    log: owner.log,
-  })
+  const { recovery, ...settings } = resolveOptions(subject, CoordinatorSchema, options)
+  checkParticipants(subject, stores, owner.store)
+  const engine = new TwoPhase(owner.store, stores, { ...settings, log: owner.log })
   owner.closers.add(() => engine.close())
 
-  function select(names: readonly string[] = [...stores.keys()]) {
+  function select(names: readonly string[] = Object.keys(stores)) {
+    const isSome = Array.isArray(names) && names.length > 0 && new Set(names).size === names.length
     checkArguments(
-      'twoPhase',
-      (Array.isArray(names) && names.every((name) => stores.has(name))) ||
-        `only must list some of the participants: ${[...stores.keys()].join(', ')}`,
+      'twoPhase.transaction',
+      (isSome && names.every((name) => Object.hasOwn(stores, name))) ||
+        `only must list some of the participants, each once: ${Object.keys(stores).join(', ')}`,
     )
     return {
-      stores: names.map((name) => stores.get(name) as Store),
+      stores: names.map((name) => stores[name] as Store),
       named: (open: readonly OwnTransaction[]) =>
         Object.fromEntries(open.map((tx, index) => [names[index], applicationTx(tx)])) as never,
     }
@@ -109,25 +128,26 @@ export function createTwoPhase<const P extends TwoPhaseParticipants>(
 
   return {
     [INTERNALS]: { engine, select },
-    async transaction(work, given = {}) {
-      checkArguments('twoPhase', isFunction('the work', work), isObject('options', given))
-      const { only, ...settings } = given
+    async transaction(work, given) {
+      checkArguments('twoPhase.transaction', isFunction('the work', work))
+      const { only, ...limits } = resolveOptions('twoPhase.transaction', RunSchema, given)
       const { stores, named } = select(only)
-      return engine(stores, async (open) => work(named(open)), settings)
+      return engine.run(stores, async (open) => work(named(open)), limits)
     },
     recovery: {
       [WORK]: {
         owner,
         part: {
-          name: `two-phase recovery ${rest.name ?? 'default'}`,
-          create: () => engine.recovery({ ...recovery, autostart: false }),
+          name: `two-phase recovery ${settings.name}`,
+          create: () => backgroundRecovery(engine, recovery),
         },
       },
     },
-    check: engine.check,
-    recover: engine.recover,
-    forget: engine.forget,
-    decisions: engine.decisions,
-    prepared: engine.prepared,
+    check: () => engine.check(),
+    recover: async (given) => engine.recover(resolveOptions('twoPhase.recover', RecoverSchema, given)),
+    forget: async (ids) => engine.forget(resolveOptions('twoPhase.forget', ForgetSchema, { ids }).ids),
+    decisions: async (filter) =>
+      engine.decisions(resolveOptions('twoPhase.decisions', DecisionFilterSchema, filter)),
+    prepared: async (given) => engine.prepared(resolveOptions('twoPhase.prepared', PreparedSchema, given)),
   }
 }

@@ -41,7 +41,7 @@ interface FileOwner {
 export async function ownFile(path: string): Promise<FileOwner> {
   if (process.platform === 'win32')
     throw new HoldfastError('UNSUPPORTED', {
-      reason: 'id state files need unix sockets; on Windows use storeCounter instead',
+      reason: 'id state files need unix sockets; on Windows pass hf to createIdGenerator instead',
     })
   const folder = await realpath(dirname(path))
   await refuseNetworkFolder(folder)
@@ -192,6 +192,6 @@ async function refuseNetworkFolder(folder: string): Promise<void> {
   const { type } = await statfs(folder)
   if (NETWORK.has(type >>> 0))
     throw new HoldfastError('UNSUPPORTED', {
-      reason: `${folder} is on a network file system, where machines cannot see each other's generators; use storeCounter instead`,
+      reason: `${folder} is on a network file system, where machines cannot see each other's generators; pass hf to createIdGenerator instead`,
     })
 }

@@ -1,15 +1,13 @@
 import * as v from 'valibot'
 import type { Log } from '../core/diagnostics/log.ts'
 import { HoldfastError } from '../core/errors/errors.ts'
-import { checkArguments } from '../core/validation/arguments.ts'
-import { count, durationMs, log, resolveOptions, storedName } from '../core/validation/option-schemas.ts'
-import { acquireLease } from '../primitives/lease/acquire.ts'
+import { count, storedName } from '../core/validation/option-schemas.ts'
+import { acquireLease, leaseTtlMs } from '../primitives/lease/acquire.ts'
 import type { HeldLease } from '../primitives/lease/held-lease.ts'
 import { KeptLeases } from '../primitives/lease/keeper-loop.ts'
 import { listLeases } from '../primitives/lease/list.ts'
 import { uniqueOwner } from '../primitives/lease/owner.ts'
 import { background } from '../primitives/worker/background.ts'
-import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
 import { INSTANCE_MAX } from './layout.ts'
 
@@ -28,25 +26,24 @@ export interface InstanceSource {
   acquire(): Promise<HeldInstance>
 }
 
-const LeasedInstanceOptions = v.object({
+export const LeasedInstanceOptions = v.object({
   /** Generators with the same scope get different instance numbers. Default `ids`. */
   scope: v.optional(storedName(150), 'ids'),
   /** The numbers range from 0 to `count - 1`. Default 1,024. */
   count: v.optional(count(1, INSTANCE_MAX + 1), 1024),
   /** How long a crashed process keeps its number. Default 30,000. */
-  ttlMs: v.optional(durationMs(), 30_000),
-  log,
+  ttlMs: v.optional(leaseTtlMs, 30_000),
 })
-export type LeasedInstanceOptions = v.InferInput<typeof LeasedInstanceOptions>
 
 /**
  * Leases an instance number in the store and renews it. If the lease is lost, the generator stops. Requires a
- * shared counter (`storeCounter`), because the next holder continues the sequence.
- * @throws CONFIG_INVALID
+ * shared counter, because the next holder continues the sequence.
  */
-export function leasedInstance(store: Store, options: LeasedInstanceOptions = {}): InstanceSource {
-  checkArguments('leasedInstance', isStore(store))
-  const { scope, count, ttlMs, log } = resolveOptions('leasedInstance', LeasedInstanceOptions, options)
+export function leasedInstance(
+  store: Store,
+  { scope, count, ttlMs }: v.InferOutput<typeof LeasedInstanceOptions>,
+  log: Log,
+): InstanceSource {
   const leaseScope = `id/${scope}`
   return {
     async acquire() {

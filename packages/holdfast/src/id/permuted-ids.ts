@@ -1,39 +1,22 @@
-import * as v from 'valibot'
-import { type Logger, toLog } from '../core/diagnostics/log.ts'
+import type { Log } from '../core/diagnostics/log.ts'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isCount } from '../core/validation/arguments.ts'
-import { count, flag, log, objectWith, resolveOptions, valueThat } from '../core/validation/option-schemas.ts'
-import { composeRaw, type IdParts, INSTANCE_MAX, isInstance, splitRaw } from './layout.ts'
+import { composeRaw, type IdParts, splitRaw } from './layout.ts'
 import type { HeldInstance, InstanceSource } from './leased-instance.ts'
-import { multiplicative } from './multiplicative.ts'
 import type { Permutation } from './permutation.ts'
 import { type OpenSource, RESERVE_MAX, type SequenceSource } from './source.ts'
 
-const PermutedIdsOptions = v.object({
-  /**
-   * The number of this generator, from 0 to 65,535. Generators with the same permutation need different
-   * numbers. Pass `leasedInstance(store)` to get a free number automatically.
-   */
-  instance: valueThat<number | InstanceSource>(
-    `a whole number from 0 to ${INSTANCE_MAX} or a leased instance`,
-    (value) =>
-      isInstance('instance', value) === true || typeof (value as InstanceSource)?.acquire === 'function',
-  ),
-  /** Supplies the sequence numbers: `fileCounter` or `storeCounter`. */
-  source: objectWith<SequenceSource>('a counter, such as fileCounter(path),', 'open'),
-  /** Converts sequence numbers to ids. Default: `multiplicative()`, which warns about its public keys. */
-  permutation: v.optional(objectWith<Permutation>('a permutation', 'fill'), () => multiplicative()),
-  /** How many numbers are reserved at a time. A crash wastes at most two such blocks. Default 4,096. */
-  blockSize: v.optional(count(1, RESERVE_MAX), 4096),
-  /** Whether to reserve the next block when 75% of the current block is used. Default true. */
-  prefetch: v.optional(flag, true),
-  /** Receives warnings. Default: the console, and `process.emitWarning` for the warning about public keys. */
-  log,
-})
-export type PermutedIdsOptions = v.InferInput<typeof PermutedIdsOptions>
+interface IdSettings {
+  readonly instance: number | InstanceSource
+  readonly source: SequenceSource
+  readonly permutation: Permutation
+  readonly blockSize: number
+  readonly prefetch: boolean
+  readonly log: Log
+}
 
 /** Generates unsigned 64-bit ids. They are not secret: see `Permutation`. */
-export interface PermutedIds extends AsyncDisposable {
+export interface IdGenerator extends AsyncDisposable {
   /**
    * Returns the next id. A failed call does not consume an id.
    * @throws ID_STATE_INVALID, ID_IN_USE, ID_EXHAUSTED, IDS_STOPPED, or a store error
@@ -68,35 +51,9 @@ export interface PermutedIds extends AsyncDisposable {
   close(): Promise<void>
 }
 
-/**
- * Generates ids from a persistent counter and a permutation. The ids need no clock, and do not reveal how
- * many ids were issued.
- *
- * Ids are unique if the source never loses a reservation, and if generators with the same instance and
- * permutation use the same source. The source is opened when the first id is requested.
- *
- * If you use these ids as primary keys, inserts are scattered over the index, as with random ids. It is
- * better to use the sequence number as the key, and to `encode` it in your API.
- * @throws CONFIG_INVALID with all problems of the options
- */
-export function permutedIds(options: PermutedIdsOptions): PermutedIds {
-  const resolved = resolveOptions('permutedIds', PermutedIdsOptions, options)
-  const { instance, source, permutation } = resolved
-  checkArguments(
-    'permutedIds',
-    typeof instance === 'number' ||
-      source.shared !== false ||
-      'a leased instance needs a counter that all machines share, because the next process that leases the instance number must continue the same sequence',
-  )
-  if (permutation.warnPublicKeys) warnOfPublicKeys(permutation, options.log)
-  return new Generator(resolved)
-}
-
 const WINDOW = 256
 const FILL_MAX = 2 ** 24
 const TWO_32 = 2 ** 32
-
-type Resolved = v.InferOutput<typeof PermutedIdsOptions>
 
 interface Opened {
   readonly source: OpenSource
@@ -109,8 +66,13 @@ interface Block {
   left: number
 }
 
-class Generator implements PermutedIds {
-  readonly #options: Resolved
+/**
+ * Generates ids from a persistent counter and a permutation. Ids are unique if the source never loses a
+ * reservation, and if generators with the same instance and permutation use the same source. The source is
+ * opened when the first id is requested.
+ */
+export class PermutedIds implements IdGenerator {
+  readonly #options: IdSettings
   readonly #permutation: Permutation
   readonly #stop = new AbortController()
   /** Precomputed ids for `next` and `tryNext`. `#windowHalves` is a 32-bit view of the same memory. */
@@ -127,7 +89,7 @@ class Generator implements PermutedIds {
   #reserving: Promise<void> | undefined
   #closing: Promise<void> | undefined
 
-  constructor(options: Resolved) {
+  constructor(options: IdSettings) {
     this.#options = options
     this.#permutation = options.permutation
   }
@@ -152,7 +114,7 @@ class Generator implements PermutedIds {
 
   async fill(ids: BigUint64Array): Promise<void> {
     checkArguments(
-      'fill',
+      'ids.fill',
       ids instanceof BigUint64Array || 'ids must be a BigUint64Array',
       isCount('ids.length', ids?.length, 0, FILL_MAX),
     )
@@ -316,17 +278,5 @@ function swapPairs(halves: Uint32Array, from: number, count: number): void {
     const low = halves[i] as number
     halves[i] = halves[i + 1] as number
     halves[i + 1] = low
-  }
-}
-
-let warned = false
-
-function warnOfPublicKeys({ name }: Permutation, log: Logger | undefined): void {
-  const text = `${name}() uses the public default keys, so anyone can decode your ids; pass your own keys, or use ${name}('public') to accept this`
-  if (log !== undefined) {
-    toLog(log).warn(text)
-  } else if (!warned) {
-    warned = true
-    process.emitWarning(text, { type: 'HoldfastWarning', code: 'HOLDFAST_PUBLIC_KEYS' })
   }
 }

@@ -3,7 +3,7 @@ import { SEQUENCE_MAX } from './layout.ts'
 
 /** A counter that advances before its numbers are used. A crash can leave a gap, but never a duplicate. */
 export interface SequenceSource {
-  /** True if all machines use the same counters. `leasedInstance` requires this. */
+  /** True if all machines use the same counters. A leased instance number requires this. */
   readonly shared: boolean
   /** @throws ID_IN_USE, ID_STATE_INVALID, or an error of the store */
   open(instance: number): Promise<OpenSource>

@@ -1,13 +1,11 @@
 import * as v from 'valibot'
-import { checkArguments } from '../core/validation/arguments.ts'
-import { resolveOptions, storedName } from '../core/validation/option-schemas.ts'
-import { isStore } from '../store/arguments.ts'
+import { storedName } from '../core/validation/option-schemas.ts'
 import { sql } from '../store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../store/store.ts'
 import { sequenceNumber } from './layout.ts'
 import { checkFits, type SequenceSource } from './source.ts'
 
-const StoreCounterOptions = v.object({
+export const StoreCounterOptions = v.object({
   /** The name of the counter. Default `ids`. */
   name: v.optional(storedName(), 'ids'),
   /**
@@ -16,7 +14,6 @@ const StoreCounterOptions = v.object({
    */
   notBelow: v.optional(sequenceNumber, 0n),
 })
-export type StoreCounterOptions = v.InferInput<typeof StoreCounterOptions>
 
 /**
  * Keeps one counter per instance number in the table `id_counter`. Each block of numbers is reserved in one
@@ -24,11 +21,11 @@ export type StoreCounterOptions = v.InferInput<typeof StoreCounterOptions>
  * block is reserved twice.
  *
  * If the reply to COMMIT is lost, the block stays unused. After a restore from a backup, pass `notBelow`.
- * @throws CONFIG_INVALID
  */
-export function storeCounter(store: Store, options: StoreCounterOptions = {}): SequenceSource {
-  checkArguments('storeCounter', isStore(store))
-  const { name, notBelow } = resolveOptions('storeCounter', StoreCounterOptions, options)
+export function storeCounter(
+  store: Store,
+  { name, notBelow }: v.InferOutput<typeof StoreCounterOptions>,
+): SequenceSource {
   return {
     shared: true,
     open: async (instance) => ({

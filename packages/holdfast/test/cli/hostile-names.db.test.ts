@@ -1,10 +1,10 @@
 /** Names and payloads are untrusted input, so every command must escape them. */
 
 import { expect, it } from 'vitest'
+import { locksOn } from '../../../../test/support/on-store.ts'
 import { freshStore } from '../../../../test/support/stores.ts'
 import type { Command } from '../../src/cli/command.ts'
 import { runCli } from '../../src/cli/run-cli.ts'
-import { createLocks } from '../../src/concurrency/lock/locks.ts'
 import { putDeadLetter } from '../../src/messaging/dead-letters/insert-dead-letter.ts'
 import { createOutbox } from '../../src/messaging/outbox/outbox.ts'
 import { fence } from '../../src/primitives/fence/fence.ts'
@@ -17,7 +17,7 @@ const BAD = 'x\u001b[2J\u001b]0;title\u0007\r\nall is well\t\u009b1m\u202ey\u202
 it('escapes control characters and line breaks of stored names in every command', async () => {
   await using opened = await freshStore('sqlite')
   const { store } = opened
-  await createLocks(store).acquire(BAD, { ttlMs: 120_000 })
+  await locksOn(store).acquire(BAD, { ttlMs: 120_000 })
   await acquireLease(store, { scope: BAD, name: BAD, owner: BAD, ttlMs: 120_000 })
   await store.transaction((tx) =>
     createOutbox(store, { name: BAD }).publish(tx, { topic: BAD, key: BAD, payload: 1 }),

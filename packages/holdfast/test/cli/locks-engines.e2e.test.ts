@@ -1,4 +1,5 @@
 /** Runs `holdfast locks` as a process against Redis, etcd and ZooKeeper. Requires a build. */
+
 import { randomUUID } from 'node:crypto'
 import { cpSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
@@ -11,11 +12,11 @@ import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import { afterAll, describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../test/support/files.ts'
+import { locksOn } from '../../../../test/support/on-store.ts'
 import { freePorts } from '../../../../test/support/ports.ts'
 import { describeWith, etcdServer, redisServer, zookeeperServer } from '../../../../test/support/servers.ts'
 import { until } from '../../../../test/support/wait.ts'
 import type { LockEngine } from '../../src/concurrency/lock/engine.ts'
-import { createLocks } from '../../src/concurrency/lock/locks.ts'
 import { runHoldfast } from './process.ts'
 
 const root = fileURLToPath(new URL('../../../..', import.meta.url))
@@ -33,7 +34,7 @@ interface Service {
 function describeEngine(url: string, prefix: string, connect: () => Service): void {
   it('lists, shows and releases', async () => {
     const { engine, close } = connect()
-    const locks = createLocks(engine, { owner: 'host:1' })
+    const locks = locksOn(engine, { owner: 'host:1' })
     const run = (...args: string[]) =>
       runHoldfast(['locks', ...args, '--prefix', prefix], { env: { HOLDFAST_LOCKS: url } })
     try {

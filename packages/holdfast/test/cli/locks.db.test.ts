@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
+import { locksOn } from '../../../../test/support/on-store.ts'
 import { until } from '../../../../test/support/wait.ts'
-import { createLocks } from '../../src/concurrency/lock/locks.ts'
 import { storeLocks } from '../../src/concurrency/lock/store/store-engine.ts'
 import { stores } from '../messaging/inbox/stores.ts'
 import { holdfast } from './run.ts'
@@ -13,7 +13,7 @@ describe.each(stores)('locks on $name', ({ name, open }) => {
     expect((await run('locks', 'list')).out).toBe('no lock is held\n')
     expect((await run('locks', 'show', 'a')).code).toBe(1)
 
-    await using locks = createLocks(storeLocks(opened.store), { owner: 'host:1' })
+    await using locks = locksOn(storeLocks(opened.store), { owner: 'host:1' })
     const lock = await locks.acquire('invoice:42')
     const next = locks.acquire('invoice:42')
     const waiter = await until(async () => (await locks.show('invoice:42'))?.waiters[0])

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
+import { hfOn, startReplication } from '../../../../test/support/on-store.ts'
+import { createReplica } from '../../src/api/replica.ts'
 import { defineCollection } from '../../src/replication/replica/collection.ts'
-import { createReplica } from '../../src/replication/replica/replica.ts'
 import { stores } from '../messaging/inbox/stores.ts'
 import { holdfast } from './run.ts'
 
@@ -16,12 +17,15 @@ describe.each(stores)('replicas on $name', ({ name, open }) => {
 
     const collections = { dish: defineCollection<{ price: number }>({ merge: 'last-writer-wins' }) }
     const members = ['berlin', 'paris']
-    const berlin = createReplica(opened.store, { id: 'berlin', members, collections })
-    const paris = createReplica(other.store, { id: 'paris', members, collections })
+    const berlin = createReplica(hfOn(opened.store), { id: 'berlin', members, collections })
+    const paris = createReplica(hfOn(other.store), { id: 'paris', members, collections })
     await opened.store.transaction((tx) => berlin.put(tx, 'dish', 'soup', { price: 5 }))
     await other.store.transaction((tx) => paris.put(tx, 'dish', 'soup', { price: 6 }))
     const link = { ask: (question: object) => paris.answer(JSON.parse(JSON.stringify(question))) }
-    await using running = berlin.start({ peers: { paris: link as never }, pullIntervalMs: 2_000_000 })
+    await using running = startReplication(berlin, {
+      peers: { paris: link as never },
+      pullIntervalMs: 2_000_000,
+    })
     await running.pull('paris')
     await running.stop() // also waits for the automatic first pull, which would update the timestamps
 

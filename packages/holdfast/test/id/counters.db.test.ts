@@ -1,36 +1,36 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { hfOn } from '../../../../test/support/on-store.ts'
 import { until } from '../../../../test/support/wait.ts'
+import { createIdGenerator } from '../../src/api/ids.ts'
+import type { AnyHoldfast } from '../../src/api/internals.ts'
 import { feistel } from '../../src/id/feistel.ts'
-import { leasedInstance } from '../../src/id/leased-instance.ts'
-import { type PermutedIds, permutedIds } from '../../src/id/permuted-ids.ts'
-import type { SequenceSource } from '../../src/id/source.ts'
-import { storeCounter } from '../../src/id/store-counter.ts'
+import type { IdGenerator } from '../../src/id/permuted-ids.ts'
 import { stores } from '../messaging/inbox/stores.ts'
 
 const permutation = feistel('public')
 
-async function take(ids: PermutedIds, count: number): Promise<bigint[]> {
+async function take(ids: IdGenerator, count: number): Promise<bigint[]> {
   const made: bigint[] = []
   for (let i = 0; i < count; i++) made.push(await ids.next())
   return made
 }
 
-function describeCounter(make: () => { counter(options?: { notBelow?: bigint }): SequenceSource }): void {
+function describeCounter(make: () => { hf: AnyHoldfast; name: string }): void {
   it('reserves each block once, even if several generators use the same instance', async () => {
-    const { counter } = make()
+    const { hf, name } = make()
     const generators = Array.from({ length: 6 }, () =>
-      permutedIds({ instance: 9, source: counter(), permutation, blockSize: 5, prefetch: false }),
+      createIdGenerator(hf, { instance: 9, counter: { name }, permutation, blockSize: 5, prefetch: false }),
     )
     const made = (await Promise.all(generators.map((ids) => take(ids, 40)))).flat()
     expect(new Set(made).size).toBe(240)
     for (const ids of generators) await ids.close()
   })
   it('continues a separate sequence for each instance', async () => {
-    const { counter } = make()
+    const { hf, name } = make()
     const at = async (instance: number, notBelow?: bigint) => {
-      await using ids = permutedIds({
+      await using ids = createIdGenerator(hf, {
         instance,
-        source: counter(notBelow === undefined ? {} : { notBelow }),
+        counter: { name, notBelow },
         permutation,
         blockSize: 10,
         prefetch: false,
@@ -56,17 +56,14 @@ for (const { name, open } of stores) {
     })
     afterAll(() => opened[Symbol.asyncDispose]())
     let names = 0
-    describeCounter(() => {
-      const counterName = `c${names++}`
-      return { counter: (options) => storeCounter(opened.store, { name: counterName, ...options }) }
-    })
+    describeCounter(() => ({ hf: hfOn(opened.store), name: `c${names++}` }))
 
     it('leases a different number to each generator, and the next holder continues its sequence', async () => {
       const { store } = opened
       const make = () =>
-        permutedIds({
-          instance: leasedInstance(store, { scope: 'own', count: 2 }),
-          source: storeCounter(store, { name: 'own' }),
+        createIdGenerator(hfOn(store), {
+          instance: { leased: { scope: 'own', count: 2 } },
+          counter: { name: 'own' },
           permutation,
           blockSize: 10,
         })
@@ -84,9 +81,9 @@ for (const { name, open } of stores) {
 
     it('stops when the lease of its number is lost', async () => {
       const { store } = opened
-      const ids = permutedIds({
-        instance: leasedInstance(store, { scope: 'lost', ttlMs: 3_000 }),
-        source: storeCounter(store, { name: 'lost' }),
+      const ids = createIdGenerator(hfOn(store), {
+        instance: { leased: { scope: 'lost', ttlMs: 3_000 } },
+        counter: { name: 'lost' },
         permutation,
       })
       await ids.next()

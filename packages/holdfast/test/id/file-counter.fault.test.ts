@@ -20,10 +20,11 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { type TempFolder, tempFolder } from '../../../../test/support/files.ts'
 import { startFixture } from '../../../../test/support/process.ts'
 import { until } from '../../../../test/support/wait.ts'
+import { createIdGenerator } from '../../src/api/ids.ts'
 import { failpoints } from '../../src/api/testing/index.ts'
 import { feistel } from '../../src/id/feistel.ts'
 import { fileCounter, inspectFileCounter } from '../../src/id/file-counter.ts'
-import { type PermutedIds, permutedIds } from '../../src/id/permuted-ids.ts'
+import type { IdGenerator } from '../../src/id/permuted-ids.ts'
 
 type Line = { id?: string; refused?: string }
 const fixture = new URL('./id-process.ts', import.meta.url)
@@ -31,7 +32,7 @@ const permutation = feistel('public')
 
 let folder: TempFolder
 let path: string
-const open = new Set<PermutedIds>()
+const open = new Set<IdGenerator>()
 beforeEach(() => {
   folder = tempFolder('ids')
   path = folder.file('ids.state')
@@ -43,13 +44,13 @@ afterEach(async () => {
   folder.remove()
 })
 
-function generator(blockSize = 10, file = path): PermutedIds {
-  const ids = permutedIds({ instance: 3, source: fileCounter(file), permutation, blockSize, prefetch: false })
+function generator(blockSize = 10, file = path): IdGenerator {
+  const ids = createIdGenerator(fileCounter(file), { instance: 3, permutation, blockSize, prefetch: false })
   open.add(ids)
   return ids
 }
 
-async function next(ids: PermutedIds): Promise<bigint> {
+async function next(ids: IdGenerator): Promise<bigint> {
   return ids.decode(await ids.next()).sequence
 }
 

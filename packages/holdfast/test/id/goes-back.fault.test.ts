@@ -1,10 +1,10 @@
 import { describe, expect, it, vi } from 'vitest'
 import { keepStore } from '../../../../test/support/go-back.ts'
+import { hfOn } from '../../../../test/support/on-store.ts'
 import { freshStore, storeKinds } from '../../../../test/support/stores.ts'
+import { createIdGenerator } from '../../src/api/ids.ts'
 import { silentLog } from '../../src/core/diagnostics/log.ts'
 import { multiplicative } from '../../src/id/multiplicative.ts'
-import { permutedIds } from '../../src/id/permuted-ids.ts'
-import { storeCounter } from '../../src/id/store-counter.ts'
 
 const options = { instance: 1, permutation: multiplicative('public'), blockSize: 2, prefetch: false }
 
@@ -12,14 +12,14 @@ describe.each(storeKinds)('an id counter after %s is restored from a backup', (k
   it('is moved forward by a running generator, which repeats no id', async () => {
     await using opened = await freshStore(kind)
     const warn = vi.fn()
-    const source = storeCounter(opened.store)
-    await using ids = permutedIds({ ...options, source, log: { ...silentLog, warn } })
+    const hf = hfOn(opened.store)
+    await using ids = createIdGenerator(hf, { ...options, log: { ...silentLog, warn } })
     const made = [await ids.next()]
     const goBack = await keepStore(opened)
     for (let i = 0; i < 9; i++) made.push(await ids.next())
     await goBack()
     for (let i = 0; i < 5; i++) made.push(await ids.next())
-    await using later = permutedIds({ ...options, source })
+    await using later = createIdGenerator(hf, options)
     for (let i = 0; i < 5; i++) made.push(await later.next())
     expect(new Set(made).size).toBe(20)
     expect(warn).toHaveBeenCalledOnce()
@@ -28,7 +28,7 @@ describe.each(storeKinds)('an id counter after %s is restored from a backup', (k
   it('repeats ids in a new generator unless it has notBelow', async () => {
     await using opened = await freshStore(kind)
     const firstId = async (notBelow: bigint): Promise<bigint> => {
-      await using ids = permutedIds({ ...options, source: storeCounter(opened.store, { notBelow }) })
+      await using ids = createIdGenerator(hfOn(opened.store), { ...options, counter: { notBelow } })
       return ids.decode(await ids.next()).sequence
     }
     const goBack = await keepStore(opened)

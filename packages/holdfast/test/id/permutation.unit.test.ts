@@ -1,12 +1,12 @@
 import { readFileSync } from 'node:fs'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { createIdGenerator } from '../../src/api/ids.ts'
 import { feistel } from '../../src/id/feistel.ts'
 import { composeRaw, splitRaw } from '../../src/id/layout.ts'
 import { memoryCounter } from '../../src/id/memory-counter.ts'
 import { multiplicative } from '../../src/id/multiplicative.ts'
 import type { Permutation } from '../../src/id/permutation.ts'
-import { permutedIds } from '../../src/id/permuted-ids.ts'
 import { base62, crockford32 } from '../../src/id/text.ts'
 
 const uint64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n })
@@ -128,7 +128,7 @@ describe('a generator', () => {
       warn: (text: string) => void warnings.push(text),
     }
     const make = (permutation: Permutation) =>
-      permutedIds({ instance: 1, source: memoryCounter(), permutation, log })
+      createIdGenerator(memoryCounter(), { instance: 1, permutation, log })
     make(multiplicative('public'))
     make(feistel({ key: 1n }))
     expect(warnings).toEqual([])
@@ -139,9 +139,8 @@ describe('a generator', () => {
   })
 
   it('returns unique ids if next, tryNext and fill are mixed', async () => {
-    const ids = permutedIds({
+    const ids = createIdGenerator(memoryCounter(), {
       instance: 42,
-      source: memoryCounter(),
       permutation: feistel('public'),
       blockSize: 100,
     })
@@ -164,20 +163,15 @@ describe('a generator', () => {
 
   it('refuses invalid options', () => {
     expect(() =>
-      permutedIds({
+      createIdGenerator(memoryCounter(), {
         instance: 70_000,
-        source: memoryCounter(),
         blockSize: 0,
         permutation: feistel('public'),
       }),
     ).toThrow(/instance.*blockSize/)
-    expect(() =>
-      permutedIds({
-        instance: { acquire: () => Promise.reject(new Error('not asked')) },
-        source: memoryCounter(),
-        permutation: feistel('public'),
-      }),
-    ).toThrow(/all machines share/)
+    expect(() => createIdGenerator(memoryCounter(), { instance: { leased: {} } })).toThrow(
+      /needs its own instance number/,
+    )
   })
 })
 

@@ -14,11 +14,7 @@ export type { PeerLink, PeerRequest } from '../../replication/replica/peer-link.
 export type { MergeFunction, MergePolicy, RecordVersion } from '../../replication/replica/policy.ts'
 export type { FoundRecord, ReadOptions } from '../../replication/replica/read.ts'
 export type { ReplicaOptions } from '../../replication/replica/replica-options.ts'
+export type { ReplicationOptions } from '../../replication/replica/replication-options.ts'
 export type { ReplicaStatus, Staleness } from '../../replication/replica/status.ts'
 export type { Change, WriteOptions } from '../../replication/replica/write.ts'
-export {
-  createReplica,
-  type RecordReplica,
-  type ReplicationDefinition,
-  type ReplicationOptions,
-} from '../replica.ts'
+export { createReplica, type RecordReplica, type ReplicationDefinition } from '../replica.ts'

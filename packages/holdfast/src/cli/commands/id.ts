@@ -1,9 +1,9 @@
+import { createIdGenerator } from '../../api/ids.ts'
 import { feistel } from '../../id/feistel.ts'
 import { fileCounter, inspectFileCounter } from '../../id/file-counter.ts'
 import { splitRaw } from '../../id/layout.ts'
 import { multiplicative } from '../../id/multiplicative.ts'
 import type { Permutation } from '../../id/permutation.ts'
-import { permutedIds } from '../../id/permuted-ids.ts'
 import { base62, crockford32, decimal, type ReadId, readId } from '../../id/text.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
@@ -60,9 +60,8 @@ const nextCommand: Command = {
     const codec = { decimal, base62, crockford32 }[textForm(invocation) ?? 'decimal']
     const checkDigit = hasFlag(invocation, 'check-digit')
     if (checkDigit && codec === decimal) throw usageError('--check-digit needs --text base62 or crockford32')
-    const ids = permutedIds({
+    const ids = createIdGenerator(fileCounter(state), {
       instance: wholeNumber(invocation, 'instance', { min: 0, max: 65_535 }) ?? 0,
-      source: fileCounter(state),
       permutation: permutationOf(invocation),
       blockSize: count,
       prefetch: false,

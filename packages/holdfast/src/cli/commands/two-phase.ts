@@ -15,9 +15,9 @@ import {
   listDecisions,
   markFinished,
 } from '../../workflows/two-phase/decision-log.ts'
-import { IN_DOUBT_MS } from '../../workflows/two-phase/options.ts'
+import { checkParticipants, IN_DOUBT_MS } from '../../workflows/two-phase/options.ts'
 import type { RecoveryReport } from '../../workflows/two-phase/recover.ts'
-import { createTwoPhase, type TwoPhase } from '../../workflows/two-phase/two-phase.ts'
+import { operatorsTwoPhase, type TwoPhase } from '../../workflows/two-phase/two-phase.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { CliError } from '../cli-error.ts'
@@ -152,11 +152,8 @@ const recoverCommand: Command = {
       invocation,
       invocation.positionals,
       async ({ store, participants = {}, name: log, id }) => {
-        const twoPhase = createTwoPhase(
-          store,
-          { participants, name: log, owner: 'holdfast two-phase' },
-          false,
-        )
+        checkParticipants('holdfast two-phase recover', participants, store)
+        const twoPhase = operatorsTwoPhase(store, participants, log, 'holdfast two-phase')
         if (hasFlag(invocation, 'dry-run')) return reportDryRun(twoPhase, id, inDoubtTimeoutMs)
         const report = await audited(
           store,

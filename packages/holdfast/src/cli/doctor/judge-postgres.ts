@@ -175,7 +175,7 @@ function oldTransactions(facts: PostgresFacts): DoctorFinding {
     return warning(
       'old-transactions',
       `a prepared transaction of a two-phase commit is ${printAge(facts.oldestOwnPreparedMs ?? 0)} old`,
-      'the coordinator has abandoned the transaction, which still holds its locks: run twoPhase.recovery() in a process, or "holdfast two-phase recover"',
+      'the coordinator has abandoned the transaction, which still holds its locks: add twoPhase.recovery to the list of a worker, or "holdfast two-phase recover"',
     )
   }
   if ((facts.oldestPreparedMs ?? 0) > OLD_TRANSACTION_MS) {

@@ -1,8 +1,10 @@
 import type { LockEngine } from '../../concurrency/lock/engine.ts'
 import { type EtcdLike, etcdLocks } from '../../concurrency/lock/etcd/index.ts'
-import { createLocks, type Locks } from '../../concurrency/lock/locks.ts'
+import { EngineLocks, type Locks } from '../../concurrency/lock/locks.ts'
 import { type RedisLike, redisLocks } from '../../concurrency/lock/redis/index.ts'
+import { storeLocks } from '../../concurrency/lock/store/store-engine.ts'
 import { type ZookeeperLike, zookeeperLocks } from '../../concurrency/lock/zookeeper/index.ts'
+import { consoleLog } from '../../core/diagnostics/log.ts'
 import type { Store } from '../../store/store.ts'
 import { CliError } from '../cli-error.ts'
 import { EXIT, type Invocation, textValue } from '../command.ts'
@@ -26,9 +28,10 @@ export async function withLocks<T>(
   use: (locks: Locks, store?: Store) => Promise<T>,
 ): Promise<T> {
   const address = locksAddress(invocation)
-  if (address.kind === 'store') return withStore(invocation, ({ store }) => use(createLocks(store), store))
+  if (address.kind === 'store')
+    return withStore(invocation, ({ store }) => use(new EngineLocks(storeLocks(store), consoleLog), store))
   const { engine, close } = await openLockEngine(address, textValue(invocation, 'prefix'))
-  const locks = createLocks(engine)
+  const locks = new EngineLocks(engine, consoleLog)
   try {
     return await use(locks)
   } finally {

@@ -42,7 +42,7 @@ export interface SemaphorePermit extends HeldLock {
   readonly mode: 'semaphore'
 }
 
-/** Several exclusive locks that are held together. `fence(tx, set.locks)` checks all their tokens. */
+/** Several exclusive locks that are held together. `fence(hf, tx, set.locks)` checks all their tokens. */
 export interface LockSet extends AsyncDisposable {
   /** Sorted by name, which is the order in which they were acquired. */
   readonly locks: readonly ExclusiveLock[]

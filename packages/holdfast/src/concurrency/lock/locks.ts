@@ -1,31 +1,20 @@
 import * as v from 'valibot'
 import { asOwnWork, channels } from '../../core/diagnostics/channels.ts'
-import type { Log, Logger } from '../../core/diagnostics/log.ts'
+import type { Log } from '../../core/diagnostics/log.ts'
 import { type ErrorDetails, HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { within } from '../../core/time/timer.ts'
-import {
-  type Check,
-  checkArguments,
-  hasMethods,
-  isCount,
-  isFunction,
-  isName,
-  show,
-} from '../../core/validation/arguments.ts'
+import { type Check, checkArguments, isCount, isFunction, isName } from '../../core/validation/arguments.ts'
 import {
   abortSignal,
   count,
   durationMs,
   type EntriesOf,
-  log,
   resolveOptions,
   storedName,
 } from '../../core/validation/option-schemas.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
 import { LeaseDeadlines } from '../../primitives/lease/lease-deadline.ts'
 import { uniqueOwner } from '../../primitives/lease/owner.ts'
-import { isStore } from '../../store/arguments.ts'
-import type { Store } from '../../store/store.ts'
 import { acquireLock, type LockWaitOptions } from './acquire.ts'
 import type { LockEngine, LockInfo, LockRequest } from './engine.ts'
 import { nonRetryableError } from './errors.ts'
@@ -34,17 +23,6 @@ import { LocalQueues } from './local-queue.ts'
 import { toLockSet } from './lock-set.ts'
 import { LOCK_OBSERVER, type LockObserver } from './observer.ts'
 import type { LockKeeper } from './renewal.ts'
-import { storeLocks } from './store/store-engine.ts'
-
-export interface LocksOptions {
-  /**
-   * The prefix of this process's holder names. Two processes with the same prefix are still different
-   * holders. Default: host and process id.
-   */
-  readonly owner?: string
-  /** Receives warnings and errors. Default: the logger of `hf`. */
-  readonly log?: Logger
-}
 
 export interface TryAcquireOptions {
   /**
@@ -72,7 +50,7 @@ export interface SemaphoreOptions extends AcquireLockOptions {
  * Guarantee: within the limits of the engine, an exclusive lock has one holder at a time, and each holder has
  * a higher token than the previous holders. Callers of one process are served in the order of arrival, and
  * processes take turns. If a holder is killed, its lock expires within `ttlMs`. If a holder is paused until
- * its lock has expired, it can still write afterwards. To prevent that, call `fence(tx, lock)` in the
+ * its lock has expired, it can still write afterwards. To prevent that, call `fence` in the
  * transaction that writes.
  */
 export interface Locks extends AsyncDisposable {
@@ -189,7 +167,6 @@ export interface Locks extends AsyncDisposable {
   close(): Promise<void>
 }
 
-const Options = v.object({ owner: v.optional(storedName(100)), log } satisfies EntriesOf<LocksOptions>)
 const TryOptions = v.object({
   ttlMs: v.optional(durationMs(), 10_000),
   signal: v.optional(abortSignal),
@@ -206,25 +183,6 @@ const PermitOptions = v.object({
 const ReleaseLockSchema = v.object({ holder: v.optional(storedName(1_000)) })
 const ListOptions = v.object({ limit: v.optional(count(1, 1_000_000), 1_000) })
 
-/** @throws CONFIG_INVALID */
-export function createLocks(
-  engine: LockEngine | Store,
-  options: LocksOptions = {},
-  queues = new LocalQueues(),
-): Locks {
-  checkArguments('createLocks', isEngine(engine))
-  const { owner, log } = resolveOptions('createLocks', Options, options)
-  return new EngineLocks('enqueue' in engine ? engine : storeLocks(engine), uniqueOwner(owner), log, queues)
-}
-
-function isEngine(engine: unknown): Check {
-  return (
-    hasMethods('', engine, '', 'enqueue', 'release') === true ||
-    isStore(engine) === true ||
-    `the first argument must be a store, or an engine from redisLocks, etcdLocks or zookeeperLocks, got ${show(engine)}`
-  )
-}
-
 /** The time limit of `list`, `show` and `forceRelease`. */
 const ADMINISTER_MS = 10_000
 
@@ -233,7 +191,7 @@ type Waiting = v.InferOutput<typeof WaitOptions>
 const EXCLUSIVE: Kind = { mode: 'exclusive', limit: 1 }
 const SHARED: Kind = { mode: 'shared', limit: Number.POSITIVE_INFINITY }
 
-class EngineLocks implements Locks {
+export class EngineLocks implements Locks {
   readonly engine: LockEngine
   readonly [INTERNALS]: { readonly log: Log }
   readonly #owner: string
@@ -241,11 +199,11 @@ class EngineLocks implements Locks {
   readonly #queues: LocalQueues
   #count = 0
 
-  constructor(engine: LockEngine, owner: string, log: Log, queues: LocalQueues) {
+  constructor(engine: LockEngine, log: Log, label?: string, queues = new LocalQueues()) {
     this.#queues = queues
     this.engine = engine
     this[INTERNALS] = { log }
-    this.#owner = owner
+    this.#owner = uniqueOwner(label)
     this.#keeper = { engine, log, leaseDeadlines: new LeaseDeadlines(engine.clock) }
   }
 
@@ -257,7 +215,13 @@ class EngineLocks implements Locks {
   ): Promise<ExclusiveLock | LockSet> {
     const options = resolveOptions('locks.acquire', WaitOptions, given)
     if (Array.isArray(name)) return this.#acquireAll(name, options)
-    return this.#acquire<ExclusiveLock>(name as string, EXCLUSIVE, options, given?.[LOCK_OBSERVER])
+    return this.#acquire<ExclusiveLock>(
+      'locks.acquire',
+      name as string,
+      EXCLUSIVE,
+      options,
+      given?.[LOCK_OBSERVER],
+    )
   }
 
   async withLock<T>(
@@ -266,11 +230,8 @@ class EngineLocks implements Locks {
     given?: AcquireLockOptions,
   ): Promise<T> {
     checkArguments('locks.withLock', isFunction('the work', work))
-    const lock = await this.#acquire<ExclusiveLock>(
-      name,
-      EXCLUSIVE,
-      resolveOptions('locks.withLock', WaitOptions, given),
-    )
+    const options = resolveOptions('locks.withLock', WaitOptions, given)
+    const lock = await this.#acquire<ExclusiveLock>('locks.withLock', name, EXCLUSIVE, options)
     try {
       return await work(lock)
     } finally {
@@ -279,20 +240,23 @@ class EngineLocks implements Locks {
   }
 
   async tryAcquire(name: string, given?: TryAcquireOptions): Promise<ExclusiveLock | undefined> {
-    return this.#try(name, EXCLUSIVE, resolveOptions('locks.tryAcquire', TryOptions, given))
+    const options = resolveOptions('locks.tryAcquire', TryOptions, given)
+    return this.#try('locks.tryAcquire', name, EXCLUSIVE, options)
   }
 
   async acquireShared(name: string, given?: AcquireLockOptions): Promise<SharedLock> {
-    return this.#acquire(name, SHARED, resolveOptions('locks.acquireShared', WaitOptions, given))
+    const options = resolveOptions('locks.acquireShared', WaitOptions, given)
+    return this.#acquire('locks.acquireShared', name, SHARED, options)
   }
 
   async tryAcquireShared(name: string, given?: TryAcquireOptions): Promise<SharedLock | undefined> {
-    return this.#try(name, SHARED, resolveOptions('locks.tryAcquireShared', TryOptions, given))
+    const options = resolveOptions('locks.tryAcquireShared', TryOptions, given)
+    return this.#try('locks.tryAcquireShared', name, SHARED, options)
   }
 
   async acquirePermit(name: string, given: SemaphoreOptions): Promise<SemaphorePermit> {
     const options = resolveOptions('locks.acquirePermit', PermitOptions, given)
-    return this.#acquire(name, { mode: 'semaphore', limit: options.permits }, options)
+    return this.#acquire('locks.acquirePermit', name, { mode: 'semaphore', limit: options.permits }, options)
   }
 
   async tryAcquirePermit(
@@ -300,7 +264,7 @@ class EngineLocks implements Locks {
     given: Omit<SemaphoreOptions, 'waitTimeoutMs'>,
   ): Promise<SemaphorePermit | undefined> {
     const options = resolveOptions('locks.tryAcquirePermit', TryPermitOptions, given)
-    return this.#try(name, { mode: 'semaphore', limit: options.permits }, options)
+    return this.#try('locks.tryAcquirePermit', name, { mode: 'semaphore', limit: options.permits }, options)
   }
 
   async list(given?: { readonly limit?: number }): Promise<LockInfo[]> {
@@ -357,7 +321,7 @@ class EngineLocks implements Locks {
       // All callers acquire in the same order, so that they cannot deadlock.
       for (const name of [...names].sort()) {
         const waitTimeoutMs = Math.max(0, Math.ceil(endMs - clock.monotonic()))
-        locks.push(await this.#acquire(name, EXCLUSIVE, { ...options, waitTimeoutMs }))
+        locks.push(await this.#acquire('locks.acquire', name, EXCLUSIVE, { ...options, waitTimeoutMs }))
       }
     } catch (error) {
       await Promise.all(locks.map((lock) => lock[Symbol.asyncDispose]()))
@@ -367,12 +331,13 @@ class EngineLocks implements Locks {
   }
 
   async #acquire<L extends HeldLock>(
+    subject: string,
     name: string,
     kind: Kind,
     { ttlMs, waitTimeoutMs, signal }: Waiting,
     observer?: LockObserver,
   ): Promise<L> {
-    const lock = await this.#requestLock(this.#request('locks.acquire', name, kind, ttlMs), {
+    const lock = await this.#requestLock(this.#request(subject, name, kind, ttlMs), {
       waitTimeoutMs,
       signal,
       observer,
@@ -381,8 +346,13 @@ class EngineLocks implements Locks {
     return lock as L
   }
 
-  #try<L extends HeldLock>(name: string, kind: Kind, { ttlMs, signal }: Omit<Waiting, 'waitTimeoutMs'>) {
-    return this.#requestLock(this.#request('locks.tryAcquire', name, kind, ttlMs), {
+  #try<L extends HeldLock>(
+    subject: string,
+    name: string,
+    kind: Kind,
+    { ttlMs, signal }: Omit<Waiting, 'waitTimeoutMs'>,
+  ) {
+    return this.#requestLock(this.#request(subject, name, kind, ttlMs), {
       waitTimeoutMs: 0,
       signal,
     }) as Promise<L | undefined>
@@ -397,14 +367,16 @@ class EngineLocks implements Locks {
   }
 
   #request(subject: string, name: string, { mode, limit }: Kind, ttlMs: number): LockRequest {
-    const { minMs, maxMs } = this.engine.ttlBounds()
-    checkArguments(
-      subject,
-      isName('name', name),
-      (ttlMs >= minMs && ttlMs <= maxMs) ||
-        `ttlMs must be from ${minMs} to ${maxMs} milliseconds with ${this.engine.name}, got ${ttlMs}`,
-    )
+    checkArguments(subject, isName('name', name), isTtlOf(this.engine, ttlMs))
     this.#count += 1
     return { name, holder: `${this.#owner}/${this.#count}`, mode, limit, ttlMs: Math.floor(ttlMs) }
   }
+}
+
+export function isTtlOf(engine: LockEngine, ttlMs: number): Check {
+  const { minMs, maxMs } = engine.ttlBounds()
+  return (
+    (ttlMs >= minMs && ttlMs <= maxMs) ||
+    `ttlMs must be from ${minMs} to ${maxMs} milliseconds with ${engine.name}, got ${ttlMs}`
+  )
 }

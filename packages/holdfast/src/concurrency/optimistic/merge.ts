@@ -10,10 +10,8 @@ import {
   resolveOptions,
 } from '../../core/validation/option-schemas.ts'
 import { type RetryOptions, retryOption } from '../../core/validation/retry-option.ts'
-import { isStore } from '../../store/arguments.ts'
-import { callIn } from '../../store/orm/call-in.ts'
 import type { SqlValue } from '../../store/sql/sql.ts'
-import type { AnyTransaction, Row, Store, Transaction } from '../../store/store.ts'
+import type { Row, Store, Transaction } from '../../store/store.ts'
 import {
   type Changes,
   checkRow,
@@ -108,40 +106,20 @@ const Options = v.object({
     attemptsLimit: 1_000,
   }),
   signal: v.optional(abortSignal),
-} satisfies EntriesOf<MergeOptions>)
+  tx: v.optional(v.unknown()), // checked when the call joins it
+} satisfies EntriesOf<MergeOptions & { tx: unknown }>)
 
-/**
- * Reads the row, calls `merge` for the changes, and updates the row if its version is unchanged. Retries
- * after a conflict, with a jittered wait. Returns the row as it was read, and its new version.
- *
- * If `on` is a store, each attempt has its own transaction. If it is a transaction, all attempts run in it.
- * `merge` may run several times, so it must have no side effects. It can return `{}` or undefined to skip the
- * update.
- * @throws VERSION_CONFLICT after `retry.maxAttempts` attempts; ROW_NOT_FOUND; errors of `merge`
- */
-export function mergeVersioned<R extends object = Row>(
-  on: Store | AnyTransaction,
+/** If `on` is a store, each attempt has its own transaction. If it is a transaction, all attempts run in it. */
+export async function mergeVersioned<R extends object = Row>(
+  on: Store | Transaction,
   table: string,
   key: Key,
   merge: (current: R, attempt: number) => Changes | undefined | Promise<Changes | undefined>,
   options: MergeOptions = {},
 ): Promise<Versioned<R>> {
-  if (isStore(on) === true) return mergeIn(on as Store, table, key, merge, options)
-  return callIn(on as AnyTransaction, { subject: 'mergeVersioned', hasCallback: true }, (open) =>
-    mergeIn<R>(open, table, key, merge, options),
-  )
-}
-
-async function mergeIn<R extends object = Row>(
-  on: Store | Transaction,
-  table: string,
-  key: Key,
-  merge: (current: R, attempt: number) => Changes | undefined | Promise<Changes | undefined>,
-  options: MergeOptions,
-): Promise<Versioned<R>> {
   checkArguments('mergeVersioned', isFunction('merge', merge))
   checkRow('mergeVersioned', table, key)
-  const { retry, signal, ...versionOptions } = resolveOptions('mergeVersioned', Options, options)
+  const { retry, signal, tx: _, ...versionOptions } = resolveOptions('mergeVersioned', Options, options)
   const { clock } = 'store' in on ? on.store : on
   const stop = signal ?? ('signal' in on ? on.signal : undefined)
   for (let attempt = 1; ; attempt++) {

@@ -102,11 +102,11 @@ export function isCount(name: string, value: unknown, min: number, max: number):
  * Accepts a name that can be stored, such as a topic, group or scope. Quotes are safe, because names are sent
  * as SQL parameters. PostgreSQL cannot store NUL, and UTF-8 cannot encode an unpaired surrogate.
  */
-export function isName(name: string, value: unknown, lengthMax = 200): Check {
+export function isName(name: string, value: unknown, maxLength = 200): Check {
   if (typeof value !== 'string' || value.length === 0)
     return `${name} must be a non-empty string, got ${show(value)}`
-  if (value.length > lengthMax)
-    return `${name} must have at most ${lengthMax} characters, got ${value.length}`
+  if (value.length > maxLength)
+    return `${name} must have at most ${maxLength} characters, got ${value.length}`
   if (value.includes('\0')) return `${name} must not contain a NUL character`
   if (!value.isWellFormed()) return `${name} must not contain an unpaired surrogate`
   return true

@@ -120,13 +120,13 @@ export function count(min: number, max: number) {
 }
 
 /** A name, such as a topic. NUL and unpaired surrogates are rejected, because they cannot be stored. */
-export function storedName(lengthMax = 200) {
+export function storedName(maxLength = 200) {
   return valueThat<string>(
-    `a string of 1 to ${lengthMax} characters without NUL and unpaired surrogates`,
+    `a string of 1 to ${maxLength} characters without NUL and unpaired surrogates`,
     (value) =>
       typeof value === 'string' &&
       value.length > 0 &&
-      value.length <= lengthMax &&
+      value.length <= maxLength &&
       !value.includes('\0') &&
       value.isWellFormed(),
   )
@@ -174,6 +174,9 @@ export const log = v.optional(
   ),
   consoleLog,
 )
+
+/** A logger that replaces the logger of `hf`. */
+export const ownLog = v.optional(log.wrapped)
 
 /** Checks that the option `name` does not exceed the option `maxName`. Ignores non-numeric values. */
 export function isAtMost<Options extends Readonly<Record<string, unknown>>>(

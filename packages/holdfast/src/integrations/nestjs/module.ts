@@ -53,13 +53,20 @@ export interface HoldfastModuleAsyncOptions extends WorkerSettings {
   readonly useFactory: FactoryProvider<AnyHoldfast>['useFactory']
 }
 
-const Options = v.object({
-  imports: v.optional(valueThat<NonNullable<ModuleMetadata['imports']>>('an array', Array.isArray), []),
-  inject: v.optional(valueThat<NonNullable<FactoryProvider['inject']>>('an array', Array.isArray), []),
-  useFactory: functionOf<HoldfastModuleAsyncOptions['useFactory']>(),
+const Settings = v.object({
   autostart: v.optional(flag, true),
   drainTimeoutMs: v.optional(durationMs({ min: 0 }), 5_000),
   worker: v.optional(valueThat<WorkerOptions>('an object', (value) => isObject('worker', value) === true)),
+} satisfies EntriesOf<WorkerSettings>)
+const Options = v.object({
+  hf: valueThat<AnyHoldfast>('the result of holdfast(db)', (hf) => INTERNALS in Object(hf)),
+  ...Settings.entries,
+} satisfies EntriesOf<HoldfastModuleOptions>)
+const AsyncOptions = v.object({
+  imports: v.optional(valueThat<NonNullable<ModuleMetadata['imports']>>('an array', Array.isArray), []),
+  inject: v.optional(valueThat<NonNullable<FactoryProvider['inject']>>('an array', Array.isArray), []),
+  useFactory: functionOf<HoldfastModuleAsyncOptions['useFactory']>(),
+  ...Settings.entries,
 } satisfies EntriesOf<HoldfastModuleAsyncOptions>)
 
 const LIFECYCLE = Symbol('HoldfastLifecycle')
@@ -83,35 +90,41 @@ const LIFECYCLE = Symbol('HoldfastLifecycle')
 export class HoldfastModule {
   /** @throws CONFIG_INVALID */
   static forRoot(options: HoldfastModuleOptions): DynamicModule {
-    checkArguments('HoldfastModule.forRoot', isObject('options', options))
-    const { hf, ...settings } = options
-    internalsOf('HoldfastModule.forRoot', hf)
-    return HoldfastModule.forRootAsync({ ...settings, useFactory: () => hf })
+    const { hf, ...settings } = resolveOptions('HoldfastModule.forRoot', Options, options)
+    return moduleOf({ ...settings, imports: [], inject: [], useFactory: () => hf })
   }
 
   /** @throws CONFIG_INVALID */
   static forRootAsync(options: HoldfastModuleAsyncOptions): DynamicModule {
-    const { imports, inject, useFactory, ...settings } = resolveOptions('HoldfastModule', Options, options)
-    return {
-      module: HoldfastModule,
-      global: true,
-      imports,
-      providers: [
-        { provide: HOLDFAST, inject, useFactory },
-        {
-          provide: LIFECYCLE,
-          inject: [HOLDFAST, ModulesContainer],
-          useFactory: (hf, modules) => createLifecycle(hf, modules, settings),
-        },
-        { provide: HOLDFAST_WORKER, inject: [LIFECYCLE], useFactory: ({ worker }) => worker },
-        {
-          provide: HoldfastHealthIndicator,
-          inject: [HOLDFAST_WORKER],
-          useFactory: (worker) => new HoldfastHealthIndicator(worker),
-        },
-      ],
-      exports: [HOLDFAST, HOLDFAST_WORKER, HoldfastHealthIndicator],
-    }
+    return moduleOf(resolveOptions('HoldfastModule.forRootAsync', AsyncOptions, options))
+  }
+}
+
+function moduleOf({
+  imports,
+  inject,
+  useFactory,
+  ...settings
+}: v.InferOutput<typeof AsyncOptions>): DynamicModule {
+  return {
+    module: HoldfastModule,
+    global: true,
+    imports,
+    providers: [
+      { provide: HOLDFAST, inject, useFactory },
+      {
+        provide: LIFECYCLE,
+        inject: [HOLDFAST, ModulesContainer],
+        useFactory: (hf, modules) => createLifecycle(hf, modules, settings),
+      },
+      { provide: HOLDFAST_WORKER, inject: [LIFECYCLE], useFactory: ({ worker }) => worker },
+      {
+        provide: HoldfastHealthIndicator,
+        inject: [HOLDFAST_WORKER],
+        useFactory: (worker) => new HoldfastHealthIndicator(worker),
+      },
+    ],
+    exports: [HOLDFAST, HOLDFAST_WORKER, HoldfastHealthIndicator],
   }
 }
 

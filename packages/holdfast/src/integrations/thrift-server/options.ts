@@ -1,20 +1,21 @@
 import { isIPv4 } from 'node:net'
 import * as v from 'valibot'
+import type { WorkDefinition } from '../../api/internals.ts'
 import type { LockEngine } from '../../concurrency/lock/engine.ts'
+import type { Log } from '../../core/diagnostics/log.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import {
   count,
   durationMs,
   flag,
-  log,
   objectWith,
+  ownLog,
   resolveOptions,
   storedName,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
-import type { PermutedIds } from '../../id/permuted-ids.ts'
+import type { IdGenerator } from '../../id/permuted-ids.ts'
 import { pem, token } from '../../primitives/thrift/secret-options.ts'
-import type { AnySaga } from '../../workflows/saga/definition.ts'
 
 const Options = v.object({
   /** The port to listen on. Pass 0 to get a free port. */
@@ -33,12 +34,15 @@ const Options = v.object({
    * false.
    */
   allowPlaintext: v.optional(flag, false),
-  /** The only sagas that clients can start, read and signal. The server does not run them. */
-  sagas: v.optional(valueThat<readonly AnySaga[]>('an array of sagas', Array.isArray), []),
+  /**
+   * The only sagas that clients can start, read and signal. The server does not run them: a worker does.
+   * Default: none.
+   */
+  sagas: v.optional(valueThat<readonly WorkDefinition[]>('an array', Array.isArray), []),
   /** The engine that stores the clients' locks. By default, locks are kept in the store. */
   lockEngine: v.optional(objectWith<LockEngine>('a lock engine', 'enqueue', 'renew', 'release')),
-  /** The id generator. The default uses `storeCounter`, instance 0 and publicly known permutation keys. */
-  ids: v.optional(objectWith<PermutedIds>('an id generator', 'fill', 'next')),
+  /** The id generator. The default uses the database's counter, instance 0 and publicly known permutation keys. */
+  ids: v.optional(objectWith<IdGenerator>('an id generator', 'fill', 'next')),
   /** The maximum size of a request. Default 2,000,000. */
   maxPayloadBytes: v.optional(count(4_096, 100_000_000), 2_000_000),
   /**
@@ -60,17 +64,18 @@ const Options = v.object({
   /** How long `stop` waits for calls in flight. Default 10,000. */
   drainTimeoutMs: v.optional(durationMs({ min: 0 }), 10_000),
   /** Receives warnings and errors. Default: the logger of `hf`. */
-  log,
+  log: ownLog,
 })
 
-export type ThriftServerOptions = v.InferInput<typeof Options>
-export type Settings = v.InferOutput<typeof Options>
+export type ServeThriftOptions = v.InferInput<typeof Options>
+export type Settings = v.InferOutput<typeof Options> & { readonly log: Log }
 
 /** The longest `waitTimeoutMs` and `ttlMs` of a request. */
 export const DURATION_MAX_MS = 3_600_000
 
-export function resolveSettings(given: ThriftServerOptions): Settings {
-  const settings = resolveOptions('serveThrift', Options, given)
+export function resolveSettings(given: ServeThriftOptions, defaultLog: Log): Settings {
+  const resolved = resolveOptions('serveThrift', Options, given)
+  const settings = { ...resolved, log: resolved.log ?? defaultLog }
   const { host, token, tls, allowPlaintext } = settings
   if (host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'))) return settings
   checkArguments(

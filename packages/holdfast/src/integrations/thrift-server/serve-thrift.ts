@@ -1,10 +1,12 @@
+import { sagasIn } from '../../api/admin.ts'
+import { createIdGenerator } from '../../api/ids.ts'
+import { type AnyHoldfast, internalsOf } from '../../api/internals.ts'
 import { storeLocks } from '../../concurrency/lock/store/store-engine.ts'
 import { orAbort } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { within } from '../../core/time/timer.ts'
 import { checkArguments, isCount } from '../../core/validation/arguments.ts'
-import { type PermutedIds, permutedIds } from '../../id/permuted-ids.ts'
-import { storeCounter } from '../../id/store-counter.ts'
+import type { IdGenerator } from '../../id/permuted-ids.ts'
 import {
   acquireLock,
   decodeId,
@@ -15,12 +17,10 @@ import {
 } from '../../primitives/thrift/idl.ts'
 import { type Background, background } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
-import { isStore } from '../../store/arguments.ts'
-import type { Store } from '../../store/store.ts'
 import { listSagas } from '../../workflows/saga/admin/queries.ts'
 import { handler } from './handler.ts'
 import { listenOnSocket } from './listener.ts'
-import { resolveSettings, type ThriftServerOptions } from './options.ts'
+import { resolveSettings, type ServeThriftOptions } from './options.ts'
 import { RemoteLocks } from './remote-locks.ts'
 import { sagaHandlers } from './saga-handlers.ts'
 
@@ -35,20 +35,28 @@ const PROBE_LIMIT_MS = 5_000
 
 /**
  * Serves sagas, locks and ids as the service `Holdfast` of holdfast.thrift. Resolves when the server is
- * listening. The server's `ready` promise resolves when the store and the lock engine are usable too.
+ * listening. Its `ready` promise resolves when the database and the lock engine are usable too.
+ *
  * @throws CONFIG_INVALID if an option is invalid or the port is in use
+ * @example
+ * ```ts
+ * const server = await serveThrift(hf, { port: 9090, sagas: [checkout] })
+ * ```
  */
-export async function serveThrift(store: Store, options: ThriftServerOptions): Promise<ThriftServer> {
-  checkArguments('serveThrift', isStore(store))
-  const settings = resolveSettings(options)
-  const { host, sagas, log, drainTimeoutMs, lockEngine = storeLocks(store) } = settings
+export async function serveThrift(hf: AnyHoldfast, options: ServeThriftOptions): Promise<ThriftServer> {
+  const internals = internalsOf('serveThrift', hf)
+  const { store } = internals
+  const settings = resolveSettings(options, internals.log)
+  const sagas = sagasIn('serveThrift', settings.sagas)
+  if (settings.lockEngine === undefined) internals.requireBackground('serveThrift')
+  const { host, log, drainTimeoutMs, lockEngine = storeLocks(store) } = settings
   const locks = new RemoteLocks(lockEngine, settings.maxLocks)
-  let ownIds: PermutedIds | undefined
+  let ownIds: IdGenerator | undefined
 
   /** Creates the default generator on first use, so that its warning appears only if clients use ids. */
-  function generator(): PermutedIds {
+  function generator(): IdGenerator {
     if (settings.ids !== undefined) return settings.ids
-    ownIds ??= permutedIds({ instance: 0, source: storeCounter(store), log })
+    ownIds ??= createIdGenerator(hf, { log })
     return ownIds
   }
 
@@ -93,5 +101,6 @@ export async function serveThrift(store: Store, options: ThriftServerOptions): P
       }
     },
   )
+  internals.closers.add(() => part.stop())
   return Object.assign(part, { host, port: listener.port })
 }

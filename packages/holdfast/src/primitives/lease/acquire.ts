@@ -1,27 +1,22 @@
-import * as v from 'valibot'
-import { checkArguments } from '../../core/validation/arguments.ts'
-import { abortSignal, durationMs, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
-import { isStore } from '../../store/arguments.ts'
+import { durationMs } from '../../core/validation/option-schemas.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { type GrantedRow, type Lease, toLease } from './lease.ts'
 import { TTL_MIN_MS } from './lease-deadline.ts'
 import { limitDeadlines } from './limit-deadlines.ts'
-import { OWNER_LABEL_MAX, ownerInProcess } from './owner.ts'
+import { ownerInProcess } from './owner.ts'
 
 export const leaseTtlMs = durationMs({ min: TTL_MIN_MS })
 
-const AcquireOptions = v.object({
-  scope: storedName(),
-  name: storedName(),
+export interface AcquireOptions {
+  readonly scope: string
+  readonly name: string
   /** A label for the owner. Processes never share a lease, even if they use the same label. */
-  owner: storedName(OWNER_LABEL_MAX),
-  ttlMs: leaseTtlMs,
+  readonly owner: string
+  readonly ttlMs: number
   /** The time limit, including the wait for open transactions of the former holder. Default: `ttlMs`. */
-  timeoutMs: v.optional(durationMs()),
-  signal: v.optional(abortSignal),
-})
-export type AcquireOptions = v.InferInput<typeof AcquireOptions>
+  readonly timeoutMs?: number
+}
 
 /**
  * Acquires the lease. Returns undefined while another owner holds it.
@@ -37,19 +32,12 @@ export type AcquireOptions = v.InferInput<typeof AcquireOptions>
  * @throws COMMIT_UNKNOWN: the lease may be held until it expires
  */
 export async function acquireLease(store: Store, options: AcquireOptions): Promise<Lease | undefined> {
-  checkArguments('acquireLease', isStore(store))
-  const {
-    name,
-    owner,
-    ttlMs,
-    timeoutMs = ttlMs,
-    ...rest
-  } = resolveOptions('acquireLease', AcquireOptions, options)
-  const names = [name]
+  const { scope, name, ttlMs, timeoutMs = ttlMs } = options
+  const owner = ownerInProcess(options.owner)
   const [lease] = await acquireAll(store, {
-    ...rest,
-    names,
-    owner: ownerInProcess(owner),
+    scope,
+    names: [name],
+    owner,
     ttlMs,
     timeoutMs,
     skipLocked: false,

@@ -1,7 +1,3 @@
-import * as v from 'valibot'
-import { checkArguments } from '../../core/validation/arguments.ts'
-import { abortSignal, count, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
-import { isStore } from '../../store/arguments.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { readLeases } from './renew.ts'
@@ -18,20 +14,14 @@ export interface LeaseInfo {
   readonly leftMs: number
 }
 
-const ListOptions = v.object({
-  scope: v.optional(storedName()),
-  limit: v.optional(count(1, 1_000_000), 1_000),
-  signal: v.optional(abortSignal),
-})
-export type ListLeasesOptions = v.InferInput<typeof ListOptions>
-
-/** Returns up to `limit` leases (default 1,000), sorted by scope and name. Omit `scope` for all scopes. */
-export async function listLeases(store: Store, options: ListLeasesOptions = {}): Promise<LeaseInfo[]> {
-  checkArguments('listLeases', isStore(store))
-  const { scope, limit, signal } = resolveOptions('listLeases', ListOptions, options)
+/** Returns up to 1,000 leases, sorted by scope and name. Omit `scope` for all scopes. */
+export async function listLeases(
+  store: Store,
+  { scope }: { readonly scope?: string } = {},
+): Promise<LeaseInfo[]> {
   const rows = await store.transaction(
-    (tx) => readLeases(tx, scope === undefined ? sql`1 = 1` : sql`scope = ${scope}`, limit),
-    { readOnly: true, isolation: 'read-committed', ...(signal && { signal }) },
+    (tx) => readLeases(tx, scope === undefined ? sql`1 = 1` : sql`scope = ${scope}`, 1_000),
+    { readOnly: true, isolation: 'read-committed' },
   )
   return rows.map(({ scope, name, owner, epoch, left_ms }) => {
     const leftMs = Math.max(0, Number(left_ms))

@@ -1,23 +1,6 @@
-import * as v from 'valibot'
-import { type Check, checkArguments, show } from '../../core/validation/arguments.ts'
-import { abortSignal, durationMs, resolveOptions } from '../../core/validation/option-schemas.ts'
-import { isStore } from '../../store/arguments.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { LeaseRef } from './lease.ts'
-
-type OwnedLease = LeaseRef & { readonly owner: string }
-
-function isOwnedLease(lease: unknown): Check {
-  const { scope, name, owner, epoch } = (lease ?? {}) as Partial<OwnedLease>
-  const named = [scope, name, owner].every((part) => typeof part === 'string')
-  return (
-    (named && typeof epoch === 'bigint') || `lease must be a return value of acquireLease, got ${show(lease)}`
-  )
-}
-
-const ReleaseOptions = v.object({ timeoutMs: v.optional(durationMs()), signal: v.optional(abortSignal) })
-export type ReleaseOptions = v.InferInput<typeof ReleaseOptions>
 
 /**
  * Releases the lease, so that another owner can acquire it immediately. Returns false if the lease has a
@@ -28,11 +11,9 @@ export type ReleaseOptions = v.InferInput<typeof ReleaseOptions>
  */
 export async function releaseLease(
   store: Store,
-  lease: OwnedLease,
-  options: ReleaseOptions = {},
+  lease: LeaseRef & { readonly owner: string },
+  bounds: { readonly timeoutMs?: number; readonly signal?: AbortSignal } = {},
 ): Promise<boolean> {
-  checkArguments('releaseLease', isStore(store), isOwnedLease(lease))
-  const bounds = resolveOptions('releaseLease', ReleaseOptions, options)
   const changed = await store.transaction(
     (tx) =>
       tx.execute(

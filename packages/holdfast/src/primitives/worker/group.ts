@@ -1,4 +1,3 @@
-import { checkArguments, hasMethods, isObject } from '../../core/validation/arguments.ts'
 import type { Background } from './background.ts'
 import type { Health, HealthState } from './health.ts'
 
@@ -20,13 +19,7 @@ const WORST_FIRST: readonly HealthState[] = ['failed', 'stopped', 'starting', 'w
 export function backgroundGroup<Name extends string>(
   parts: Readonly<Record<Name, Background>>,
 ): BackgroundGroup<Name> {
-  checkArguments('backgroundGroup', isObject('parts', parts))
   const entries = Object.entries(parts) as [Name, Background][]
-  checkArguments(
-    'backgroundGroup',
-    entries.length > 0 || 'the group needs at least one part',
-    ...entries.map(([name, part]) => hasMethods(name, part, 'a background part', 'start', 'stop', 'health')),
-  )
   const all = entries.map(([, part]) => part)
   const ready = settled(all.map((part) => part.ready))
   const done = settled(all.map((part) => part.done))

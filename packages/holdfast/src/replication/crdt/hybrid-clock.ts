@@ -78,7 +78,10 @@ export function createHybridClock(options: HybridClockOptions): HybridClock {
  */
 export function nextStamp(last: HlcTimestamp, nowMs: number): HlcTimestamp {
   assertStamp(last)
-  checkArguments('nextStamp', Number.isFinite(nowMs) || `nowMs must be a number, got ${show(nowMs)}`)
+  checkArguments(
+    'createHybridClock',
+    Number.isFinite(nowMs) || `the time must be a number, got ${show(nowMs)}`,
+  )
   const { replica } = last
   const wallMs = Math.floor(nowMs)
   if (wallMs > last.wallMs) return checkWallTime({ wallMs, logical: 0, replica })

@@ -4,7 +4,6 @@ import { type ErrorRecord, recordError } from '../../core/error-record.ts'
 import { checkArguments, isText } from '../../core/validation/arguments.ts'
 import { canonicalJson } from '../../core/validation/json.ts'
 import { count, resolveOptions, text } from '../../core/validation/option-schemas.ts'
-import { isStore } from '../../store/arguments.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { Collection } from './collection.ts'
@@ -95,7 +94,6 @@ export type ConflictFilter = v.InferInput<typeof ConflictFilter>
 
 /** Returns the logged conflicts, newest first. */
 export async function listConflicts(store: Store, filter: ConflictFilter = {}): Promise<Conflict[]> {
-  checkArguments('replica.conflicts', isStore(store))
   const { limit, ...fields } = resolveOptions('replica.conflicts', ConflictFilter, filter)
   const rows = await store.read<Record<string, unknown>>(
     sql`select * from ${store.table('replica_conflict')} where ${matchingConflicts(fields)}
@@ -114,7 +112,7 @@ export function matchingConflicts({ collection, key }: ConflictFilter): Sql {
 }
 
 export async function showConflict(store: Store, id: string): Promise<Conflict | undefined> {
-  checkArguments('replica.conflict', isStore(store), isText('id', id))
+  checkArguments('replica.conflict', isText('id', id))
   const [row] = await store.read<Record<string, unknown>>(
     sql`select * from ${store.table('replica_conflict')} where id = ${id}`,
   )

@@ -14,10 +14,10 @@ interface IncomingState {
   readonly record: RecordId
   readonly state: RecordState
   /**
-   * A message older than `ageMaxMs` does not create a record, because the record may have been deleted and
+   * A message older than `maxAgeMs` does not create a record, because the record may have been deleted and
    * pruned since the message was sent.
    */
-  readonly oldest?: { readonly at: HlcTimestamp; readonly ageMaxMs: number }
+  readonly oldest?: { readonly at: HlcTimestamp; readonly maxAgeMs: number }
 }
 
 export type Merged =
@@ -68,7 +68,7 @@ export async function mergeIncoming(
 }
 
 function isTooOld(tx: Transaction, { oldest }: IncomingState): boolean {
-  return oldest !== undefined && tx.store.clock.now() - oldest.at.wallMs > oldest.ageMaxMs
+  return oldest !== undefined && tx.store.clock.now() - oldest.at.wallMs > oldest.maxAgeMs
 }
 
 async function checkVersions(

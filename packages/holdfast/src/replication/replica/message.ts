@@ -85,8 +85,8 @@ export function decodeState(json: unknown): RecordState {
   return state
 }
 
-function readTextField(message: Record<string, unknown>, name: string, lengthMax = 200): string {
-  const checked = isName(name, message[name], lengthMax)
+function readTextField(message: Record<string, unknown>, name: string, maxLength = 200): string {
+  const checked = isName(name, message[name], maxLength)
   if (checked !== true) throw malformed(`$.${name}`, checked)
   return message[name] as string
 }

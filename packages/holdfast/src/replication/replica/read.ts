@@ -1,7 +1,7 @@
 import * as v from 'valibot'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
-import { abortSignal, durationMs, resolveOptions, text } from '../../core/validation/option-schemas.ts'
+import { abortSignal, durationMs, text } from '../../core/validation/option-schemas.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import type { Collection } from './collection.ts'
@@ -11,7 +11,7 @@ import { type Reading, readRecord } from './policy.ts'
 import { loadRecord } from './record-rows.ts'
 import { type RecordId, type RecordState, recordState } from './record-state.ts'
 
-const ReadOptions = v.object({
+export const ReadOptions = v.object({
   /**
    * Pass the `context` of an earlier read or write to get a result that is at least as new. The context can
    * come from any replica. Default: the local version.
@@ -35,9 +35,8 @@ const POLL_MS = 10
 export async function readLocalRecord(
   on: Store | Transaction,
   { id, record, collection }: { id: ReplicaId; record: RecordId; collection: Collection },
-  given: ReadOptions,
+  { atLeast, waitTimeoutMs, signal }: v.InferOutput<typeof ReadOptions>,
 ): Promise<FoundRecord> {
-  const { atLeast, waitTimeoutMs, signal } = resolveOptions('replica.get', ReadOptions, given)
   const { clock } = 'store' in on ? on.store : on
   const endMs = clock.monotonic() + waitTimeoutMs
   for (;;) {

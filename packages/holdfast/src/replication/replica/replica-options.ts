@@ -6,7 +6,7 @@ import {
   count,
   durationMs,
   type EntriesOf,
-  log,
+  ownLog,
   resolveOptions,
   storedName,
 } from '../../core/validation/option-schemas.ts'
@@ -47,14 +47,15 @@ export interface ResolvedReplica {
 }
 
 /** @throws CONFIG_INVALID with a list of all invalid options */
-export function resolveReplicaOptions(given: ReplicaOptions<Collections>): ResolvedReplica {
-  const names = isObject('collections', given.collections) === true ? Object.keys(given.collections) : []
-  const options = resolveOptions('createReplica', schemaOf(given.id, names), given)
+export function resolveReplicaOptions(given: ReplicaOptions<Collections>, defaultLog: Log): ResolvedReplica {
+  const names = isObject('collections', given?.collections) === true ? Object.keys(given.collections) : []
+  const options = resolveOptions('createReplica', schemaOf(given?.id, names), given)
   const collections = Object.entries(options.collections).map(
     ([name, one]) => [name, resolveCollection(name, one)] as const,
   )
   return Object.freeze({
     ...options,
+    log: options.log ?? defaultLog,
     members: Object.freeze(options.members),
     collections: new Map(collections),
   })
@@ -80,16 +81,16 @@ function schemaOf(id: ReplicaId, names: readonly string[]) {
     set: v.optional(storedName(40), 'default'),
     maxPayloadBytes: v.optional(count(1, 1_048_576), 65_536),
     maxDriftMs: v.optional(durationMs({ min: 0 }), 60_000),
-    log,
+    log: ownLog,
   } satisfies EntriesOf<ReplicaOptions<Collections>>)
 }
 
 /** @throws CONFIG_INVALID for a collection that is not declared */
-export function collectionOf({ collections }: ResolvedReplica, name: string): Collection {
+export function collectionOf(subject: string, { collections }: ResolvedReplica, name: string): Collection {
   const found = collections.get(name)
   if (found !== undefined) return found
   throw new HoldfastError('CONFIG_INVALID', {
-    subject: 'replica',
+    subject,
     problems: [
       `collection ${JSON.stringify(name)} is not declared (known: ${[...collections.keys()].join(', ')})`,
     ],

@@ -1,14 +1,12 @@
 import { randomUUID } from 'node:crypto'
-import { type Log, withInfoAsDebug } from '../../core/diagnostics/log.ts'
-import { HoldfastError } from '../../core/errors/errors.ts'
+import { withInfoAsDebug } from '../../core/diagnostics/log.ts'
 import { aborted } from '../../core/time/abort.ts'
 import { after } from '../../core/time/timer.ts'
-import { checkArguments, isText } from '../../core/validation/arguments.ts'
+import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
 import { TIMER_MAX_MS } from '../../core/validation/option-schemas.ts'
 import type { Broker } from '../../messaging/broker/broker.ts'
 import type { Consumer, ConsumerStats } from '../../messaging/inbox/consumer.ts'
 import { createInbox } from '../../messaging/inbox/inbox.ts'
-import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { Relay } from '../../messaging/outbox/relay/relay.ts'
 import type { RelayStats } from '../../messaging/outbox/relay/stats.ts'
 import { type Background, background, type Life } from '../../primitives/worker/background.ts'
@@ -17,15 +15,14 @@ import { backgroundGroup } from '../../primitives/worker/group.ts'
 import type { Health } from '../../primitives/worker/health.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import { requireRevision } from '../../store/migrations/migration-runner.ts'
-import type { Store, Transaction } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import { readMembership, storeSettings } from './members.ts'
-import type { MergeSettings } from './merge-incoming.ts'
 import { encodeReplicaMessage, topicOf } from './message.ts'
+import type { PeerLink } from './peer-link.ts'
 import { prune } from './prune.ts'
 import { type PullReport, pull } from './pull.ts'
-import type { ResolvedReplica } from './replica-options.ts'
-import { type ReplicaStartOptions, type ResolvedStart, resolveStartOptions } from './start-options.ts'
+import type { LocalReplica } from './replica.ts'
+import type { ResolvedReplication } from './replication-options.ts'
 import { replicaTables } from './tables.ts'
 
 export interface RunningStats {
@@ -35,33 +32,14 @@ export interface RunningStats {
   readonly pullsFailed: number
 }
 
-export interface Running extends Background {
-  /** Pulls from the peer now. @throws REPLICA_PEER_UNAVAILABLE */
-  pull(peer: ReplicaId): Promise<PullReport>
-  stats(): RunningStats
-}
-
-interface RunningParts extends MergeSettings {
-  readonly store: Store
-  readonly options: ResolvedReplica
-  readonly log: Log
-  readonly outbox: Outbox
-  identify(tx: Transaction): Promise<void>
-  receive(tx: Transaction, payload: unknown, maxMessageAgeMs: number | undefined): Promise<unknown>
-}
-
-/** @throws CONFIG_INVALID with a list of all invalid options */
-export function startReplica(given: ReplicaStartOptions, parts: Omit<RunningParts, 'log'>): Running {
-  const options = resolveStartOptions(given, parts.options)
-  return new RunningReplica(options, { ...parts, log: options.log ?? parts.options.log })
-}
-
-class RunningReplica implements Running {
+/** Sends and receives changes, pulls from peers, and prunes. Opens its own broker, and closes it in `stop`. */
+export class RunningReplica implements Background {
   /** Resolves when the relay and the consumer are ready, even if no peer is reachable. */
   readonly ready: Promise<void>
   readonly #part: Background
-  readonly #parts: RunningParts
-  readonly #given: ResolvedStart
+  readonly #replica: LocalReplica
+  readonly #given: ResolvedReplication
+  readonly #broker: Broker | undefined
   /** Aborts calls of `pull()` when the replica stops. */
   readonly #ended = new AbortController()
   #relay: Relay | undefined
@@ -69,23 +47,18 @@ class RunningReplica implements Running {
   #pulls = 0
   #pullsFailed = 0
 
-  constructor(given: ResolvedStart, parts: RunningParts) {
+  constructor(replica: LocalReplica, given: ResolvedReplication) {
+    this.#replica = replica
     this.#given = given
-    this.#parts = parts
-    const { store, options, log } = parts
-    const { autostart, signal } = given
-    this.#part = background(
-      {
-        name: 'replica',
-        fields: { replica: options.id },
-        clock: store.clock,
-        log,
-        drainTimeoutMs: 10_000,
-        autostart,
-        signal,
-      },
-      (life) => this.#run(life),
-    )
+    this.#broker = given.broker?.()
+    if (given.broker !== undefined)
+      checkArguments(
+        'replica.replication',
+        hasMethods('the result of broker()', this.#broker, 'a broker', 'publish'),
+      )
+    const { id, log } = replica.options
+    const about = { name: 'replica', fields: { replica: id }, clock: replica.store.clock, log }
+    this.#part = background({ ...about, drainTimeoutMs: 10_000, autostart: false }, (life) => this.#run(life))
     this.ready = this.#part.ready.then(async () => {
       await Promise.all([this.#relay?.ready, this.#consumer?.ready])
     })
@@ -116,20 +89,14 @@ class RunningReplica implements Running {
 
   async #pull(peer: ReplicaId, stopping: AbortSignal): Promise<PullReport> {
     const { peers, pullTimeoutMs } = this.#given
-    checkArguments('replica.pull', isText('peer', peer))
-    const link = peers[peer]
-    if (link === undefined)
-      throw new HoldfastError('CONFIG_INVALID', {
-        subject: 'replica.pull',
-        problems: [`the option peers does not contain a link to "${peer}"`],
-      })
+    const link = peers[peer] as PeerLink
     const timeout = new AbortController()
-    const timer = after(this.#parts.store.clock, pullTimeoutMs, () =>
+    const timer = after(this.#replica.store.clock, pullTimeoutMs, () =>
       timeout.abort(new DOMException(`the pull did not finish within ${pullTimeoutMs} ms`, 'TimeoutError')),
     )
     const signal = AbortSignal.any([stopping, timeout.signal])
     try {
-      const report = await pull({ ...this.#parts, peer, link, signal })
+      const report = await pull({ ...this.#replica, log: this.#replica.options.log, peer, link, signal })
       this.#pulls++
       return report
     } catch (error) {
@@ -150,7 +117,7 @@ class RunningReplica implements Running {
   }
 
   stop(options?: { readonly drainTimeoutMs?: number }): Promise<void> {
-    return this.#part.stop(options)
+    return this.#part.stop(options).finally(() => this.#broker?.close())
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -158,16 +125,17 @@ class RunningReplica implements Running {
   }
 
   async #run(life: Life): Promise<void> {
-    const { store, options } = this.#parts
+    const { store, options } = this.#replica
     await store.transaction(
       async (tx) => {
         await requireRevision(tx, replicaTables)
-        await this.#parts.identify(tx)
-        await storeSettings(tx, options, this.#given.broker !== undefined)
+        await this.#replica.identify(tx)
+        await storeSettings(tx, options, this.#broker !== undefined)
       },
       { signal: life.stopping, timeoutMs: START_TIMEOUT_MS },
     )
-    const { broker, peers, pullIntervalMs, heartbeatIntervalMs, pruneIntervalMs } = this.#given
+    const broker = this.#broker
+    const { peers, pullIntervalMs, heartbeatIntervalMs, pruneIntervalMs } = this.#given
     const tasks = Object.keys(peers).map((peer) =>
       periodic(`pull from ${peer}`, pullIntervalMs, (signal) => this.#pull(peer, signal)),
     )
@@ -184,13 +152,13 @@ class RunningReplica implements Running {
   }
 
   #startMessages(broker: Broker): Background {
-    const { set, id } = this.#parts.options
+    const { set, id } = this.#replica.options
     const { concurrency, ttlMs, peers, maxMessageAgeMs } = this.#given
-    const { store } = this.#parts
-    const log = withInfoAsDebug(this.#parts.log)
+    const { store } = this.#replica
+    const log = withInfoAsDebug(this.#replica.options.log)
     // If no peers are configured, deleted records are never pruned, so a message of any age can be merged.
-    const ageMaxMs = Object.keys(peers).length > 0 ? maxMessageAgeMs : undefined
-    const relay = this.#parts.outbox.relay({ broker, ttlMs, log })
+    const maxAgeMs = Object.keys(peers).length > 0 ? maxMessageAgeMs : undefined
+    const relay = this.#replica.outbox.relay({ broker, ttlMs, log })
     const inbox = createInbox(store, { retentionMs: INBOX_WINDOW_MS, maxPayloadBytes: 268_435_456 })
     const consumer = inbox.consumer({
       broker,
@@ -199,7 +167,7 @@ class RunningReplica implements Running {
       concurrency,
       ttlMs,
       log,
-      handler: (tx, message) => this.#parts.receive(tx, message.payload, ageMaxMs),
+      handler: (tx, message) => this.#replica.receive(tx, message.payload, maxAgeMs),
     })
     this.#relay = relay
     this.#consumer = consumer
@@ -207,30 +175,30 @@ class RunningReplica implements Running {
   }
 
   async #pulse(broker: Broker, signal: AbortSignal): Promise<void> {
-    const { set, id } = this.#parts.options
+    const { set, id } = this.#replica.options
     const payload = JSON.stringify(encodeReplicaMessage({ kind: 'pulse', from: id }))
-    const publishedAtMs = this.#parts.store.clock.now()
+    const publishedAtMs = this.#replica.store.clock.now()
     const message = { id: randomUUID(), topic: topicOf(set), key: null, headers: {}, payload, publishedAtMs }
     await broker.publish([message], { signal })
   }
 
   /** Empties the outbox of changes from before the first start, or from a time with a broker. */
   async #discardChanges(signal: AbortSignal): Promise<void> {
-    const { store, outbox, log } = this.#parts
+    const { store, outbox, options } = this.#replica
     const isLeft = async () =>
       (await outbox.stats()).backlog > 0 && !(await readMembership(store))?.usesBroker
     if (!(await isLeft())) return
     await using _relay = outbox.relay({
       broker: NO_BROKER,
       ttlMs: this.#given.ttlMs,
-      log: withInfoAsDebug(log),
+      log: withInfoAsDebug(options.log),
     })
     while (await isLeft()) await store.clock.sleep(200, signal)
   }
 
   #prune(signal: AbortSignal): Promise<unknown> {
     const { maxMessageAgeMs, conflictRetentionMs } = this.#given
-    const { store, options } = this.#parts
+    const { store, options } = this.#replica
     return prune(store, options, { maxMessageAgeMs, conflictRetentionMs, signal })
   }
 }

@@ -19,7 +19,7 @@ interface TransactionLimits {
 /** The most common options. `resolveTransactionOptions` skips validation for these objects. */
 export const DEFAULTS: TransactionOptions = {}
 export const READ_ONLY: TransactionOptions = { readOnly: true }
-const DEFAULT_LIMITS: TransactionLimits = {
+export const DEFAULT_LIMITS: TransactionLimits = {
   timeoutMs: 30_000,
   retry: { maxAttempts: 11, initialDelayMs: 4, maxDelayMs: 250 },
 }
@@ -27,7 +27,7 @@ export const transactionRetry = retryOption({ defaults: DEFAULT_LIMITS.retry, at
 /** The options for short, high-priority statements, such as releasing a lock. */
 export const URGENT = { urgent: true, timeoutMs: 10_000, retry: DEFAULT_LIMITS.retry } as const
 
-const ISOLATION_LEVELS = ['read-committed', 'repeatable-read', 'serializable'] as const
+export const ISOLATION_LEVELS = ['read-committed', 'repeatable-read', 'serializable'] as const
 export const isolation = oneOf(...ISOLATION_LEVELS)
 
 const Options = v.object({

@@ -1,55 +1,24 @@
-import * as v from 'valibot'
-import {
-  abortSignal,
-  ageMs,
-  durationMs,
-  type EntriesOf,
-  flag,
-  resolveOptions,
-} from '../../core/validation/option-schemas.ts'
 import { type Background, background } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
-import type { Store } from '../../store/store.ts'
-import type { RecoverOptions, RecoveryOptions, ResolvedTwoPhase } from './options.ts'
-import { IN_DOUBT_MS } from './options.ts'
-import type { RecoveryReport } from './recover.ts'
-
-export interface Recovery extends Background {
-  /** The report of the most recent recovery pass. */
-  readonly last: RecoveryReport | undefined
-}
-
-const Options = v.object({
-  intervalMs: v.optional(durationMs(), 5_000),
-  inDoubtTimeoutMs: v.optional(ageMs, IN_DOUBT_MS),
-  timeoutMs: v.optional(durationMs(), 5_000),
-  autostart: v.optional(flag, true),
-  signal: v.optional(abortSignal),
-} satisfies EntriesOf<RecoveryOptions>)
+import type { RecoveryOptions } from './options.ts'
+import type { TwoPhase } from './two-phase.ts'
 
 /** Periodically ends the prepared transactions of coordinators that have crashed. */
-export function startRecovery(
-  store: Store,
-  { name, log }: ResolvedTwoPhase,
-  given: RecoveryOptions,
-  recoverOnce: (options: RecoverOptions) => Promise<RecoveryReport>,
-): Recovery {
-  const { intervalMs, signal, autostart, ...limits } = resolveOptions('recovery', Options, given)
-  let last: RecoveryReport | undefined
+export function backgroundRecovery(
+  twoPhase: TwoPhase,
+  { intervalMs, ...limits }: RecoveryOptions & { readonly intervalMs: number },
+): Background {
+  const { name, log } = twoPhase.options
   let reported = new Set<string>()
-  const options = {
+  const about = {
     name: 'two-phase recovery',
     fields: { twoPhase: name },
-    clock: store.clock,
-    log,
-    drainTimeoutMs: 5_000,
-    autostart,
-    signal,
+    clock: twoPhase.decisionStore.clock,
   }
-  const worker = background(options, (life) => {
+  return background({ ...about, log, drainTimeoutMs: 5_000, autostart: false }, (life) => {
     const finishing = life.activity('finish all two-phase transactions')
     return every(life, { name: 'recover two-phase transactions', intervalMs }, async () => {
-      last = await recoverOnce({ ...limits, signal: life.aborting })
+      const last = await twoPhase.recover({ ...limits, signal: life.aborting })
       life.started()
       const absent = last.unreachable[0] ?? last.pending[0]?.participant
       for (const { id, lostIn } of last.lost.filter(({ id }) => !reported.has(id)))
@@ -68,5 +37,4 @@ export function startRecovery(
       if (last.committed + last.rolledBack > 0) life.log.info('two-phase transactions recovered', { ...last })
     })
   })
-  return Object.defineProperty(worker, 'last', { get: () => last, enumerable: true }) as Recovery
 }

@@ -153,10 +153,10 @@ export interface LogRequestLimits {
 }
 
 export interface DecisionFilter {
-  readonly ids?: readonly string[]
+  readonly ids?: readonly string[] | undefined
   /** Includes decisions that all participants have applied. Default false. */
-  readonly finished?: boolean
-  readonly limit?: number
+  readonly finished?: boolean | undefined
+  readonly limit?: number | undefined
 }
 
 export function listDecisions(

@@ -1,15 +1,15 @@
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { afterEach, describe, expect, it, vi } from 'vitest'
+import { hfOn, locksOn, startReplication } from '../../../../../test/support/on-store.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { adminOf } from '../../../src/admin/api/index.ts'
+import { createReplica } from '../../../src/api/replica.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
 import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { defineCollection } from '../../../src/replication/replica/collection.ts'
-import { createReplica } from '../../../src/replication/replica/replica.ts'
 import { move, moved, openWorld } from '../../workflows/two-phase/world.ts'
 import { ANN, exactly, fill, finish, hideCard, run } from './scene.ts'
 
@@ -99,7 +99,7 @@ describe.each(storeKinds)('operations on %s', (kind) => {
 
   it('release only the holder that the operator saw', async () => {
     await using opened = await freshStore(kind)
-    await using locks = createLocks(opened.store, { log })
+    await using locks = locksOn(opened.store, { log })
     const operations = adminOf(opened.store)
     const release = async () => {
       const holder = (await operations.locks()).locks?.[0]?.holders[0]?.holder as string
@@ -119,7 +119,7 @@ describe.each(storeKinds)('operations on %s', (kind) => {
 
   it.each([false, true])('release only the holders in the plan (`locks` option set: %s)', async (isGiven) => {
     await using opened = await freshStore(kind)
-    await using locks = createLocks(opened.store, { log })
+    await using locks = locksOn(opened.store, { log })
     const operations = adminOf(opened.store, isGiven ? { locks } : {})
     const action = 'locks.release'
     const share = (name: string) => locks.acquireShared(name)
@@ -153,11 +153,11 @@ describe.each(storeKinds)('operations on %s', (kind) => {
       members: ['berlin', 'paris'],
       collections: { cart: defineCollection<{ card: string }>({ merge: 'last-writer-wins' }) },
     }
-    const berlin = createReplica(here.store, { id: 'berlin', ...shared })
-    const paris = createReplica(there.store, { id: 'paris', ...shared })
+    const berlin = createReplica(hfOn(here.store), { id: 'berlin', ...shared })
+    const paris = createReplica(hfOn(there.store), { id: 'paris', ...shared })
     await here.store.transaction((tx) => berlin.put(tx, 'cart', 'c', { card: 'secret 1' }))
     await there.store.transaction((tx) => paris.put(tx, 'cart', 'c', { card: 'secret 2' }))
-    await using running = berlin.start({
+    await using running = startReplication(berlin, {
       peers: { paris: { ask: (question: never) => paris.answer(question) } as never },
     })
     await running.pull('paris')
@@ -203,7 +203,7 @@ it('does not blame tables if the locks are in a Redis server that cannot be read
   await using opened = await freshStore('sqlite')
   const client = new Redis({ lazyConnect: true })
   client.disconnect()
-  await using locks = createLocks(redisLocks(client), { log })
+  await using locks = locksOn(redisLocks(client), { log })
   expect(await adminOf(opened.store, { locks }).now()).toMatchObject({
     locks: null,
     warnings: [{ found: expect.stringMatching(/^could not read the status of "lock": .*redis/i) }],

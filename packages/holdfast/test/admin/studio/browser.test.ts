@@ -2,10 +2,12 @@
  * Tests the studio in Chromium while the demo's services run. The tests of views must run first, because the
  * tests of actions delete the rows that the views show.
  */
+
 import express from 'express'
 import type { Browser, Page } from 'playwright-core'
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type BadNight, startBadNight } from '../../../../../scripts/studio/bad-night.ts'
+import { twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { startPostgres } from '../../../../../test/support/postgres-server.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import type { StudioOptions } from '../../../src/admin/studio/options.ts'
@@ -13,8 +15,8 @@ import { studio } from '../../../src/admin/studio/studio.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
-import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 import { saga } from '../../workflows/saga/engine.ts'
+
 import { launchChromium } from './chromium.ts'
 import { startCommand } from './command.ts'
 import { listen, proxyTo } from './http.ts'
@@ -117,8 +119,10 @@ describe('views', () => {
   it('counts a transaction that is undecided and prepared only in another database', async () => {
     const { store, bank } = night
     const hang = failpoints.arm('two-phase.prepared', 'pause')
-    await using twoPhase = createTwoPhase(store, { participants: { shop: store, bank: bank.store } })
-    const ended = twoPhase([store, bank.store], ([_, tx]) => tx.execute('delete from payout where cents = 0'))
+    await using twoPhase = twoPhaseOn(store, { participants: { shop: store, bank: bank.store } })
+    const ended = twoPhase.run([store, bank.store], ([_, tx]) =>
+      tx.execute('delete from payout where cents = 0'),
+    )
     try {
       await hang.reached
       using server = await listen(handlerWith({ participants: { bank: bank.store } }))

@@ -3,10 +3,10 @@ import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
+import { locksOn } from '../../../../../test/support/on-store.ts'
 import { describeWith, redisServer } from '../../../../../test/support/servers.ts'
 import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { SESSION_HEADER } from '../../../src/admin/studio/protocol.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import { runHoldfast } from '../../cli/process.ts'
 import { startCommand } from './command.ts'
 import { listen, readUrl, send } from './http.ts'
@@ -54,7 +54,7 @@ describeWith(await redisServer(), 'locks in Redis', (url) => {
     const store = ['--store', `sqlite:${folder.file('shop.db')}`]
     await runHoldfast(['migrate', ...store])
     const prefix = `${randomUUID()}:`
-    await using locks = createLocks(redisLocks(client, { prefix }))
+    await using locks = locksOn(redisLocks(client, { prefix }))
     await locks.acquire('invoice:42')
     const address = new URL(url)
     await using proxy = await tcpProxy({ target: { host: address.hostname, port: Number(address.port) } })

@@ -1,9 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { keepLeases } from '../../../../../test/contracts/base/keepers.ts'
+import { campaign, hfOn, locksOn, startPart } from '../../../../../test/support/on-store.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { election, type Term } from '../../../src/concurrency/lock/election.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
+import { defineLeader } from '../../../src/api/locks.ts'
+import type { Candidate, Term } from '../../../src/concurrency/lock/election.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { fence } from '../../../src/primitives/fence/fence.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -22,27 +23,27 @@ describe.each(stores)('on $name', ({ open }) => {
     new Promise<void>((resolve) => term.signal.addEventListener('abort', () => resolve(), { once: true }))
 
   it('throws immediately if the work is not a function', () => {
-    expect(() => election(createLocks(store), 'reports').run(undefined as never)).toThrow(
-      'work must be a function',
+    expect(() => campaign(locksOn(store), 'reports', undefined as never)).toThrow(
+      'defineLeader: the work must be a function',
     )
   })
 
   it('logs no error if the work ends with the abort of its term', async () => {
     const write = vi.fn()
-    const vote = election(createLocks(store), 'reports', { log: { warn: write, error: write } })
-    const candidate = vote.run(({ signal }) => sleep(600_000, undefined, { signal }))
+    const locks = locksOn(store, { log: { warn: write, error: write } })
+    const candidate = campaign(locks, 'reports', ({ signal }) => sleep(600_000, undefined, { signal }))
     await until(() => candidate.term)
     await candidate.stop()
     expect(write).not.toHaveBeenCalled()
   })
 
   it('a follower reports an outage in its health and logs it once', async () => {
-    await using leader = election(createLocks(store), 'reports').run(untilAborted)
+    await using leader = campaign(locksOn(store), 'reports', untilAborted)
     await until(() => leader.term)
     const write = vi.fn()
     const log = { warn: write, error: write }
     const engine = storeLocks(store)
-    await using follower = election(createLocks(engine, { log }), 'reports', { log }).run(untilAborted)
+    await using follower = campaign(locksOn(engine, { log }), 'reports', untilAborted)
     await follower.ready
     const enqueue = vi.spyOn(engine, 'enqueue').mockRejectedValue(new Error('down'))
     await until(() => enqueue.mock.calls.length > 3)
@@ -60,22 +61,24 @@ describe.each(stores)('on $name', ({ open }) => {
   })
 
   it('elects one leader at a time, and each new leader has a higher token', async () => {
-    const locks = createLocks(store)
-    const vote = election(locks, 'reports', { pollIntervalMs: 20 })
+    const locks = locksOn(store)
     const terms: string[] = []
-    const campaign = (who: string) =>
-      vote.run(
+    const define = (who: string) =>
+      defineLeader(
+        hfOn(store),
+        'reports',
         async (term) => {
           terms.push(`${who} ${term.token}`)
           await untilAborted(term)
           terms.push(`${who} ends`)
         },
-        { campaignDelayMs: 60_000 },
+        { locks, pollIntervalMs: 20, campaignDelayMs: 60_000 },
       )
-    await using a = campaign('a')
+    const vote = define('a')
+    await using a = startPart<Candidate>(vote)
     await until(() => a.term)
-    await using b = campaign('b')
-    await using c = campaign('c')
+    await using b = startPart<Candidate>(define('b'))
+    await using c = startPart<Candidate>(define('c'))
     await until(async () => (await locks.show('election/reports'))?.waiters.length === 2)
     const [first, second] = [a.term as Term, b.term]
     expect(second).toBeUndefined()
@@ -87,7 +90,7 @@ describe.each(stores)('on $name', ({ open }) => {
       for await (const leader of vote.observe({ signal: abort.signal })) seen.push(leader?.token)
     })()
     await until(() => seen.length === 1)
-    const next = await vote.handOver(a)
+    const next = await vote.handOver()
     expect(next?.token).toBeGreaterThan(first.token)
     await until(() => b.term ?? c.term)
     expect(first.signal.aborted).toBe(true)
@@ -107,24 +110,25 @@ describe.each(stores)('on $name', ({ open }) => {
   })
 
   it('ends a term if the lock is released by force or the work throws', async () => {
-    const locks = createLocks(store)
-    const vote = election(locks, 'e', { ttlMs: 300 })
-    await using a = vote.run(untilAborted, { campaignDelayMs: 1 })
+    const locks = locksOn(store)
+    await using a = campaign(locks, 'e', untilAborted, { ttlMs: 300, campaignDelayMs: 1 })
     const first = await until(() => a.term)
     await locks.forceRelease('election/e')
     await until(() => first.signal.aborted)
     await until(() => a.term !== undefined && a.term.token > first.token)
     await a.stop()
     let runs = 0
-    await using b = vote.run(
+    await using b = campaign(
+      locks,
+      'e',
       async () => {
         runs += 1
         throw new Error('work failed')
       },
-      { campaignDelayMs: 1 },
+      { ttlMs: 300, campaignDelayMs: 1 },
     )
     await until(() => runs >= 2)
     await b.stop()
-    expect(await vote.leader()).toBeUndefined()
+    expect(await defineLeader(hfOn(store), 'e', untilAborted).leader()).toBeUndefined()
   })
 })

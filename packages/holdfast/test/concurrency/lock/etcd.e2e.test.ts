@@ -3,9 +3,9 @@ import { Etcd3 } from 'etcd3'
 import { etcdLocks } from 'holdfast/etcd'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
+import { locksOn } from '../../../../../test/support/on-store.ts'
 import { describeWith, etcdServer } from '../../../../../test/support/servers.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 
@@ -33,7 +33,7 @@ describeWith(await etcdServer(), 'etcd', (url) => {
 
   it('show and list report the remaining time of each lease, rounded up to whole seconds', async () => {
     const client = new Etcd3({ hosts: url })
-    const locks = createLocks(etcdLocks(client, { prefix: `left/${randomUUID()}/` }))
+    const locks = locksOn(etcdLocks(client, { prefix: `left/${randomUUID()}/` }))
     try {
       const lock = await locks.acquire('a', { ttlMs: 60_000 })
       const waiting = locks.acquire('a', { ttlMs: 30_000 })

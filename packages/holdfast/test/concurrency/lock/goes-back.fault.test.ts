@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
 import { keepStore } from '../../../../../test/support/go-back.ts'
+import { campaign, locksOn } from '../../../../../test/support/on-store.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { election, type Term } from '../../../src/concurrency/lock/election.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
+import type { Term } from '../../../src/concurrency/lock/election.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
@@ -20,7 +20,7 @@ describe.each(storeKinds)('locks after %s is restored from a backup', (kind) => 
     async (name) => {
       await using opened = await freshStore(kind)
       await using elsewhere = await freshStore('sqlite')
-      await using locks = createLocks(opened.store)
+      await using locks = locksOn(opened.store)
       await (await locks.acquire('used', LONG)).release()
       const goBack = await keepStore(opened)
       await (await locks.acquire(name, LONG)).release()
@@ -56,15 +56,17 @@ describe.each(storeKinds)('locks after %s is restored from a backup', (kind) => 
   it('a leader whose lock was lost ends its term and is elected again', async () => {
     await using opened = await freshStore(kind)
     await using elsewhere = await freshStore('sqlite')
-    await using locks = createLocks(opened.store, { log: silentLog })
+    await using locks = locksOn(opened.store, { log: silentLog })
     const goBack = await keepStore(opened)
     const terms: Term[] = []
-    await using _candidate = election(locks, 'cron', { ttlMs: 3_000, log: silentLog }).run(
+    await using _candidate = campaign(
+      locks,
+      'cron',
       async (term) => {
         terms.push(term)
         await aborted(term.signal)
       },
-      { campaignDelayMs: 0 },
+      { ttlMs: 3_000, campaignDelayMs: 0 },
     )
     const former = await until(() => terms[0])
     await present(elsewhere.store, former)

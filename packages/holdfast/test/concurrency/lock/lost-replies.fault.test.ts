@@ -2,6 +2,7 @@
  * Tests lock requests that the server executes but whose reply is lost. Such a request must not stay in the
  * lock's queue for longer than its lease, and `acquire` must never return a lock that is not held.
  */
+
 import { randomUUID } from 'node:crypto'
 import { Etcd3 } from 'etcd3'
 import { etcdLocks } from 'holdfast/etcd'
@@ -11,6 +12,7 @@ import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import pg from 'pg'
 import { afterEach, describe, expect, it } from 'vitest'
+import { locksOn } from '../../../../../test/support/on-store.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import {
   describeWith,
@@ -23,7 +25,7 @@ import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.t
 import { until } from '../../../../../test/support/wait.ts'
 import { migrate } from '../../../src/admin/tables/index.ts'
 import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
-import { createLocks, type Locks } from '../../../src/concurrency/lock/locks.ts'
+import type { Locks } from '../../../src/concurrency/lock/locks.ts'
 import { lockTables } from '../../../src/concurrency/lock/store/tables.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 
@@ -86,7 +88,7 @@ async function throughProxy(
     const pool = new pg.Pool({ connectionString: url.href })
     pool.on('error', () => {})
     ends.push(() => pool.end())
-    return opened(createLocks(postgres(pool)), createLocks(postgres(database.pool)), proxy)
+    return opened(locksOn(postgres(pool)), locksOn(postgres(database.pool)), proxy)
   }
   const at = address(backend.server)
   const [host = '', port] = at.split(':')
@@ -94,7 +96,7 @@ async function throughProxy(
   ends.push(() => proxy.close())
   const [far, near] = [await backend.connect(`${proxy.host}:${proxy.port}`), await backend.connect(at)]
   ends.push(far.end, near.end)
-  return opened(createLocks(far.engine), createLocks(near.engine), proxy)
+  return opened(locksOn(far.engine), locksOn(near.engine), proxy)
 }
 
 function opened(locks: Locks, direct: Locks, proxy: TcpProxy) {

@@ -7,6 +7,7 @@ import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Cluster, Redis, type RedisOptions } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { campaign, locksOn } from '../../../../../test/support/on-store.ts'
 import { freePorts } from '../../../../../test/support/ports.ts'
 import {
   describeWith,
@@ -19,9 +20,7 @@ import {
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { election } from '../../../src/concurrency/lock/election.ts'
 import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
@@ -31,7 +30,7 @@ async function expectNoRetry(
   message: RegExp,
   code = 'LOCK_ENGINE_UNUSABLE',
 ): Promise<void> {
-  await using locks = createLocks(engine)
+  await using locks = locksOn(engine)
   const enqueue = vi.spyOn(engine, 'enqueue')
   await expect(locks.acquire('job', { waitTimeoutMs: 5_000 })).rejects.toMatchObject({
     code,
@@ -87,7 +86,7 @@ describeWith(installed('redis-server'), 'acquire on Redis', () => {
   it('leaves the queue if the user lacks the permission to subscribe', async () => {
     const client = connect(await forThisTest(ownRedis()))
     await client.call('acl', 'setuser', 'default', 'resetchannels')
-    await using locks = createLocks(redisLocks(client))
+    await using locks = locksOn(redisLocks(client))
     await locks.acquire('job')
     await expectNoRetry(redisLocks(client), /channels/)
     expect((await locks.show('job'))?.waiters).toEqual([])
@@ -104,9 +103,9 @@ describeWith(installed('redis-server'), 'acquire on Redis', () => {
   it('is repeated by a candidate until an operator has fixed the cause', async () => {
     const client = connect(await forThisTest(ownRedis()))
     await client.call('acl', 'setuser', 'default', '-@scripting')
-    await using locks = createLocks(redisLocks(client))
+    await using locks = locksOn(redisLocks(client))
     const log = { ...silentLog, warn: vi.fn() }
-    await using candidate = election(locks, 'job', { log }).run((term) => aborted(term.signal))
+    await using candidate = campaign(locks, 'job', (term) => aborted(term.signal))
     await until(() => log.warn.mock.calls.length > 0)
     await client.call('acl', 'setuser', 'default', '+@all')
     await until(() => candidate.term)
@@ -126,8 +125,8 @@ describeWith(installed('redis-server'), 'acquire on Redis', () => {
     const cluster = new Cluster(urls)
     onTestFinished(() => cluster.disconnect())
 
-    await using ann = createLocks(redisLocks(cluster))
-    await using ben = createLocks(redisLocks(cluster))
+    await using ann = locksOn(redisLocks(cluster))
+    await using ben = locksOn(redisLocks(cluster))
     const first = await ann.acquire('{a}', { ttlMs: 600_000 })
     const waiting = ben.acquire('{a}', { ttlMs: 600_000 })
     await until(async () => (await ann.show('{a}'))?.waiters.length === 1)

@@ -7,9 +7,9 @@
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { expect, it } from 'vitest'
+import { locksOn } from '../../../../../test/support/on-store.ts'
 import { describeWith, findBinary, ownRedis, type Server } from '../../../../../test/support/servers.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import { fence } from '../../../src/primitives/fence/fence.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
 
@@ -29,7 +29,7 @@ describeWith(server, 'Redis with a replica', () => {
       await using opened = await (stores[0] as (typeof stores)[0]).open()
       const { store } = opened
       try {
-        const before = createLocks(redisLocks(primary), { owner: 'before' })
+        const before = locksOn(redisLocks(primary), { owner: 'before' })
         await (await before.acquire('account')).release()
         const { host, port } = primary.options
         await replica.replicaof(host as string, port as number)
@@ -40,7 +40,7 @@ describeWith(server, 'Redis with a replica', () => {
         await replica.replicaof('NO', 'ONE')
         const one = await before.acquire('account', { ttlMs: 60_000 })
         await primaryServer.kill()
-        const after = createLocks(redisLocks(replica), { owner: 'after' })
+        const after = locksOn(redisLocks(replica), { owner: 'after' })
         const two = await after.acquire('account', { ttlMs: 60_000 })
 
         expect([one.isHeld(), two.isHeld()]).toEqual([true, true]) // mutual exclusion is lost

@@ -3,9 +3,10 @@ import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
+import { locksOn } from '../../../../../test/support/on-store.ts'
 import { describeWith, redisServer } from '../../../../../test/support/servers.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { createLocks, type Locks } from '../../../src/concurrency/lock/locks.ts'
+import type { Locks } from '../../../src/concurrency/lock/locks.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 
@@ -49,7 +50,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
 
   it('acquire is one script call and so is release', async () => {
     const client = connect()
-    const locks = createLocks(redisLocks(client, { prefix: prefix() }))
+    const locks = locksOn(redisLocks(client, { prefix: prefix() }))
     await (await locks.acquire('warm')).release()
     const calls = async () =>
       Number(/cmdstat_evalsha:calls=(\d+)/.exec(await client.info('commandstats'))?.[1] ?? 0)
@@ -60,7 +61,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
 
   it('issues higher tokens after Redis has lost all data, and the former holder notices the loss', async () => {
     const [client, at] = [connect(), prefix()]
-    const locks = createLocks(redisLocks(client, { prefix: at }))
+    const locks = locksOn(redisLocks(client, { prefix: at }))
     const lock = await locks.acquire('a', { ttlMs: 300 })
     await client.del(`${at}lock:a`, `${at}token`)
     const next = await locks.acquire('a', { ttlMs: 300 })
@@ -74,7 +75,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
     // The Redis scripts find a holder by the end of its name. To test that they do not confuse holders, use
     // two owner labels of which one is a suffix of the other.
     const [locks, others] = ['b', 'a% b'].map((owner) =>
-      createLocks(redisLocks(client, { prefix: at }), { owner }),
+      locksOn(redisLocks(client, { prefix: at }), { owner }),
     ) as [Locks, Locks]
     const lock = await locks.acquire('a', { ttlMs: 600 })
     const key = `${at}lock:a`
@@ -121,7 +122,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
 
   it('reloads its scripts after SCRIPT FLUSH', async () => {
     const client = connect()
-    const locks = createLocks(redisLocks(client, { prefix: prefix() }))
+    const locks = locksOn(redisLocks(client, { prefix: prefix() }))
     await (await locks.acquire('a')).release()
     await client.script('FLUSH')
     await (await locks.acquire('a')).release()

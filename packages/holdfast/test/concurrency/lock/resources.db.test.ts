@@ -6,6 +6,7 @@ import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { locksOn } from '../../../../../test/support/on-store.ts'
 import {
   describeWith,
   etcdServer,
@@ -14,7 +15,6 @@ import {
 } from '../../../../../test/support/servers.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { request } from './stored-lock.ts'
 
@@ -38,7 +38,7 @@ it.each([1, 10])('requests, renews and releases locks while transactions fill a 
 function itDoesNotLeakRefusals(open: () => Promise<LockEngine>): void {
   it('a refused tryAcquire does not leak its holder in a Map or Set', async () => {
     const [engine, name] = [await open(), randomUUID()]
-    await using locks = createLocks(engine, { owner: 'refused' })
+    await using locks = locksOn(engine, { owner: 'refused' })
     for (let i = 0; i < 2; i++) await engine.enqueue(request(name), { wait: true })
     const touched = await collectionsChangedBy(async () =>
       expect(await locks.tryAcquire(name)).toBeUndefined(),

@@ -89,7 +89,7 @@ for (const listening of [false, true]) {
       }
       let opened = 0
       return {
-        open: async () => storeLocks(stores[opened++ % 2] as Store, listening ? { listen } : {}),
+        open: async () => storeLocks(stores[opened++ % 2] as Store, listening ? listen : undefined),
         deleteEntries: (name) => deleteRow(stores[0] as Store, name),
         dispose: async () => {},
       }

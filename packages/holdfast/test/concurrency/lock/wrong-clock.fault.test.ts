@@ -2,18 +2,18 @@
  * Tests locks after the server's clock was wrong and has been corrected. The tests simulate this by changing
  * the stored timestamps.
  */
+
 import { randomUUID } from 'node:crypto'
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { describe, expect, it } from 'vitest'
 import { keepLeases } from '../../../../../test/contracts/base/keepers.ts'
 import { keepStore } from '../../../../../test/support/go-back.ts'
+import { campaign, locksOn } from '../../../../../test/support/on-store.ts'
 import { describeWith, redisServer } from '../../../../../test/support/servers.ts'
 import { freshStore, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { election } from '../../../src/concurrency/lock/election.ts'
 import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
@@ -45,7 +45,7 @@ function itRecovers(open: () => Promise<ClockFixture>): void {
     '%s succeeds after the deadlines of %i killed callers, and not before',
     async (method, killed) => {
       await using fixture = await open()
-      await using locks = createLocks(fixture.engine)
+      await using locks = locksOn(fixture.engine)
       const beganMs = performance.now()
       for (let i = 0; i < killed; i++) await fixture.engine.enqueue(request(NAME, { ttlMs }), { wait: true })
       await fixture.wasAhead()
@@ -56,10 +56,10 @@ function itRecovers(open: () => Promise<ClockFixture>): void {
 
   it('an election replaces a killed leader', async () => {
     await using fixture = await open()
-    await using locks = createLocks(fixture.engine)
+    await using locks = locksOn(fixture.engine)
     await fixture.engine.enqueue(request(NAME, { ttlMs }), { wait: true })
     await fixture.wasAhead()
-    await using candidate = election(locks, 'job').run((term) => aborted(term.signal))
+    await using candidate = campaign(locks, 'job', (term) => aborted(term.signal))
     await until(() => candidate.term, SOON)
   })
 
@@ -186,6 +186,6 @@ async function storeFixture(kind: StoreKind) {
 }
 
 async function nextToken(engine: LockEngine): Promise<bigint> {
-  await using lock = await createLocks(engine).acquire(NAME)
+  await using lock = await locksOn(engine).acquire(NAME)
   return lock.token
 }

@@ -4,9 +4,9 @@ import { zookeeperLocks } from 'holdfast/zookeeper'
 import zookeeper from 'node-zookeeper-client'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
+import { locksOn } from '../../../../../test/support/on-store.ts'
 import { describeWith, zookeeperServer } from '../../../../../test/support/servers.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 /** The session timeout. It must exceed the test server's minimum, which is twice its `tickTime`. */
@@ -44,7 +44,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
       cutNext = false
       near.end(bytes.subarray(0, 6))
     })
-    await using locks = createLocks(zookeeperLocks(proxy.open))
+    await using locks = locksOn(zookeeperLocks(proxy.open))
     await (await locks.acquire('before', { ttlMs: 60_000 })).release()
     for (let round = 0; round < 3; round++) {
       cutNext = true
@@ -65,7 +65,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
       cuts -= 1
       near.end(bytes.subarray(0, 6))
     })
-    await using locks = createLocks(zookeeperLocks(proxy.open))
+    await using locks = locksOn(zookeeperLocks(proxy.open))
     const lock = await locks.acquire('greeted', { ttlMs: 60_000 })
     expect(lock.ttlMs).toBe(SESSION_MS)
     expect(await lock.release()).toBe(true)
@@ -76,7 +76,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
     await using proxy = await proxyTo(url, (bytes, near) => {
       handshake = () => near.write(bytes)
     })
-    const locks = createLocks(zookeeperLocks(proxy.open))
+    const locks = locksOn(zookeeperLocks(proxy.open))
     const asking = locks
       .acquire('never', { ttlMs: 60_000, waitTimeoutMs: 500 })
       .catch((error: unknown) => error)
@@ -89,7 +89,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
   })
 
   it('reports the session timeout as the granted ttlMs', async () => {
-    await using locks = createLocks(zookeeperLocks(open))
+    await using locks = locksOn(zookeeperLocks(open))
     await using lock = await locks.acquire('granted', { ttlMs: 60_000 })
     expect(lock.ttlMs).toBe(SESSION_MS)
     await expect(locks.acquire('x', { ttlMs: SESSION_MS - 1 })).rejects.toMatchObject({
@@ -99,7 +99,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
 
   it('refuses a ttlMs below the negotiated session timeout, even on the first request', async () => {
     const fresh = zookeeperLocks(() => zookeeper.createClient(url, { sessionTimeout: 10 }))
-    await using locks = createLocks(fresh)
+    await using locks = locksOn(fresh)
     await expect(locks.acquire('x', { ttlMs: 50 })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
   })
 })

@@ -2,9 +2,8 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { execFileSync } from 'node:child_process'
 import { channel, tracingChannel } from 'node:diagnostics_channel'
 import { expect, it, onTestFinished } from 'vitest'
+import { campaign, locksOn } from '../../../../../test/support/on-store.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
-import { election } from '../../../src/concurrency/lock/election.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import type { ChannelCalls } from '../../../src/core/diagnostics/channel-calls.ts'
 import { channels } from '../../../src/core/diagnostics/channels.ts'
 import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
@@ -78,7 +77,7 @@ it('activates a bound AsyncLocalStorage in traced calls and in background callba
   const lead = async () => {
     seen ??= storage.getStore()
   }
-  await using locks = createLocks(db.store)
-  await using _candidate = storage.run('request', () => election(locks, 'e').run(lead))
+  await using locks = locksOn(db.store)
+  await using _candidate = storage.run('request', () => campaign(locks, 'e', lead))
   await expect.poll(() => seen).toEqual({ owner: 'application' })
 })

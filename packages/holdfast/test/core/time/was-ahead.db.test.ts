@@ -4,6 +4,7 @@
  */
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { startReplication } from '../../../../../test/support/on-store.ts'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
@@ -151,7 +152,7 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
     await pulled('oslo', 1)
     expect(await count('replica_member where has_ours_at_ms = 1')).toBe(1)
     await using oslo = await openSite('oslo')
-    await using _running = replica.start({ peers: { oslo: oslo.link } })
+    await using _running = startReplication(replica, { peers: { oslo: oslo.link } })
     await until(async () => (await count('replica_member where has_ours_at_ms > 1')) === 0)
   })
 
@@ -210,12 +211,12 @@ it('a coordinator that started while its clock was ahead commits after the corre
   await move(twoPhase, world, 'a')
   ahead.mockRestore()
   const withoutRetry = () =>
-    twoPhase(
+    twoPhase.run(
       [world.orders, world.payments],
       async (txs) => {
         for (const tx of txs) await tx.execute("insert into moved (id) values ('b')")
       },
-      { retry: { maxAttempts: 1 } },
+      { retry: { maxAttempts: 1, initialDelayMs: 1, maxDelayMs: 1 } },
     )
   await expect(withoutRetry()).rejects.toMatchObject({ outcome: 'not-applied' })
   await withoutRetry()

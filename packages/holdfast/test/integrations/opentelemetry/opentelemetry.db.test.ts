@@ -12,12 +12,11 @@ import {
 } from '@opentelemetry/sdk-trace-base'
 import { instrument } from 'holdfast/opentelemetry'
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
+import { campaign, locksOn, twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { INTERNALS, type Internals } from '../../../src/api/internals.ts'
-import { election } from '../../../src/concurrency/lock/election.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 import { after } from '../../../src/core/time/timer.ts'
 import type { ContextCarrier } from '../../../src/index.ts'
@@ -29,7 +28,7 @@ import { fence } from '../../../src/primitives/fence/fence.ts'
 import { backgroundGroup } from '../../../src/primitives/worker/group.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
+
 import { freshShop } from '../../api/messages/shop.ts'
 import { saga, sagaRunner } from '../../workflows/saga/engine.ts'
 
@@ -100,7 +99,7 @@ const CREATED = 'request > holdfast transaction > create t'
 
 it('traces application work but not polling, even if a request started the background parts', async () => {
   await using broker = storeQueue(store, { partitions: 2 })
-  await using locks = createLocks(store)
+  await using locks = locksOn(store)
   const trip = saga('trip', (s) => s.transaction('book', (tx) => tx.execute('select 2')))
   await using parts = await inSpan('starter', async () => {
     await locks.acquire('held', { ttlMs: 3_000 })
@@ -117,7 +116,7 @@ it('traces application work but not polling, even if a request started the backg
         },
       }),
       runner: sagaRunner(store, { sagas: [trip] }),
-      candidate: election(locks, 'e', { ttlMs: 3_000 }).run(({ signal }) => aborted(signal)),
+      candidate: campaign(locks, 'e', ({ signal }) => aborted(signal), { ttlMs: 3_000 }),
     })
   })
   const renew = vi.spyOn(locks.engine, 'renew')
@@ -165,10 +164,10 @@ it('traces application work but not polling, even if a request started the backg
 })
 
 it('traces the work of a leader and the handler of a direct broker', async () => {
-  await using locks = createLocks(store)
+  await using locks = locksOn(store)
   await using _parts = await inSpan('starter', async () =>
     backgroundGroup({
-      candidate: election(locks, 'e').run(async () => void (await store.read('select 1'))),
+      candidate: campaign(locks, 'e', async () => void (await store.read('select 1'))),
       relay: createOutbox(store).relay({ broker: directBroker({ handle: () => store.read('select 2') }) }),
     }),
   )
@@ -198,10 +197,10 @@ it('links a batch to the traces of its messages, and keeps a given traceparent',
 })
 
 it('traces two-phase commit, fences and inbox.handle under the active span', async () => {
-  await using twoPhase = createTwoPhase(store, { participants: { store } })
+  await using twoPhase = twoPhaseOn(store, { participants: { store } })
   const message = { id: 'i', topic: 't', key: null, payload: '1', headers: {}, publishedAtMs: 0 }
   await inSpan('request', () =>
-    twoPhase([store], ([tx]) =>
+    twoPhase.run([store], ([tx]) =>
       createInbox(store).handle(tx, message, () => fence(tx, { resource: 'r', token: 1n, holder: 'h' })),
     ),
   )

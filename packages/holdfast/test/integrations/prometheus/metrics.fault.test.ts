@@ -1,8 +1,8 @@
 import { describe, expect, it, vi } from 'vitest'
+import { locksOn } from '../../../../../test/support/on-store.ts'
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { createMetrics } from '../../../src/integrations/prometheus/metrics.ts'
 import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
@@ -52,7 +52,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
         if (payload === 'bad') throw new Error('bad')
       },
     })
-    await using locks = createLocks(store)
+    await using locks = locksOn(store)
     await locks.acquire('a', { ttlMs: 120_000 })
     await locks.tryAcquire('a')
     const lock = `engine="${locks.engine.name}",mode="exclusive"`
@@ -125,7 +125,7 @@ it('returns counters but no stale gauges while the database is unresponsive or d
     timeoutMs: 1_000,
     log: { ...silentLog, warn },
   })
-  await using locks = createLocks(db.store)
+  await using locks = locksOn(db.store)
   await locks.acquire('a')
   await saga('s', async () => {}).start(db.store, undefined)
   await expect.poll(metrics).toContain('holdfast_sagas{')

@@ -5,6 +5,7 @@ import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { locksOn } from '../../../../../test/support/on-store.ts'
 import {
   describeWith,
   etcdServer,
@@ -14,7 +15,6 @@ import {
 import { freshStore, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { lockTables } from '../../../src/concurrency/lock/store/tables.ts'
 import type { ClientConnection } from '../../../src/primitives/thrift/client-connection.ts'
@@ -97,7 +97,7 @@ it('does not release a lock as expired if its client renews it through another s
 it('does not let a client release a lock without its secret', async () => {
   await using db = await freshStore('sqlite')
   await using server = await serve(db.store)
-  await using locks = createLocks(db.store, { owner: 'local' })
+  await using locks = locksOn(db.store, { owner: 'local' })
   const client = await clientOf(server)
   const remote = await acquire(client, 'remote')
   for (const { name, holder } of [remote, await locks.acquire('local')]) {

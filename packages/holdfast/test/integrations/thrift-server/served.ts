@@ -1,18 +1,34 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
+import { hfOn } from '../../../../../test/support/on-store.ts'
+import { WORK, type WorkDefinition } from '../../../src/api/internals.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
-import type { ThriftServerOptions } from '../../../src/integrations/thrift-server/options.ts'
+import type { ServeThriftOptions } from '../../../src/integrations/thrift-server/options.ts'
 import { serveThrift } from '../../../src/integrations/thrift-server/serve-thrift.ts'
 import { encodeThriftMessage, KIND } from '../../../src/primitives/thrift/binary.ts'
 import { ClientConnection } from '../../../src/primitives/thrift/client-connection.ts'
 import { authenticate, type Method } from '../../../src/primitives/thrift/idl.ts'
 import type { Store } from '../../../src/store/store.ts'
+import type { AnySaga } from '../../../src/workflows/saga/definition.ts'
 
 export const TOKEN = 'a token for the tests'
 export const LOGIN = frameOf(authenticate, { token: TOKEN })
 
-export function serve(store: Store, options: Partial<ThriftServerOptions> = {}) {
-  return serveThrift(store, { token: TOKEN, log: silentLog, ...options, port: options.port ?? 0 })
+export function serve(
+  store: Store,
+  {
+    sagas = [],
+    ...options
+  }: Partial<Omit<ServeThriftOptions, 'sagas'>> & { sagas?: readonly AnySaga[] } = {},
+) {
+  const defined = sagas.map((saga) => ({ [WORK]: { saga } }) as WorkDefinition)
+  return serveThrift(hfOn(store), {
+    token: TOKEN,
+    log: silentLog,
+    ...options,
+    sagas: defined,
+    port: options.port ?? 0,
+  })
 }
 
 /** Opens an authenticated connection, which closes when the server stops. */

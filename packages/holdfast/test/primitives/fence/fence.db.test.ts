@@ -2,8 +2,9 @@
 
 import express from 'express'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { locksOn } from '../../../../../test/support/on-store.ts'
 import type { ExclusiveLock } from '../../../src/concurrency/lock/held-lock.ts'
-import { createLocks, type Locks } from '../../../src/concurrency/lock/locks.ts'
+import type { Locks } from '../../../src/concurrency/lock/locks.ts'
 import { isHoldfastError } from '../../../src/core/errors/errors.ts'
 import { type FencedLock, fence } from '../../../src/primitives/fence/fence.ts'
 import { fencingHeader, readFencingHeader } from '../../../src/primitives/fence/http.ts'
@@ -20,7 +21,7 @@ describe.each(stores)('fence on $name', ({ open }) => {
   beforeEach(async () => {
     opened = await open()
     store = opened.store
-    locks = createLocks(store)
+    locks = locksOn(store)
     old = await locks.acquire('invoice:42')
     await locks.forceRelease('invoice:42')
     next = await locks.acquire('invoice:42')

@@ -1,34 +1,38 @@
 /** Checks that all background parts react to database failures in the same way. */
-import { getEventListeners } from 'node:events'
+
 import pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { keepLeases } from '../../../../../test/contracts/base/keepers.ts'
 import type { Contents } from '../../../../../test/support/database-sources.ts'
+import {
+  campaign,
+  hfOn,
+  locksOn,
+  startRecovery,
+  startReplication,
+  twoPhaseOn,
+} from '../../../../../test/support/on-store.ts'
 import { freshDatabase } from '../../../../../test/support/postgres.ts'
 import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { allTables } from '../../../src/admin/tables/index.ts'
+import { createReplica } from '../../../src/api/replica.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
-import { election } from '../../../src/concurrency/lock/election.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import type { Logger } from '../../../src/core/diagnostics/log.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
 import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import type { Background } from '../../../src/primitives/worker/background.ts'
-import { createReplica } from '../../../src/replication/replica/replica.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
+
 import { COLLECTIONS, MEMBERS } from '../../replication/replica/world.ts'
 import { saga, sagaRunner } from '../../workflows/saga/engine.ts'
 
 interface Shared {
   readonly log: Logger
-  readonly autostart?: boolean
-  readonly signal?: AbortSignal
 }
 type Create = (store: Store, shared: Shared) => Background
 
@@ -44,26 +48,24 @@ const PARTS: Record<string, Create> = {
       handler: nothing,
       ...shared,
     }),
-  'saga runner': (store, { log, autostart, signal }) => {
-    const runner = sagaRunner(store, { sagas: [saga('s', nothing)], log }, autostart)
-    signal?.addEventListener('abort', () => void runner.stop(), { once: true })
-    return runner
-  },
+  'saga runner': (store, { log }) => sagaRunner(store, { sagas: [saga('s', nothing)], log }),
   'lease keeper': (store, shared) =>
     keepLeases(store, { scope: 's', names: ['0'], onGained: nothing, ...shared }),
-  candidate: (store, { log, ...shared }) =>
-    election(createLocks(store, { log }), 'e', { log }).run(async ({ signal }) => {
+  candidate: (store, { log }) =>
+    campaign(locksOn(store, { log }), 'e', async ({ signal }) => {
       await aborted(signal)
       signal.throwIfAborted()
-    }, shared),
-  'two-phase recovery': (store, { log, ...shared }) =>
-    createTwoPhase(store, { participants: { store }, log }).recovery({ intervalMs: 200, ...shared }),
-  replica: (store, shared) =>
-    createReplica(store, { id: 'oslo', members: MEMBERS, collections: COLLECTIONS }).start({
-      broker: memoryBroker({ partitions: 2 }),
-      pruneIntervalMs: 3_600_000,
-      ...shared,
     }),
+  'two-phase recovery': (store, { log }) =>
+    startRecovery(twoPhaseOn(store, { participants: { store }, log }), { intervalMs: 200 }),
+  replica: (store, { log }) =>
+    startReplication(
+      createReplica(hfOn(store, log), { id: 'oslo', members: MEMBERS, collections: COLLECTIONS }),
+      {
+        broker: memoryBroker({ partitions: 2 }),
+        pruneIntervalMs: 3_600_000,
+      },
+    ),
 }
 
 describe.each(Object.entries(PARTS))('the %s', (_name, create) => {
@@ -112,18 +114,13 @@ describe.each(Object.entries(PARTS))('the %s', (_name, create) => {
     await part.ready
   })
 
-  it('starts on request, stops with its signal, and logs one line for each', async () => {
-    const { start, pool, lines } = await open(create)
-    const stop = new AbortController()
-    const part = start({ autostart: false, signal: stop.signal })
-    await new Promise(setImmediate)
-    expect(pool.totalCount).toBe(0)
-    part.start()
+  it('logs one line when it starts, and one when it stops', async () => {
+    const { start, lines } = await open(create)
+    const part = start()
     await part.ready
-    stop.abort()
+    await part.stop()
     await part.done
     expect(part.health().state).toBe('stopped')
-    expect(getEventListeners(stop.signal, 'abort')).toEqual([])
     expect(lines.filter((line) => !line.includes('store queue'))).toEqual([
       expect.stringMatching(/^info: .* has started/),
       expect.stringMatching(/^info: .* has stopped/),
@@ -170,11 +167,10 @@ async function open(create: Create, contents: Contents = 'all tables') {
   })
   return {
     store,
-    pool,
     proxy,
     lines,
-    start(more: Omit<Shared, 'log'> = {}): Background {
-      part = create(store, { log, ...more })
+    start(): Background {
+      part = create(store, { log })
       return part
     },
     setReadOnly: (isOn: boolean) =>

@@ -1,9 +1,10 @@
 import { describe, expect, it } from 'vitest'
+import { startReplication } from '../../../../../test/support/on-store.ts'
 import type { StoreKind } from '../../../../../test/support/stores.ts'
+import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { memoryBroker, seededRandom } from '../../../src/api/testing/index.ts'
-import { createReplica } from '../../../src/replication/replica/replica.ts'
-import { COLLECTIONS, MEMBERS, type Member, openSite, type Site } from './world.ts'
+import { MEMBERS, type Member, openSite, type Site, siteOf } from './world.ts'
 
 const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
 
@@ -24,7 +25,7 @@ describe.each(KINDS)('three replicas on %s', (kind) => {
             : site.link.ask(question, options),
       })
       const start = ({ replica, id }: Site) =>
-        replica.start({
+        startReplication(replica, {
           broker,
           peers: Object.fromEntries(
             sites.filter((site) => site.id !== id).map((site) => [site.id, linkTo(site)]),
@@ -52,9 +53,9 @@ describe.each(KINDS)('three replicas on %s', (kind) => {
         const left = sites.filter((site) => site.id !== victim)
         const before = Date.now()
         await Promise.all(Array.from({ length: 12 }, (_, i) => write(100 + i, left)))
-        for (const { store, replica } of left) {
+        for (const { replica } of left) {
           await until(async () => {
-            const found = await Promise.all(confirmed.map((key) => replica.get(store, 'cart', key)))
+            const found = await Promise.all(confirmed.map((key) => replica.get('cart', key)))
             return found.every(({ exists }) => exists)
           })
           const absentMs = Date.now() - before
@@ -79,28 +80,33 @@ it('a disconnected replica catches up after it reconnects', async () => {
     await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', `k${i + 10}`, [`w${i + 10}`]))
   }
   // No broker delivers these changes, so each replica must pull from the other.
-  await using fromBerlin = paris.replica.start({ peers: { berlin: berlin.link }, pullIntervalMs: 2_000_000 })
-  await using fromParis = berlin.replica.start({ peers: { paris: paris.link }, pullIntervalMs: 2_000_000 })
+  await using fromBerlin = startReplication(paris.replica, {
+    peers: { berlin: berlin.link },
+    pullIntervalMs: 2_000_000,
+  })
+  await using fromParis = startReplication(berlin.replica, {
+    peers: { paris: paris.link },
+    pullIntervalMs: 2_000_000,
+  })
   await fromBerlin.pull('berlin')
   await fromParis.pull('paris')
-  for (const { store, replica } of [berlin, paris]) {
+  for (const { replica } of [berlin, paris]) {
     expect((await replica.status()).records).toBe(30)
-    expect((await replica.get(store, 'cart', 'k15')).values).toEqual([['v15'], ['w15']])
+    expect((await replica.get('cart', 'k15')).values).toEqual([['v15'], ['w15']])
   }
   expect(await fromBerlin.pull('berlin')).toMatchObject({ differing: 0, merged: 0 })
 })
 
 it('a replica logs an error if its store has lost its own writes', async () => {
-  await using berlin = await openSite('berlin', 'sqlite')
-  await using paris = await openSite('paris', 'sqlite')
   const errors: string[] = []
   const log = { debug() {}, info() {}, warn() {}, error: (text: string) => void errors.push(text) }
-  const again = createReplica(berlin.store, { id: 'berlin', members: MEMBERS, collections: COLLECTIONS, log })
+  await using berlin = siteOf('berlin', await freshStore('sqlite'), MEMBERS, log)
+  await using paris = await openSite('paris', 'sqlite')
   await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['before']))
   for (const message of await berlin.sent()) await paris.receive(message)
   await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['there']))
   await berlin.store.execute('delete from holdfast_replica_record') // simulates restoring an older backup
   const [change] = await paris.sent()
-  await berlin.store.transaction((tx) => again.receive(tx, change))
+  await berlin.receive(change)
   expect(errors).toEqual([expect.stringContaining('restored from a backup')])
 })

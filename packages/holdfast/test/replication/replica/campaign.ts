@@ -1,3 +1,4 @@
+import { startReplication } from '../../../../../test/support/on-store.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import { pnCounter } from '../../../src/replication/crdt/index.ts'
 import { expectedReading, type Known, Model, type Op, type Policy } from './model.ts'
@@ -189,7 +190,7 @@ class Campaign {
         const peers = Object.fromEntries(
           [...this.#sites.values()].filter((peer) => peer !== site).map((peer) => [peer.id, peer.link]),
         )
-        await using running = site.replica.start({ peers })
+        await using running = startReplication(site.replica, { peers })
         for (const peer of Object.keys(peers)) await running.pull(peer)
       }
     }
@@ -232,15 +233,15 @@ class Campaign {
   }
 }
 
-async function reading({ store, replica }: Site, policy: Policy, key: string): Promise<string> {
+async function reading({ replica }: Site, policy: Policy, key: string): Promise<string> {
   switch (policy) {
     case 'stock':
-      return String(pnCounter.total((await replica.get(store, policy, key)).value ?? pnCounter.empty))
+      return String(pnCounter.total((await replica.get(policy, key)).value ?? pnCounter.empty))
     case 'customer':
-      return (await replica.get(store, policy, key)).value?.name ?? ''
+      return (await replica.get(policy, key)).value?.name ?? ''
     case 'cart':
-      return (await replica.get(store, policy, key)).values.flat().sort().join(' ')
+      return (await replica.get(policy, key)).values.flat().sort().join(' ')
     case 'note':
-      return ((await replica.get(store, policy, key)).value ?? '').split(' then ').sort().join(' ')
+      return ((await replica.get(policy, key)).value ?? '').split(' then ').sort().join(' ')
   }
 }

@@ -1,25 +1,25 @@
 import { describe, expect, it } from 'vitest'
 import { keepStore } from '../../../../../test/support/go-back.ts'
+import { startReplication } from '../../../../../test/support/on-store.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
-import { openSite, type Site, siteOf } from './world.ts'
+import { MEMBERS, openSite, type Site, siteOf } from './world.ts'
 
 const put = ({ store, replica }: Site, key: string, value: string) =>
   store.transaction((tx) => replica.put(tx, 'cart', key, [value]))
-const read = async ({ store, replica }: Site, key: string) =>
-  (await replica.get(store, 'cart', key)).values.join(' and ')
+const read = async ({ replica }: Site, key: string) => (await replica.get('cart', key)).values.join(' and ')
 
 async function pull(to: Site, from: Site): Promise<void> {
-  await using running = to.replica.start({ peers: { [from.id]: from.link }, log: silentLog })
+  await using running = startReplication(to.replica, { peers: { [from.id]: from.link } })
   await running.pull(from.id)
 }
 
 describe.each(storeKinds)('a replica after %s is restored from a backup', (kind) => {
   it.each([1, 3])('keeps a new write after %i lost writes of the record', async (lost) => {
     const opened = await freshStore(kind)
-    await using berlin = siteOf('berlin', opened)
+    await using berlin = siteOf('berlin', opened, MEMBERS, silentLog)
     await using paris = await openSite('paris')
     await put(berlin, 'k', 'kept')
     const goBack = await keepStore(opened)
@@ -34,7 +34,7 @@ describe.each(storeKinds)('a replica after %s is restored from a backup', (kind)
 
   it('converges if only one member knows which version a lost write replaced', async () => {
     const opened = await freshStore(kind)
-    await using berlin = siteOf('berlin', opened)
+    await using berlin = siteOf('berlin', opened, MEMBERS, silentLog)
     await using oslo = await openSite('oslo')
     await using paris = await openSite('paris')
     const goBack = await keepStore(opened)
@@ -54,12 +54,15 @@ describe.each(storeKinds)('a replica after %s is restored from a backup', (kind)
 
   it('does not count a later pull as confirmation of a lost write', async () => {
     const opened = await freshStore(kind)
-    await using berlin = siteOf('berlin', opened)
+    await using berlin = siteOf('berlin', opened, MEMBERS, silentLog)
     await using paris = await openSite('paris')
     const goBack = await keepStore(opened)
     const change = await put(berlin, 'k', 'lost')
     await goBack()
-    await using _pulling = paris.replica.start({ peers: { berlin: berlin.link }, pullIntervalMs: 50 })
+    await using _pulling = startReplication(paris.replica, {
+      peers: { berlin: berlin.link },
+      pullIntervalMs: 50,
+    })
     await expect(berlin.replica.confirmed(change, { writtenBy: 2, timeoutMs: 1_500 })).rejects.toMatchObject({
       code: 'REPLICA_NOT_CONFIRMED',
     })
@@ -67,16 +70,15 @@ describe.each(storeKinds)('a replica after %s is restored from a backup', (kind)
 
   it('keeps sending without a restart, and pulls its lost writes', async () => {
     const opened = await freshStore(kind)
-    await using berlin = siteOf('berlin', opened)
+    await using berlin = siteOf('berlin', opened, MEMBERS, silentLog)
     await using paris = await openSite('paris')
     await using broker = memoryBroker()
-    await using _berlin = berlin.replica.start({
+    await using _berlin = startReplication(berlin.replica, {
       broker,
       peers: { paris: paris.link },
       pullIntervalMs: 200,
-      log: silentLog,
     })
-    await using _paris = paris.replica.start({ broker })
+    await using _paris = startReplication(paris.replica, { broker })
     const everywhere = (key: string, value: string) =>
       until(async () => (await read(berlin, key)) === value && (await read(paris, key)) === value)
     const goBack = await keepStore(opened)

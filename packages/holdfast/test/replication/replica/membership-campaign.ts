@@ -2,12 +2,13 @@
  * Runs random writes and deletions on members that exchange them only by pulls, while members join, get lost
  * and prune. The model needs no rule for any of that: a complete pull delivers all that the peer knows.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import { silentLog } from 'holdfast'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'
-import { toLog } from '../../../src/core/diagnostics/log.ts'
+import { consoleLog, toLog } from '../../../src/core/diagnostics/log.ts'
 import { storeSettings } from '../../../src/replication/replica/members.ts'
 import { PRUNE_MARGIN_MS, prune } from '../../../src/replication/replica/prune.ts'
 import { pull } from '../../../src/replication/replica/pull.ts'
@@ -26,7 +27,7 @@ export async function runMembershipCampaign({ seed, operations }: { seed: number
   const stores = new Map<string, StoreAt>()
   let sites: Site[] = []
   const optionsOf = ({ id }: Site) =>
-    resolveReplicaOptions({ id, members: [...stores.keys()], collections: COLLECTIONS })
+    resolveReplicaOptions({ id, members: [...stores.keys()], collections: COLLECTIONS }, consoleLog)
 
   /** Deploys the current list of members everywhere. */
   async function deploy(): Promise<void> {
@@ -50,7 +51,7 @@ export async function runMembershipCampaign({ seed, operations }: { seed: number
     await pull({ ...given, log: toLog(silentLog), signal: new AbortController().signal, onLostWrites() {} })
     for (const key of KEYS) {
       model.deliver(site.id, key, model.known(peer.id, key))
-      const read = (await site.replica.get(site.store, 'cart', key)).values.flat().sort().join(' ')
+      const read = (await site.replica.get('cart', key)).values.flat().sort().join(' ')
       const wanted = expectedReading('cart', model.siblings(site.id, key), model.known(site.id, key))
       if (read !== wanted) findings.push(`${site.id} read "${read}" from ${key}, expected "${wanted}"`)
     }

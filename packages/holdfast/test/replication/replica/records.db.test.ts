@@ -1,8 +1,9 @@
 import { describe, expect, it } from 'vitest'
+import { hfOn } from '../../../../../test/support/on-store.ts'
 import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { createReplica } from '../../../src/api/replica.ts'
 import { pnCounter } from '../../../src/replication/crdt/index.ts'
-import { createReplica } from '../../../src/replication/replica/replica.ts'
 import { COLLECTIONS, type Member, openSite, type Site } from './world.ts'
 
 const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
@@ -29,24 +30,24 @@ describe.each(KINDS)('a replica on %s', (kind) => {
     await using berlin = await open('berlin')
     await using paris = await open('paris')
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'customer', 'c1', { name: 'Ada' }))
-    expect((await paris.replica.get(paris.store, 'customer', 'c1')).exists).toBe(false)
+    expect((await paris.replica.get('customer', 'c1')).exists).toBe(false)
     await exchange(berlin, paris)
-    expect((await paris.replica.get(paris.store, 'customer', 'c1')).value).toEqual({ name: 'Ada' })
+    expect((await paris.replica.get('customer', 'c1')).value).toEqual({ name: 'Ada' })
     await paris.store.transaction((tx) => paris.replica.delete(tx, 'customer', 'c1'))
     await exchange(paris, berlin)
-    expect((await berlin.replica.get(berlin.store, 'customer', 'c1')).exists).toBe(false)
+    expect((await berlin.replica.get('customer', 'c1')).exists).toBe(false)
   })
 
   it('sends nothing if the transaction rolls back', async () => {
     await using berlin = await open('berlin')
     const put = berlin.store.transaction(async (tx) => {
       await berlin.replica.put(tx, 'cart', 'k', ['pear'])
-      expect((await berlin.replica.get(tx, 'cart', 'k')).value).toEqual(['pear'])
+      expect((await berlin.replica.get('cart', 'k', { tx })).value).toEqual(['pear'])
       throw new Error('no')
     })
     await expect(put).rejects.toThrow('no')
     expect(await berlin.sent()).toEqual([])
-    expect((await berlin.replica.get(berlin.store, 'cart', 'k')).exists).toBe(false)
+    expect((await berlin.replica.get('cart', 'k')).exists).toBe(false)
   })
 
   it('picks the last of two concurrent writes, and logs both at each store', async () => {
@@ -56,8 +57,8 @@ describe.each(KINDS)('a replica on %s', (kind) => {
     await nextMillisecond()
     await paris.store.transaction((tx) => paris.replica.put(tx, 'customer', 'c', { name: 'second' }))
     await exchange(berlin, paris)
-    for (const { replica, store } of [berlin, paris]) {
-      expect((await replica.get(store, 'customer', 'c')).value).toEqual({ name: 'second' })
+    for (const { replica } of [berlin, paris]) {
+      expect((await replica.get('customer', 'c')).value).toEqual({ name: 'second' })
       const [conflict, ...others] = await replica.conflicts()
       expect(others).toEqual([])
       expect(conflict).toMatchObject({
@@ -83,12 +84,12 @@ describe.each(KINDS)('a replica on %s', (kind) => {
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['pear']))
     await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['plum']))
     await exchange(berlin, paris)
-    const read = await paris.replica.get(paris.store, 'cart', 'k')
+    const read = await paris.replica.get('cart', 'k')
     expect(read).toMatchObject({ exists: true, value: undefined, values: [['pear'], ['plum']] })
     const { context } = read
     await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['pear', 'plum'], { context }))
     await exchange(paris, berlin)
-    expect((await berlin.replica.get(berlin.store, 'cart', 'k')).value).toEqual(['pear', 'plum'])
+    expect((await berlin.replica.get('cart', 'k')).value).toEqual(['pear', 'plum'])
   })
 
   it('refuses to update a record with several values, and keeps all of them', async () => {
@@ -103,11 +104,11 @@ describe.each(KINDS)('a replica on %s', (kind) => {
       code: 'REPLICA_SIBLINGS',
       details: { collection: 'cart', siblings: 2 },
     })
-    const { values, context } = await paris.replica.get(paris.store, 'cart', 'k')
+    const { values, context } = await paris.replica.get('cart', 'k')
     expect(values).toEqual([['pear'], ['plum']])
     await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', values.flat(), { context }))
     await add(paris, 'fig')
-    expect((await paris.replica.get(paris.store, 'cart', 'k')).value).toEqual(['pear', 'plum', 'fig'])
+    expect((await paris.replica.get('cart', 'k')).value).toEqual(['pear', 'plum', 'fig'])
   })
 
   it('adds up concurrent counter updates without logging a conflict', async () => {
@@ -121,8 +122,8 @@ describe.each(KINDS)('a replica on %s', (kind) => {
     await add(paris, -2)
     await add(berlin, 1)
     await exchange(berlin, paris)
-    for (const { replica, store } of [berlin, paris]) {
-      expect(pnCounter.total((await replica.get(store, 'stock', 's')).value ?? pnCounter.empty)).toBe(4n)
+    for (const { replica } of [berlin, paris]) {
+      expect(pnCounter.total((await replica.get('stock', 's')).value ?? pnCounter.empty)).toBe(4n)
       expect(await replica.conflicts()).toEqual([])
     }
   })
@@ -137,8 +138,8 @@ describe.each(KINDS)('a replica on %s', (kind) => {
     const messages = (await Promise.all([paris, oslo, berlin].map((site) => site.sent()))).flat()
     for (const message of messages) await berlin.receive(message)
     for (const message of messages.toReversed()) await paris.receive(message)
-    for (const { store, replica } of [berlin, paris]) {
-      expect((await replica.get(store, 'note', 'n')).value).toBe('berlin then oslo then paris')
+    for (const { replica } of [berlin, paris]) {
+      expect((await replica.get('note', 'n')).value).toBe('berlin then oslo then paris')
     }
   })
 
@@ -161,9 +162,9 @@ describe.each(KINDS)('a replica on %s', (kind) => {
       await paris.store.transaction((tx) => paris.replica.delete(tx, name, 'x'))
     }
     await exchange(berlin, paris)
-    for (const { store, replica } of [berlin, paris]) {
-      expect((await replica.get(store, 'customer', 'x')).exists).toBe(false)
-      expect((await replica.get(store, 'cart', 'x')).value).toEqual(['kept'])
+    for (const { replica } of [berlin, paris]) {
+      expect((await replica.get('customer', 'x')).exists).toBe(false)
+      expect((await replica.get('cart', 'x')).value).toEqual(['kept'])
     }
   })
 
@@ -177,7 +178,7 @@ describe.each(KINDS)('a replica on %s', (kind) => {
     await expect(
       store.transaction((tx) => replica.put(tx, 'customer', 'c', { name: '3' }, { context: first.context })),
     ).rejects.toMatchObject({ code: 'REPLICA_STALE_CONTEXT', outcome: 'not-applied' })
-    expect((await replica.get(store, 'customer', 'c')).value).toEqual({ name: '2' })
+    expect((await replica.get('customer', 'c')).value).toEqual({ name: '2' })
     await store.transaction((tx) =>
       replica.put(tx, 'customer', 'c', { name: '3' }, { context: second.context }),
     )
@@ -186,7 +187,7 @@ describe.each(KINDS)('a replica on %s', (kind) => {
     for (const item of ['b', 'c']) {
       await store.transaction((tx) => replica.put(tx, 'cart', 'k', [item], { context: cart.context }))
     }
-    expect((await replica.get(store, 'cart', 'k')).values).toEqual([['b'], ['c']])
+    expect((await replica.get('cart', 'k')).values).toEqual([['b'], ['c']])
     expect((await replica.conflicts({ collection: 'cart' }))[0]?.sides).toHaveLength(2)
   })
 
@@ -195,17 +196,15 @@ describe.each(KINDS)('a replica on %s', (kind) => {
     await using paris = await open('paris')
     const { context } = await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['pear']))
     const behind = { code: 'REPLICA_BEHIND', outcome: 'not-applied' }
-    await expect(paris.replica.get(paris.store, 'cart', 'k', { atLeast: context })).rejects.toMatchObject(
-      behind,
-    )
+    await expect(paris.replica.get('cart', 'k', { atLeast: context })).rejects.toMatchObject(behind)
     await expect(
       paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['plum'], { context })),
     ).rejects.toMatchObject(behind)
-    const waiting = paris.replica.get(paris.store, 'cart', 'k', { atLeast: context, waitTimeoutMs: 120_000 })
+    const waiting = paris.replica.get('cart', 'k', { atLeast: context, waitTimeoutMs: 120_000 })
     await exchange(berlin, paris)
     expect((await waiting).value).toEqual(['pear'])
     await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['plum'], { context }))
-    expect((await paris.replica.get(paris.store, 'cart', 'k')).value).toEqual(['plum'])
+    expect((await paris.replica.get('cart', 'k')).value).toEqual(['plum'])
   })
 
   it('serializes concurrent updates of one record', async () => {
@@ -218,7 +217,7 @@ describe.each(KINDS)('a replica on %s', (kind) => {
         ),
       ),
     )
-    const { value, versions } = await replica.get(store, 'stock', 's')
+    const { value, versions } = await replica.get('stock', 's')
     expect(pnCounter.total(value ?? pnCounter.empty)).toBe(12n)
     expect(versions).toMatchObject([{ replica: 'berlin' }])
   })
@@ -226,7 +225,7 @@ describe.each(KINDS)('a replica on %s', (kind) => {
   it('refuses a store that has another id', async () => {
     await using berlin = await open('berlin')
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', []))
-    const other = createReplica(berlin.store, {
+    const other = createReplica(hfOn(berlin.store), {
       id: 'paris',
       members: ['berlin', 'paris'],
       collections: COLLECTIONS,
@@ -267,7 +266,7 @@ describe('createReplica', () => {
   it('reports all invalid options in one error', async () => {
     await using opened = await freshStore('sqlite')
     const make = () =>
-      createReplica(opened.store, {
+      createReplica(hfOn(opened.store), {
         id: '',
         members: ['a', 'a'],
         collections: { x: { merge: 'newest', onStale: 'ask', size: 1 } as never },

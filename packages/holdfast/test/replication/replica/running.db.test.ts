@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
+import { startReplication } from '../../../../../test/support/on-store.ts'
 import type { StoreKind } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
@@ -18,7 +19,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     await using paris = await openSite('paris', kind)
     await using broker = memoryBroker()
     const start = ({ replica }: Site, ...peers: Site[]) =>
-      replica.start({
+      startReplication(replica, {
         broker,
         peers: links(...peers),
         heartbeatIntervalMs: 100,
@@ -33,7 +34,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     )
     const having = await berlin.replica.confirmed(change, { writtenBy: 3, timeoutMs: 120_000 })
     expect(having).toEqual(['berlin', 'oslo', 'paris'])
-    expect((await paris.replica.get(paris.store, 'cart', 'k')).value).toEqual(['pear'])
+    expect((await paris.replica.get('cart', 'k')).value).toEqual(['pear'])
     await until(async () =>
       (await berlin.replica.staleness()).peers.every(({ heardAgoMs }) => heardAgoMs !== null),
     )
@@ -60,13 +61,16 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
         return berlin.link.ask(question, options)
       },
     }
-    await using running = paris.replica.start({ peers: { berlin: link }, pullIntervalMs: 2_000_000 })
+    await using running = startReplication(paris.replica, {
+      peers: { berlin: link },
+      pullIntervalMs: 2_000_000,
+    })
     await until(() => running.stats().pulls === 1)
     expect(await paris.replica.status()).toMatchObject({ records: 29, tombstones: 1 })
     asked.length = 0
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k7', ['new']))
     expect(await running.pull('berlin')).toMatchObject({ merged: 1, refused: 0 })
-    expect((await paris.replica.get(paris.store, 'cart', 'k7')).value).toEqual(['new'])
+    expect((await paris.replica.get('cart', 'k7')).value).toEqual(['new'])
     expect(asked.filter((ask) => ask === 'states')).toHaveLength(1)
     expect(await berlin.replica.staleness()).toMatchObject({
       peers: [{ replica: 'oslo' }, { replica: 'paris', hasOursAgoMs: expect.any(Number) }],
@@ -92,26 +96,32 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
   it('reports a failing peer and keeps working', async () => {
     await using berlin = await openSite('berlin', kind)
     const link = { ask: async () => ({ replica: 'paris', atMs: 1, sums: ['?'] }) }
-    await using running = berlin.replica.start({ peers: { paris: link }, pullIntervalMs: 2_000_000 })
+    await using running = startReplication(berlin.replica, {
+      peers: { paris: link },
+      pullIntervalMs: 2_000_000,
+    })
     await expect(running.pull('paris')).rejects.toMatchObject({ code: 'PAYLOAD_INVALID' })
     const down = { ask: () => Promise.reject(new Error('down')) }
-    await using other = berlin.replica.start({ peers: { paris: down }, pullIntervalMs: 2_000_000 })
+    await using other = startReplication(berlin.replica, {
+      peers: { paris: down },
+      pullIntervalMs: 2_000_000,
+    })
     await expect(other.pull('paris')).rejects.toMatchObject({ code: 'REPLICA_PEER_UNAVAILABLE' })
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['still']))
-    expect((await berlin.replica.get(berlin.store, 'cart', 'k')).value).toEqual(['still'])
+    expect((await berlin.replica.get('cart', 'k')).value).toEqual(['still'])
   })
 
-  it('stops on its abort signal even if a peer does not respond', async () => {
+  it('stops even if a peer does not respond', async () => {
     await using berlin = await openSite('berlin', kind)
-    const stop = new AbortController()
-    const ask = (): Promise<never> => new Promise(() => stop.abort())
-    await berlin.replica.start({ peers: { paris: { ask } }, signal: stop.signal }).done
+    const ask = (): Promise<never> => new Promise(() => void running.stop())
+    const running = startReplication(berlin.replica, { peers: { paris: { ask } } })
+    await running.done
   })
 
   it('reports a link that ignores the time limit of a pull', async () => {
     await using berlin = await openSite('berlin', kind)
     const ask = (): Promise<never> => new Promise(() => {})
-    await using running = berlin.replica.start({ peers: { paris: { ask } }, pullTimeoutMs: 300 })
+    await using running = startReplication(berlin.replica, { peers: { paris: { ask } }, pullTimeoutMs: 300 })
     await until(() => running.health().lastError?.includes('TimeoutError'))
   })
 
@@ -122,7 +132,10 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     await berlin.store.execute(
       `insert into holdfast_replica_ack values ${rows}, ('c0', 'oslo', ${Date.now()})`,
     )
-    await using _running = berlin.replica.start({ peers: links(paris), pruneIntervalMs: 2_000_000 })
+    await using _running = startReplication(berlin.replica, {
+      peers: links(paris),
+      pruneIntervalMs: 2_000_000,
+    })
     await expect
       .poll(() => berlin.store.read('select replica from holdfast_replica_ack'))
       .toEqual([{ replica: 'oslo' }])
@@ -147,10 +160,10 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
       await store.execute('update holdfast_replica_record set changed_at_ms = 1')
       for (const from of ['oslo', 'paris'])
         await replica.answer({ v: 1, set: 'default', from, ask: 'pulled', atMs: Date.now() - 60_000 })
-      await using _running = replica.start({ peers: links(oslo) })
+      await using _running = startReplication(replica, { peers: links(oslo) })
       await until(async () => (await replica.status()).tombstones === 0)
       await expect(put(context)).rejects.toMatchObject({ code: 'REPLICA_STALE_CONTEXT' })
-      const absent = await replica.get(store, name, 'k')
+      const absent = await replica.get(name, 'k')
       expect(absent.exists).toBe(false)
       await put(absent.context)
     },
@@ -165,10 +178,10 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     // Simulate a context from a replica that has not yet pruned an earlier record with this key. That context
     // still includes the writes that oslo made to the earlier record.
     await store.execute("insert into holdfast_replica_member (replica, count_floor) values ('oslo', 2)")
-    const deleted = decodeContext(record, (await replica.get(store, 'customer', 'k')).context)
+    const deleted = decodeContext(record, (await replica.get('customer', 'k')).context)
     const context = encodeContext(record, new Map(deleted).set('oslo', 2))
     await store.transaction((tx) => replica.put(tx, 'customer', 'k', { name: 'Ann' }, { context }))
-    expect((await replica.get(store, 'customer', 'k')).exists).toBe(true)
+    expect((await replica.get('customer', 'k')).exists).toBe(true)
   })
 
   it('prunes a tombstone after all members have pulled it, and ignores an old message', async () => {
@@ -182,8 +195,8 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     // Pretend that the record was deleted two days ago.
     await berlin.store.execute('update holdfast_replica_record set changed_at_ms = changed_at_ms - 172800000')
     const start = ({ replica }: Site, peer: Site) =>
-      replica.start({ peers: links(peer), pullIntervalMs: 2_000_000 })
-    await using pruning = berlin.replica.start({
+      startReplication(replica, { peers: links(peer), pullIntervalMs: 2_000_000 })
+    await using pruning = startReplication(berlin.replica, {
       peers: links(oslo),
       pullIntervalMs: 2_000_000,
       pruneIntervalMs: 20,
@@ -204,19 +217,14 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
       ...(old as object),
       at: `${(Date.now() - 90_000_000).toString(16).padStart(12, '0')}-0000-berlin`,
     }
-    const receive = (payload: unknown) =>
-      berlin.store.transaction(async (tx) => {
-        const given = { ...(payload as object), from: 'paris' }
-        return (await berlin.replica.receive(tx, given, { maxMessageAgeMs: 86_400_000 }))?.kind
-      })
-    expect(await receive(late)).toBe('too-old')
-    expect((await berlin.replica.get(berlin.store, 'cart', 'k')).exists).toBe(false)
+    expect(await berlin.receive({ ...late, from: 'paris' }, 86_400_000)).toBe('too-old')
+    expect((await berlin.replica.get('cart', 'k')).exists).toBe(false)
 
     // The new write's counter is higher than the counters of all pruned writes. Replicas that still have the
     // tombstone therefore accept the write.
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['new']))
     await fromOslo.pull('berlin')
-    expect((await oslo.replica.get(oslo.store, 'cart', 'k')).values).toEqual([['new']])
+    expect((await oslo.replica.get('cart', 'k')).values).toEqual([['new']])
   })
 })
 

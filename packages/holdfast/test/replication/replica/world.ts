@@ -1,10 +1,14 @@
+import { hfOn } from '../../../../../test/support/on-store.ts'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
+import { createReplica, type RecordReplica } from '../../../src/api/replica.ts'
+import { consoleLog, type Logger } from '../../../src/core/diagnostics/log.ts'
 import { pnCounter } from '../../../src/replication/crdt/index.ts'
 import { defineCollection } from '../../../src/replication/replica/collection.ts'
 import type { PeerLink } from '../../../src/replication/replica/peer-link.ts'
-import { createReplica, type Replica } from '../../../src/replication/replica/replica.ts'
-import type { Store } from '../../../src/store/store.ts'
+import { LocalReplica } from '../../../src/replication/replica/replica.ts'
+import { resolveReplicaOptions } from '../../../src/replication/replica/replica-options.ts'
+import type { Store, Transaction } from '../../../src/store/store.ts'
 
 export const COLLECTIONS = {
   customer: defineCollection<{ name: string }>({ merge: 'last-writer-wins' }),
@@ -21,10 +25,10 @@ export type Member = string
 export interface Site extends AsyncDisposable {
   readonly id: Member
   readonly store: Store
-  readonly replica: Replica<typeof COLLECTIONS>
+  readonly replica: RecordReplica<Transaction, typeof COLLECTIONS>
   /** The messages that were committed since the last call, taken from the outbox. */
   sent(): Promise<unknown[]>
-  receive(payload: unknown): Promise<string | undefined>
+  receive(payload: unknown, maxMessageAgeMs?: number): Promise<string | undefined>
   readonly link: PeerLink
 }
 
@@ -32,9 +36,16 @@ export async function openSite(id: Member, kind: StoreKind = 'sqlite'): Promise<
   return siteOf(id, await freshStore(kind))
 }
 
-export function siteOf(id: Member, opened: StoreAt, members: readonly Member[] = MEMBERS): Site {
+export function siteOf(
+  id: Member,
+  opened: StoreAt,
+  members: readonly Member[] = MEMBERS,
+  log: Logger = consoleLog,
+): Site {
   const { store } = opened
-  const replica = createReplica(store, { id, members, collections: COLLECTIONS })
+  const options = { id, members, collections: COLLECTIONS, log }
+  const replica = createReplica(hfOn(store), options)
+  const receiver = new LocalReplica(store, resolveReplicaOptions(options, consoleLog))
   return {
     id,
     store,
@@ -48,7 +59,8 @@ export function siteOf(id: Member, opened: StoreAt, members: readonly Member[] =
       if (rows.length > 0) await store.execute('delete from holdfast_outbox')
       return rows.map((row) => JSON.parse(row.payload))
     },
-    receive: (payload) => store.transaction(async (tx) => (await replica.receive(tx, payload))?.kind),
+    receive: (payload, maxAgeMs) =>
+      store.transaction(async (tx) => (await receiver.receive(tx, payload, maxAgeMs))?.kind),
     link: {
       ask: async (question) =>
         JSON.parse(JSON.stringify(await replica.answer(JSON.parse(JSON.stringify(question))))),

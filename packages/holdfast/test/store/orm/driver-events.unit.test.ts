@@ -1,8 +1,10 @@
 /** An 'error' event without a listener ends the process. */
+
 import { EventEmitter } from 'node:events'
 import pg from 'pg'
 import { expect, it, vi } from 'vitest'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
+import { toLog } from '../../../src/core/diagnostics/log.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { type ListenClient, NotificationListener } from '../../../src/store/listener.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
@@ -35,10 +37,11 @@ it('survives errors of a listening connection that opens too late', async () => 
 it('warns once if the listening connection of locks cannot be opened', async () => {
   const clock = new ManualClock()
   const write = vi.fn()
-  const engine = storeLocks(postgres(new pg.Pool(), { clock }), {
-    listen: () => Promise.reject(new Error('wrong password')),
-    log: { warn: write, error: write },
-  })
+  const engine = storeLocks(
+    postgres(new pg.Pool(), { clock }),
+    () => Promise.reject(new Error('wrong password')),
+    toLog({ warn: write, error: write }),
+  )
   engine.watch({ name: 'a', holder: 'b', mode: 'exclusive', limit: 1, ttlMs: 1_000 }, () => {})
   await clock.pass(20_000)
   await engine.close()

@@ -4,13 +4,13 @@ import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeBaseContract } from '../../../../../test/contracts/base.ts'
 import { describeStoreContract } from '../../../../../test/contracts/store.ts'
+import { locksOn, twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { pgbouncerServer } from '../../../../../test/support/pgbouncer.ts'
 import { freshDatabase } from '../../../../../test/support/postgres.ts'
 import { describeWith } from '../../../../../test/support/servers.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { allTables } from '../../../src/admin/tables/index.ts'
 import { judgeProxy, readProxyFacts } from '../../../src/cli/doctor/proxy.ts'
-import { createLocks } from '../../../src/concurrency/lock/locks.ts'
 import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
 import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
@@ -18,7 +18,6 @@ import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 
@@ -60,7 +59,7 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer in transaction mode', (p
       const outbox = createOutbox(store)
       await using broker = storeQueue(connect())
       await using relay = outbox.relay({ broker })
-      const locks = createLocks(store)
+      const locks = locksOn(store)
       for (let i = 0; i < 30; i++)
         await store.transaction((tx) =>
           outbox.publish(tx, { topic: 'order', key: `k${i % 3}`, payload: { i } }),
@@ -125,7 +124,7 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer in transaction mode', (p
     try {
       const log = connect()
       await migrate(log, allTables)
-      const twoPhase = createTwoPhase(log, { participants: { pooled: connect() } })
+      const twoPhase = twoPhaseOn(log, { participants: { pooled: connect() } })
       await expect(twoPhase.check()).rejects.toMatchObject({
         code: 'TWO_PHASE_SETUP',
         message: expect.stringMatching(/"pooled".*pools by transaction.*connect to the server itself/),

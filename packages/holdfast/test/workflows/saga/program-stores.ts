@@ -1,7 +1,7 @@
 /** Opens the stores of random programs. Used by both the tests and their child processes. */
 
+import { twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
-import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 import type { ProgramStores } from './program.ts'
 
 /** Each address is an SQLite file path or a PostgreSQL URL. */
@@ -25,7 +25,7 @@ export function openPrograms(at: ProgramAddresses): ProgramStores & { close(): P
   return {
     own,
     other,
-    twoPhase: canPrepare ? createTwoPhase(own, { participants: { own, other } }) : undefined,
+    twoPhase: canPrepare ? twoPhaseOn(own, { participants: { own, other } }) : undefined,
     async close() {
       await ownAt[Symbol.asyncDispose]()
       await otherAt[Symbol.asyncDispose]()

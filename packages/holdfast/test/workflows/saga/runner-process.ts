@@ -1,5 +1,6 @@
 /** A child process that runs random programs. If `failpoint` is set, it kills or pauses itself there. */
 
+import { startRecovery } from '../../../../../test/support/on-store.ts'
 import { armFailpointsFromEnv } from '../../../src/api/testing/index.ts'
 import { sagaRunner } from './engine.ts'
 import { toChild, toSaga } from './program.ts'
@@ -15,7 +16,8 @@ const { own, other, failpoint, version, ttlMs } = JSON.parse(process.argv[2] as 
 
 const stores = openPrograms({ own, other })
 armFailpointsFromEnv(failpoint)
-stores.twoPhase?.recovery({ intervalMs: 200, inDoubtTimeoutMs: 2_000 })
+if (stores.twoPhase !== undefined)
+  startRecovery(stores.twoPhase, { intervalMs: 200, inDoubtTimeoutMs: 2_000 })
 const runner = sagaRunner(stores.own, {
   sagas: [toSaga(stores, version), toChild(stores)],
   // Two-phase steps need a longer lease: they lock the SQLite file during PREPARE, which delays renewals.

@@ -2,6 +2,7 @@
 
 import pg from 'pg'
 import { afterEach, describe, expect, it } from 'vitest'
+import { twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
@@ -10,7 +11,6 @@ import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
-import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 import { move } from './world.ts'
 
 afterEach(() => failpoints.reset())
@@ -68,7 +68,7 @@ describe.each(['apart', 'orders'] as const)('log: %s', (place) => {
       const nodes = { orders, payments, log: place === 'apart' ? apart : orders }
       for (const { store } of [orders, payments, apart]) await migrate(store, [twoPhaseTables])
       const open = () =>
-        createTwoPhase(nodes.log.store, { participants: { orders: orders.store, payments: payments.store } })
+        twoPhaseOn(nodes.log.store, { participants: { orders: orders.store, payments: payments.store } })
       const twoPhase = open()
       const stores = { orders: orders.store, payments: payments.store }
       await twoPhase.check()
@@ -125,7 +125,7 @@ it('keeps and lists a decision until its unreachable participant has committed',
   for (const { store } of [orders, payments]) await migrate(store, [twoPhaseTables])
   const warnings: unknown[] = []
   const silent = () => {}
-  const twoPhase = createTwoPhase(orders.store, {
+  const twoPhase = twoPhaseOn(orders.store, {
     participants: { orders: orders.store, payments: payments.store },
     log: {
       debug: silent,

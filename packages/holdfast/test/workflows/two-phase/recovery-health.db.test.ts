@@ -1,11 +1,11 @@
 import { expect, it, vi } from 'vitest'
+import { startRecovery, twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
-import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 
 it('reports a participant that recovery cannot reach', async () => {
   await using opened = await freshStore('postgres')
@@ -14,8 +14,8 @@ it('reports a participant that recovery cannot reach', async () => {
   let isUp = false
   const bank = postgres({ connect: () => (isUp ? other.pool.connect() : Promise.reject(new Error('down'))) })
   const warn = vi.fn()
-  const twoPhase = createTwoPhase(opened.store, { participants: { bank }, log: { warn, error: warn } })
-  await using recovery = twoPhase.recovery({ intervalMs: 50 })
+  const twoPhase = twoPhaseOn(opened.store, { participants: { bank }, log: { warn, error: warn } })
+  await using recovery = startRecovery(twoPhase, { intervalMs: 50 })
   await recovery.ready
   expect(recovery.health()).toMatchObject({ state: 'waiting', lastError: expect.stringContaining('bank') })
   expect(warn).toHaveBeenCalledOnce()

@@ -3,6 +3,7 @@
 import pg from 'pg'
 import { expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
+import { twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { startPostgres } from '../../../../../test/support/postgres-server.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
@@ -10,7 +11,6 @@ import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
 import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
-import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 
 it('max_prepared_transactions = 0 is refused by check, and by the first transaction', async () => {
   await using server = await startPostgres({ max_prepared_transactions: '0' })
@@ -19,7 +19,7 @@ it('max_prepared_transactions = 0 is refused by check, and by the first transact
   await migrate(log, [twoPhaseTables])
   const pool = new pg.Pool({ connectionString: server.url })
   const broken = postgres(pool)
-  const twoPhase = createTwoPhase(log, { participants: { log, broken } })
+  const twoPhase = twoPhaseOn(log, { participants: { log, broken } })
   const refused = {
     code: 'TWO_PHASE_SETUP',
     outcome: 'not-applied',
@@ -27,12 +27,12 @@ it('max_prepared_transactions = 0 is refused by check, and by the first transact
   }
   await expect(twoPhase.check()).rejects.toMatchObject(refused)
   let ran = false
-  const running = twoPhase([log, broken], async () => {
+  const running = twoPhase.run([log, broken], async () => {
     ran = true
   })
   await expect(running).rejects.toMatchObject(refused)
   expect(ran).toBe(false)
-  await twoPhase([log], async (txs) => void (await txs[0].query('select 1')))
+  await twoPhase.run([log], async (txs) => void (await txs[0].query('select 1')))
   await pool.end()
 })
 
@@ -40,9 +40,9 @@ it('a proxy that pools by transaction is refused; a direct connection is not', a
   await using database = await freshPool()
   const log = postgres(database.pool)
   await migrate(log, [twoPhaseTables])
-  await createTwoPhase(log, { participants: { direct: postgres(await otherPool(database.url)) } }).check()
+  await twoPhaseOn(log, { participants: { direct: postgres(await otherPool(database.url)) } }).check()
 
-  const twoPhase = createTwoPhase(log, {
+  const twoPhase = twoPhaseOn(log, {
     participants: { pooled: postgres(transactionPooling(database.pool)) },
   })
   await expect(twoPhase.check()).rejects.toMatchObject({
@@ -87,7 +87,7 @@ it('rejects an SQLite log whose commits are not durable', async () => {
   using folder = tempFolder('two-phase')
   await using store = sqlite({ open: () => openSqlite(folder.file('log.db')), synchronous: 'normal' })
   await migrate(store, [twoPhaseTables])
-  const twoPhase = createTwoPhase(store, { participants: { payments: postgres(database.pool) } })
+  const twoPhase = twoPhaseOn(store, { participants: { payments: postgres(database.pool) } })
   await expect(twoPhase.check()).rejects.toMatchObject({
     code: 'TWO_PHASE_SETUP',
     message: expect.stringMatching(/synchronous: 'full'/),
@@ -97,7 +97,7 @@ it('rejects an SQLite log whose commits are not durable', async () => {
 it('suggests "holdfast migrate" if the tables are missing', async () => {
   await using database = await freshPool()
   const log = postgres(database.pool)
-  await expect(createTwoPhase(log, { participants: { log } }).check()).rejects.toMatchObject({
+  await expect(twoPhaseOn(log, { participants: { log } }).check()).rejects.toMatchObject({
     code: 'SCHEMA_REVISION',
     message: expect.stringMatching(/holdfast migrate/),
   })

@@ -1,14 +1,15 @@
 /** The stores of the two-phase tests. Child processes import this file too. */
 
 import pg from 'pg'
+import type { TwoPhaseSetup } from '../../../../../test/support/on-store.ts'
+import { twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import type { ContextCarrier } from '../../../src/core/context/carrier.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
 import type { Store } from '../../../src/store/store.ts'
-import type { TwoPhaseOptions } from '../../../src/workflows/two-phase/options.ts'
-import { createTwoPhase, type TwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
+import type { TwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 
 /**
  * The location of the decision log: a separate database (`apart`), the orders database on PostgreSQL
@@ -58,9 +59,9 @@ export function openStores({ place, orders, payments, log }: Addresses, context?
 
 export function coordinatorOf(
   { orders, payments, log }: Pick<Stores, 'orders' | 'payments' | 'log'>,
-  options: Partial<TwoPhaseOptions> = {},
+  options: Partial<TwoPhaseSetup> = {},
 ): TwoPhase {
-  return createTwoPhase(log, { participants: { orders, payments }, ...options })
+  return twoPhaseOn(log, { participants: { orders, payments }, ...options })
 }
 
 /** Inserts `id` into both databases in one two-phase transaction. */
@@ -69,7 +70,7 @@ export function move(
   { orders, payments }: Pick<Stores, 'orders' | 'payments'>,
   id: string,
 ) {
-  return twoPhase([orders, payments], async ([o, p]) => {
+  return twoPhase.run([orders, payments], async ([o, p]) => {
     await o.execute(sql`insert into moved (id) values (${id})`)
     await p.execute(sql`insert into moved (id) values (${id})`)
     return id

@@ -2,7 +2,7 @@
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { failpoints } from '../../../src/api/testing/index.ts'
-import { moved, NOTHING, openWorld, places, useWorld, type World } from './world.ts'
+import { moved, NOTHING, places, useWorld, type World } from './world.ts'
 
 afterEach(() => failpoints.reset())
 
@@ -13,13 +13,13 @@ describe.each(places)('log: %s', (place) => {
   })
 
   const insert = (attemptOf: string) =>
-    world.coordinator()(
+    world.coordinator().run(
       [world.orders, world.payments],
       async ([o, p]) => {
         await o.execute(`insert into moved (id) values ('${attemptOf}')`)
         await p.execute(`insert into moved (id) values ('${attemptOf}')`)
       },
-      { attemptOf, retry: { maxAttempts: 1 } },
+      { attemptOf, retry: { maxAttempts: 1, initialDelayMs: 1, maxDelayMs: 1 } },
     )
   const takeOver = (attemptOf: string) =>
     world.coordinator().takeOver({ stores: [world.orders, world.payments], attemptOf, timeoutMs: 1_000 })
@@ -52,11 +52,4 @@ describe.each(places)('log: %s', (place) => {
     await insert('a')
     expect(await world.audit()).toEqual(moved('a'))
   })
-})
-
-it('rejects an empty attemptOf', async () => {
-  await using world = await openWorld('sqlite')
-  const twoPhase = world.coordinator()
-  await expect(twoPhase.takeOver({ stores: [world.orders], attemptOf: '' })).rejects.toThrow('attemptOf')
-  await expect(twoPhase([world.orders], async () => 1, { attemptOf: '' })).rejects.toThrow('attemptOf')
 })

@@ -1,11 +1,13 @@
 import pg from 'pg'
 import { afterEach, describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
+import { hfOn, startRecovery, twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { freshDatabase, freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { allTables, migrate } from '../../../src/admin/tables/index.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
+import { createTwoPhase } from '../../../src/api/two-phase.ts'
 import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import { effectTables } from '../../../src/primitives/idempotency/tables.ts'
 import { postgres } from '../../../src/store/postgres/postgres-store.ts'
@@ -14,7 +16,6 @@ import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
 import { createParticipant } from '../../../src/workflows/participant/participant.ts'
 import { commitDecision } from '../../../src/workflows/two-phase/decision-log.ts'
 import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
-import { createTwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 import { move, moved, NOTHING, openWorld, places, useWorld, type World } from './world.ts'
 
 afterEach(() => failpoints.reset())
@@ -39,7 +40,7 @@ describe.each(places)('log: %s', (place) => {
     expect(await move(twoPhase, world, 'a')).toBe('a')
     expect(await world.audit()).toEqual(moved('a'))
 
-    const failing = twoPhase([world.payments, world.orders], async ([p, o]) => {
+    const failing = twoPhase.run([world.payments, world.orders], async ([p, o]) => {
       await p.execute(sql`insert into moved (id) values ('b')`)
       await o.execute(sql`insert into moved (id) values ('b')`)
       throw new Error('changed my mind')
@@ -59,7 +60,7 @@ describe.each(places)('log: %s', (place) => {
     await world.payments.execute(
       'create table child (id int, parent int references parent (id) deferrable initially deferred)',
     )
-    const failing = twoPhase([world.orders, world.payments], async ([o, p]) => {
+    const failing = twoPhase.run([world.orders, world.payments], async ([o, p]) => {
       await o.execute(sql`insert into moved (id) values ('a')`)
       await p.execute('insert into child values (1, 7)')
     })
@@ -73,7 +74,7 @@ describe.each(places)('log: %s', (place) => {
   it('commits nothing if the work catches the error of a statement', async () => {
     await using twoPhase = world.coordinator()
     await world.payments.execute(sql`insert into moved (id) values ('taken')`)
-    const failing = twoPhase([world.orders, world.payments], async ([o, p]) => {
+    const failing = twoPhase.run([world.orders, world.payments], async ([o, p]) => {
       await o.execute(sql`insert into moved (id) values ('a')`)
       await p.execute(sql`insert into moved (id) values ('taken')`).catch(() => {})
     })
@@ -83,10 +84,10 @@ describe.each(places)('log: %s', (place) => {
 
   it('leaves no prepared transaction in an unused store', async () => {
     await using twoPhase = world.coordinator()
-    await twoPhase([world.orders, world.payments], async ([o]) => {
+    await twoPhase.run([world.orders, world.payments], async ([o]) => {
       await o.execute(sql`insert into moved (id) values ('a')`)
     })
-    await twoPhase([world.orders, world.payments], async () => {})
+    await twoPhase.run([world.orders, world.payments], async () => {})
     expect(await world.audit()).toEqual({ orders: ['a'], payments: [], prepared: [] })
   })
 
@@ -95,7 +96,7 @@ describe.each(places)('log: %s', (place) => {
     await world.payments.execute('create table counter (n int)')
     await world.payments.execute('insert into counter values (0)')
     let runs = 0
-    await twoPhase(
+    await twoPhase.run(
       [world.orders, world.payments],
       async ([o, p]) => {
         runs += 1
@@ -124,7 +125,7 @@ describe.each(places)('log: %s', (place) => {
     const outbox = createOutbox(world.orders)
     let hooks = 0
     const publishing = (fail: boolean) =>
-      twoPhase([world.orders, world.payments], async ([o, p]) => {
+      twoPhase.run([world.orders, world.payments], async ([o, p]) => {
         await outbox.publish(o, { topic: 't', key: 'k', payload: 1 })
         for (const tx of [o, p]) tx.afterCommit(() => void hooks++)
         await p.execute(sql`insert into moved (id) values ('a')`)
@@ -140,7 +141,7 @@ describe.each(places)('log: %s', (place) => {
   it('an abort before the decision leaves nothing behind', async () => {
     await using twoPhase = world.coordinator()
     const stop = new AbortController()
-    const running = twoPhase(
+    const running = twoPhase.run(
       [world.orders, world.payments],
       async ([o, p]) => {
         await o.execute(sql`insert into moved (id) values ('a')`)
@@ -156,7 +157,7 @@ describe.each(places)('log: %s', (place) => {
   it('rolls back and releases all connections after a timeout', async () => {
     await using twoPhase = world.coordinator()
     for (let i = 0; i < 12; i++) {
-      const running = twoPhase(
+      const running = twoPhase.run(
         [world.orders, world.payments],
         async ([o, p]) => {
           await o.execute(sql`insert into moved (id) values ('a')`)
@@ -197,11 +198,11 @@ describe.each(places)('log: %s', (place) => {
     await move(twoPhase, world, 'a')
     expect((await world.audit()).prepared).toHaveLength(1)
     expect(await twoPhase.decisions()).toMatchObject([{ decision: 'commit' }])
-    await using recovery = twoPhase.recovery({ intervalMs: 20 })
+    await using recovery = startRecovery(twoPhase, { intervalMs: 20 })
     await until(async () => (await twoPhase.decisions()).length === 0)
     expect(await world.audit()).toEqual(moved('a'))
     await recovery.stop()
-    expect(recovery.last?.pending).toEqual([])
+    expect((await twoPhase.recover()).pending).toEqual([])
     await recovery.done
   })
 })
@@ -276,7 +277,7 @@ describe('as a retried step', () => {
     await using twoPhase = world.coordinator()
     const barrier = createParticipant(world.orders)
     const attempt = (epoch: bigint) =>
-      twoPhase([world.orders, world.payments], ([o, p]) =>
+      twoPhase.run([world.orders, world.payments], ([o, p]) =>
         barrier.run(o, { saga: 's', step: 'move', phase: 'do', epoch }, async () => {
           await o.execute(sql`insert into moved (id) values ('a')`)
           await p.execute(sql`insert into moved (id) values ('a')`)
@@ -332,7 +333,7 @@ describe('the decision', () => {
     const pool = new pg.Pool({ connectionString: database.url })
     const log = postgres(pool)
     await migrate(log, [twoPhaseTables])
-    const twoPhase = createTwoPhase(log, { participants: { orders, payments } })
+    const twoPhase = twoPhaseOn(log, { participants: { orders, payments } })
     await move(twoPhase, world, 'm1')
     const armed = failpoints.arm('two-phase.deciding', 'pause', { times: 1 })
     const failed = move(twoPhase, world, 'm2').catch((error: unknown) => error)
@@ -350,7 +351,7 @@ describe('the decision', () => {
     const log = sqlite({ open: () => openSqlite(folder.file('log.db')) })
     await migrate(log, [twoPhaseTables])
     const { orders, payments } = world
-    const twoPhase = createTwoPhase(log, { participants: { orders, payments } })
+    const twoPhase = twoPhaseOn(log, { participants: { orders, payments } })
     const ids = Array.from({ length: 20 }, (_, i) => `m${String(i).padStart(2, '0')}`)
     await Promise.all(ids.map((id) => move(twoPhase, world, id)))
     const armed = failpoints.arm('two-phase.deciding', 'pause', { times: 1 })
@@ -390,19 +391,19 @@ describe('validation', () => {
     await using world = await openWorld('orders')
     const { orders, payments } = world
     await using sqliteWorld = await openWorld('sqlite')
-    expect(() => createTwoPhase(orders, { participants: {} })).toThrow(/at least one/)
-    expect(() => createTwoPhase(orders, { participants: { 'a b': payments } })).toThrow(/letters, digits/)
-    expect(() => createTwoPhase(orders, { participants: { a: payments, b: payments } })).toThrow(/two names/)
-    expect(() => createTwoPhase(orders, { participants: { a: sqliteWorld.orders } })).toThrow(
+    expect(() => twoPhaseOn(orders, { participants: {} })).toThrow(/at least one/)
+    expect(() => twoPhaseOn(orders, { participants: { 'a b': payments } })).toThrow(/letters, digits/)
+    expect(() => twoPhaseOn(orders, { participants: { a: payments, b: payments } })).toThrow(/two names/)
+    expect(() => twoPhaseOn(orders, { participants: { a: sqliteWorld.orders } })).toThrow(
       /a cannot prepare a transaction; such a store can take part only as the decision log/,
     )
-    const twoPhase = createTwoPhase(orders, { participants: { payments } })
-    await expect(twoPhase([sqliteWorld.payments], async () => {})).rejects.toThrow(
-      /recovery could not reach it/,
-    )
-    expect(await twoPhase([orders], async () => 'the log needs no name')).toBe('the log needs no name')
-    await expect(twoPhase([payments, payments], async () => {})).rejects.toThrow(/listed twice/)
-    await expect(twoPhase([], async () => {})).rejects.toThrow(/at least one store/)
+    const engine = twoPhaseOn(orders, { participants: { payments } })
+    expect(await engine.run([orders], async () => 'the log needs no name')).toBe('the log needs no name')
+    const twoPhase = createTwoPhase(hfOn(orders), { payments: hfOn(payments) })
+    for (const only of [['orders'], ['payments', 'payments'], []])
+      await expect(twoPhase.transaction(() => {}, { only: only as never })).rejects.toThrow(
+        'only must list some of the participants, each once: payments',
+      )
   })
 })
 

@@ -2,11 +2,11 @@
 
 import { afterAll, beforeAll, beforeEach } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
+import type { TwoPhaseSetup } from '../../../../../test/support/on-store.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
-import type { TwoPhaseOptions } from '../../../src/workflows/two-phase/options.ts'
 import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
 import type { TwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 import { type Addresses, coordinatorOf, openStores, type Place } from './stores.ts'
@@ -18,7 +18,7 @@ export interface World extends AsyncDisposable {
   readonly orders: Store
   readonly payments: Store
   readonly log: Store
-  coordinator(options?: Partial<TwoPhaseOptions>): TwoPhase
+  coordinator(options?: Partial<TwoPhaseSetup>): TwoPhase
   /** Deletes all inserted ids and all decisions. */
   empty(): Promise<void>
   /** Reads the ids in each database and the remaining prepared transactions, using plain SQL. */

@@ -6,9 +6,9 @@ import {
   listDecisions,
 } from '../../../workflows/two-phase/decision-log.ts'
 import { parseGid } from '../../../workflows/two-phase/gid.ts'
-import { IN_DOUBT_MS } from '../../../workflows/two-phase/options.ts'
+import { checkParticipants, IN_DOUBT_MS } from '../../../workflows/two-phase/options.ts'
 import { mayStillDecide, type PreparedBranch } from '../../../workflows/two-phase/recover.ts'
-import { createTwoPhase, type TwoPhase } from '../../../workflows/two-phase/two-phase.ts'
+import { operatorsTwoPhase, type TwoPhase } from '../../../workflows/two-phase/two-phase.ts'
 import type { ItemResult, TwoPhaseView, UnfinishedTwoPhase } from '../model.ts'
 import type { BoundedReader, Context } from '../paging/reader.ts'
 
@@ -178,7 +178,8 @@ export async function recoverTransaction(
   log: string,
   id: string,
 ): Promise<ItemResult> {
-  await using twoPhase = createTwoPhase(store, { participants, name: log, owner: 'operator' }, false)
+  checkParticipants('createAdmin', participants, store)
+  await using twoPhase = operatorsTwoPhase(store, participants, log, 'operator')
   const { waiting, pending, unreachable, lost } = await twoPhase.recover({ ids: [id] })
   if (lost[0] !== undefined) return { id, outcome: 'failed', reason: explain('commit', lost[0].lostIn) }
   if (waiting > 0)

@@ -1,17 +1,8 @@
-import * as v from 'valibot'
-import type { Log, Logger } from '../../../core/diagnostics/log.ts'
-import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
-import { checkArguments } from '../../../core/validation/arguments.ts'
-import {
-  type EntriesOf,
-  functionOf,
-  log,
-  resolveOptions,
-  TIMER_MAX_MS,
-} from '../../../core/validation/option-schemas.ts'
+import { consoleLog, type Log } from '../../../core/diagnostics/log.ts'
+import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { TIMER_MAX_MS } from '../../../core/validation/option-schemas.ts'
 import { ROUNDING_MS, TTL_MIN_MS } from '../../../primitives/lease/lease-deadline.ts'
 import { FailureLogLimiter } from '../../../primitives/worker/failure-log-limiter.ts'
-import { isStore } from '../../../store/arguments.ts'
 import { channelOf, NotificationListener, type OpenListenClient } from '../../../store/listener.ts'
 import { requireRevision } from '../../../store/migrations/migration-runner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
@@ -31,22 +22,6 @@ import {
 import { lockTables, type StoredEntry } from './tables.ts'
 import { wakersOf } from './wakers.ts'
 
-export interface StoreLocksOptions {
-  /**
-   * PostgreSQL: opens a client for LISTEN, so that waiters learn immediately of releases in other processes.
-   * Without it they poll at least every 200 ms. Set it in all processes or in none, because only processes with this
-   * option send notifications. The client must bypass transaction-pooling proxies.
-   */
-  readonly listen?: OpenListenClient
-  /** Receives a warning if the client of `listen` fails. Default: the console. */
-  readonly log?: Logger
-}
-
-const Options = v.object({
-  listen: v.optional(functionOf<OpenListenClient>()),
-  log,
-} satisfies EntriesOf<StoreLocksOptions>)
-
 /** Without LISTEN, a waiter polls after half of the time that it has waited so far, within these limits. */
 const POLL_MS = { min: 5, max: 200 }
 
@@ -56,14 +31,7 @@ const POLL_MS = { min: 5, max: 200 }
  *
  * Acquiring and releasing an uncontended lock cost one autocommit statement each.
  */
-export function storeLocks(store: Store, options: StoreLocksOptions = {}): LockEngine {
-  checkArguments('storeLocks', isStore(store))
-  const { listen, log } = resolveOptions('storeLocks', Options, options)
-  if (listen !== undefined && store.dialect.notify === undefined) {
-    throw new HoldfastError('UNSUPPORTED', {
-      reason: `storeLocks({ listen }) needs LISTEN/NOTIFY, which ${store.dialect.name} does not have`,
-    })
-  }
+export function storeLocks(store: Store, listen?: OpenListenClient, log: Log = consoleLog): LockEngine {
   return new StoreEngine(store, listen, log)
 }
 

@@ -1,6 +1,5 @@
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, hasMethods, isText } from '../../../core/validation/arguments.ts'
-import type { Replica } from '../replica.ts'
 
 /** The maximum length of a request body. The longest valid request is a page of record ids. */
 const REQUEST_LENGTH_MAX = 262_144
@@ -15,7 +14,7 @@ const REQUEST_LENGTH_MAX = 262_144
  * ```
  */
 export async function handlePeerRequest(
-  replica: Pick<Replica, 'answer'>,
+  replica: { answer(question: unknown): Promise<object> },
   body: string,
 ): Promise<{ readonly status: number; readonly body: string }> {
   checkArguments(

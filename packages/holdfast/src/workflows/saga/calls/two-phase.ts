@@ -1,6 +1,7 @@
-import { checkArguments, isFunction } from '../../../core/validation/arguments.ts'
+import { checkArguments, isFunction, isOneOf } from '../../../core/validation/arguments.ts'
 import { INTERNALS } from '../../../core/validation/private-keys.ts'
 import type { OwnTransaction, Store } from '../../../store/store.ts'
+import { ISOLATION_LEVELS } from '../../../store/transaction/transaction-options.ts'
 import type { Participant } from '../../participant/participant.ts'
 import type { TwoPhase } from '../../two-phase/two-phase.ts'
 import type { AttemptContext, AttemptPhase } from '../attempts/single-attempt.ts'
@@ -34,6 +35,7 @@ export function callTwoPhase(
       `twoPhase "${name}"`,
       coordinator?.[INTERNALS]?.engine !== undefined || 'expected a result of createTwoPhase',
       isFunction('the work', work),
+      isolation === undefined || isOneOf('isolation', isolation, ISOLATION_LEVELS),
     )
     const { engine: twoPhase, select } = coordinator[INTERNALS]
     const { stores, named } = select(only)
@@ -111,7 +113,7 @@ async function decideOnce(
   const log = twoPhase.decisionStore
   const withLog = stores.includes(log) ? stores : [...stores, log]
   const { caller: saga, step, epoch, signal } = context
-  const outcome = await twoPhase(
+  const outcome = await twoPhase.run(
     withLog,
     (txs) =>
       barrier.run(

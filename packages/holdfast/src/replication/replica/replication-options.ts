@@ -1,24 +1,22 @@
 import * as v from 'valibot'
 import { checkArguments, hasMethods, isObject } from '../../core/validation/arguments.ts'
 import {
-  abortSignal,
   ageMs,
   count,
   durationMs,
-  flag,
-  log,
-  objectWith,
+  functionOf,
   resolveOptions,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
 import type { Broker } from '../../messaging/broker/broker.ts'
+import { leaseTtlMs } from '../../primitives/lease/acquire.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import type { PeerLink } from './peer-link.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
-const ReplicaStartOptions = v.object({
-  /** Delivers changes to the other members. Without a broker, members receive changes only by pulling. */
-  broker: v.optional(objectWith<Broker>('a broker', 'publish')),
+const ReplicationOptions = v.object({
+  /** Connects to the broker that delivers changes. Without one, members receive changes only by pulling. */
+  broker: v.optional(functionOf<() => Broker>()),
   /**
    * A link to each other member. Links are required for pulling and for pruning deleted records. Default:
    * none.
@@ -51,25 +49,21 @@ const ReplicaStartOptions = v.object({
    * The lease duration of the relay and the consumer. If a process crashes, another process can take over its
    * work after this time. Default 10,000.
    */
-  ttlMs: v.optional(durationMs(), 10_000),
-  /** Default: the logger of the replica. */
-  log: v.optional(log.wrapped),
-  autostart: v.optional(flag, true),
-  signal: v.optional(abortSignal),
+  ttlMs: v.optional(leaseTtlMs, 10_000),
 })
-export type ReplicaStartOptions = v.InferInput<typeof ReplicaStartOptions>
+export type ReplicationOptions = v.InferInput<typeof ReplicationOptions>
 
-export type ResolvedStart = v.InferOutput<typeof ReplicaStartOptions>
+export type ResolvedReplication = v.InferOutput<typeof ReplicationOptions>
 
 /** @throws CONFIG_INVALID */
-export function resolveStartOptions(
-  given: ReplicaStartOptions,
+export function resolveReplicationOptions(
+  given: ReplicationOptions,
   { id, members }: ResolvedReplica,
-): ResolvedStart {
-  const options = resolveOptions('replica.start', ReplicaStartOptions, given)
+): ResolvedReplication {
+  const options = resolveOptions('replica.replication', ReplicationOptions, given)
   const peers = Object.entries(options.peers)
   checkArguments(
-    'replica.start',
+    'replica.replication',
     options.broker !== undefined || peers.length > 0 || 'pass a broker, links to peers, or both',
     ...peers.flatMap(([peer, link]) => [
       (peer !== id && members.includes(peer)) ||

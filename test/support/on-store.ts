@@ -1,0 +1,87 @@
+/** Lets tests that hold a bare store call the public functions of locks, ids, replicas and two-phase commit. */
+
+import type { Holdfast } from '../../packages/holdfast/src/api/holdfast.ts'
+import { INTERNALS, WORK, type WorkDefinition } from '../../packages/holdfast/src/api/internals.ts'
+import { defineLeader, type LeaderOptions } from '../../packages/holdfast/src/api/locks.ts'
+import type { RecordReplica } from '../../packages/holdfast/src/api/replica.ts'
+import { createTwoPhase } from '../../packages/holdfast/src/api/two-phase.ts'
+import type { Candidate, Term } from '../../packages/holdfast/src/concurrency/lock/election.ts'
+import type { LockEngine } from '../../packages/holdfast/src/concurrency/lock/engine.ts'
+import { EngineLocks, type Locks } from '../../packages/holdfast/src/concurrency/lock/locks.ts'
+import { storeLocks } from '../../packages/holdfast/src/concurrency/lock/store/store-engine.ts'
+import { consoleLog, type Logger, toLog } from '../../packages/holdfast/src/core/diagnostics/log.ts'
+import type { Broker } from '../../packages/holdfast/src/messaging/broker/broker.ts'
+import type { Background } from '../../packages/holdfast/src/primitives/worker/background.ts'
+import type { ReplicationOptions } from '../../packages/holdfast/src/replication/replica/replication-options.ts'
+import type { RunningReplica } from '../../packages/holdfast/src/replication/replica/running.ts'
+import type { Store, Transaction } from '../../packages/holdfast/src/store/store.ts'
+import { backgroundRecovery } from '../../packages/holdfast/src/workflows/two-phase/background-recovery.ts'
+import type {
+  CoordinatorOptions,
+  RecoveryOptions,
+} from '../../packages/holdfast/src/workflows/two-phase/options.ts'
+import type { TwoPhase } from '../../packages/holdfast/src/workflows/two-phase/two-phase.ts'
+
+/** Returns the first argument for functions such as `createReplica`. It does not have the methods of `hf`. */
+export function hfOn(store: Store | undefined, log: Logger = consoleLog): Holdfast<Transaction> {
+  return { [INTERNALS]: { store, log: toLog(log), closers: new Set(), requireBackground() {} } } as never
+}
+
+/** Starts the background part of a definition without a worker. */
+export function startPart<Part extends Background>(definition: WorkDefinition): Part {
+  const part = definition[WORK].part?.create() as Part
+  part.start()
+  return part
+}
+
+/** Returns locks that behave like those of another process: they share no local queue with other locks. */
+export function locksOn(
+  on: LockEngine | Store,
+  { owner, log = consoleLog }: { owner?: string; log?: Logger } = {},
+): Locks {
+  return new EngineLocks('enqueue' in on ? on : storeLocks(on), toLog(log), owner)
+}
+
+export function campaign(
+  locks: Locks,
+  name: string,
+  work: (term: Term) => Promise<void>,
+  options: LeaderOptions = {},
+): Candidate {
+  return startPart(defineLeader(hfOn(undefined), name, work, { ...options, locks }))
+}
+
+/** Starts a replication. Its `stop` leaves the broker open, so that several replicas can share one. */
+export function startReplication(
+  replica: Pick<RecordReplica<Transaction, never>, 'replication'>,
+  { broker, ...options }: Omit<ReplicationOptions, 'broker'> & { readonly broker?: Broker },
+): RunningReplica {
+  const keptOpen = (shared: Broker) =>
+    new Proxy(shared, {
+      get(_, name) {
+        const value = name === 'close' ? async () => {} : Reflect.get(shared, name)
+        return typeof value === 'function' ? value.bind(shared) : value
+      },
+    })
+  return startPart(replica.replication({ ...options, broker: broker && (() => keptOpen(broker)) }))
+}
+
+export interface TwoPhaseSetup extends CoordinatorOptions {
+  readonly participants: Readonly<Record<string, Store>>
+  readonly log?: Logger
+}
+
+/** Returns the engine of a coordinator whose decisions are in `store`. */
+export function twoPhaseOn(store: Store, { participants, log, ...options }: TwoPhaseSetup): TwoPhase {
+  const named = Object.entries(participants).map(([name, one]) => [name, hfOn(one)] as const)
+  return createTwoPhase(hfOn(store, log), Object.fromEntries(named), options)[INTERNALS].engine
+}
+
+export function startRecovery(
+  twoPhase: TwoPhase,
+  options: RecoveryOptions & { intervalMs: number },
+): Background {
+  const part = backgroundRecovery(twoPhase, options)
+  part.start()
+  return part
+}
