@@ -1,4 +1,4 @@
-import { studio } from '../../packages/holdfast/src/admin/studio/studio.ts'
+import { studio } from '../../packages/holdfast/test/admin/on-store.ts'
 import { listen } from '../../packages/holdfast/test/admin/studio/http.ts'
 import { startPostgres } from '../../test/support/postgres-server.ts'
 import { openRunFolder } from '../../test/support/run-folder.ts'

@@ -142,7 +142,7 @@ describe.each(storeKinds)('on %s', (kind) => {
   })
 
   it('handles every sequence of three phases the same way in both languages', async () => {
-    const participant = createParticipant(store)
+    const participant = createParticipant(store, 'default')
     const sequences = STEP_PHASES.flatMap((a) =>
       STEP_PHASES.flatMap((b) => STEP_PHASES.map((c) => [a, b, c])),
     )
@@ -169,7 +169,7 @@ describe.each(storeKinds)('on %s', (kind) => {
                 },
               )
               .then(({ kind, result = null }) => ({ kind, result }))
-          const expected = await ours(createParticipant(store, { name: 'alone' })).catch(comparable)
+          const expected = await ours(createParticipant(store, 'alone')).catch(comparable)
           const mixed = inPython[n] ? peer.run('step(**call)', { call }) : ours(participant)
           expect(await mixed.catch(comparable), `call ${n} of ${saga}`).toEqual(expected)
         }

@@ -3,26 +3,14 @@
 import type { IncomingMessage } from 'node:http'
 import { adminOf } from '../admin/api/admin.ts'
 import type { Admin } from '../admin/api/model.ts'
-import type { AdminOptions } from '../admin/api/options.ts'
-import type { StudioOptions } from '../admin/studio/options.ts'
-import { type StudioHandler, studio } from '../admin/studio/studio.ts'
-import { checkArguments, isList, isObject } from '../core/validation/arguments.ts'
+import { type AdminOptions, AdminSchema } from '../admin/api/options.ts'
+import { type StudioOptions, StudioSchema } from '../admin/studio/options.ts'
+import { type StudioHandler, studioHandler } from '../admin/studio/studio.ts'
+import { checkArguments, isList } from '../core/validation/arguments.ts'
+import { resolveOptions } from '../core/validation/option-schemas.ts'
 import { checkUpgrade as checkSagas, type UpgradeReport } from '../workflows/saga/admin/check-upgrade.ts'
 import type { AnySaga } from '../workflows/saga/definition.ts'
 import { type AnyHoldfast, internalsOf, WORK, type WorkDefinition } from './internals.ts'
-
-interface Participants {
-  /**
-   * The participants of two-phase commits, as passed to `createTwoPhase`. Recovery needs them. Default: none.
-   */
-  readonly participants?: Readonly<Record<string, AnyHoldfast>> | undefined
-}
-
-export interface CreateAdminOptions extends Omit<AdminOptions, 'participants'>, Participants {}
-
-export interface CreateStudioOptions<Request = IncomingMessage>
-  extends Omit<StudioOptions<Request>, 'participants'>,
-    Participants {}
 
 /**
  * Returns what operators can read and do. The studio and the command line use the same reads and actions. Lists
@@ -36,18 +24,8 @@ export interface CreateStudioOptions<Request = IncomingMessage>
  *   await admin.run({ action: `${kind}.retry`, filter: { cause } }, { actor: 'ada' })
  * ```
  */
-export function createAdmin(hf: AnyHoldfast, options: CreateAdminOptions = {}): Admin {
-  return adminOf(...withStores('createAdmin', hf, options))
-}
-
-function withStores<Options extends Participants>(subject: string, hf: AnyHoldfast, options: Options) {
-  const storeOf = (one: AnyHoldfast) => internalsOf(subject, one).store
-  const store = storeOf(hf)
-  checkArguments(subject, isObject('options', options))
-  const { participants = {}, ...rest } = options
-  checkArguments(subject, isObject('participants', participants))
-  const stores = Object.entries(participants).map(([name, one]) => [name, storeOf(one)] as const)
-  return [store, { ...rest, ...(stores.length > 0 && { participants: Object.fromEntries(stores) }) }] as const
+export function createAdmin(hf: AnyHoldfast, options: AdminOptions = {}): Admin {
+  return adminOf(internalsOf('createAdmin', hf).store, resolveOptions('createAdmin', AdminSchema, options))
 }
 
 /**
@@ -62,9 +40,10 @@ function withStores<Options extends Participants>(subject: string, hf: AnyHoldfa
  */
 export function createStudio<Request = IncomingMessage>(
   hf: AnyHoldfast,
-  options: CreateStudioOptions<Request>,
+  options: StudioOptions<Request>,
 ): StudioHandler<Request> {
-  return studio(...withStores('createStudio', hf, options))
+  const { store } = internalsOf('createStudio', hf)
+  return studioHandler(store, resolveOptions('createStudio', StudioSchema, options))
 }
 
 /**

@@ -4,7 +4,9 @@ import { isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
 import { resolveConsumerOptions } from '../messaging/inbox/consumer-options.ts'
+import { callIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction } from '../store/store.ts'
+import { checkStepCall } from '../workflows/participant/call-options.ts'
 import type { StepCall } from '../workflows/participant/step.ts'
 import type { ReplyTopic } from '../workflows/saga/definition.ts'
 import { parseIdentity } from '../workflows/saga/journal/rows.ts'
@@ -69,13 +71,17 @@ export function sagaHandler<Tx, Data>(
       epoch: 0n,
       applied: headers[MESSAGE_HEADERS.applied] === 'true',
     } as StepCall
+    checkStepCall('sagaHandler', call)
+    const options = { subject: 'sagaHandler', store: barrier.store, hasCallback: true }
     let hasRun = false
     try {
-      await barrier.run(tx as AnyTransaction, call, async () => {
-        hasRun = true
-        const sagaId = parseIdentity(call.saga)?.id ?? call.saga
-        await handler(tx, data, { ...context, sagaId, step: call.step, replyTo: replyAddressOf(headers) })
-      })
+      await callIn(tx as AnyTransaction, options, (open) =>
+        barrier.run(open, call, async () => {
+          hasRun = true
+          const sagaId = parseIdentity(call.saga)?.id ?? call.saga
+          await handler(tx, data, { ...context, sagaId, step: call.step, replyTo: replyAddressOf(headers) })
+        }),
+      )
     } catch (error) {
       if (hasRun || !isHoldfastError(error, 'STEP_COMPENSATED')) throw error
     }

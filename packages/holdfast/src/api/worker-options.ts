@@ -13,8 +13,8 @@ import { type RelayOptions, resolveRelayOptions } from '../messaging/outbox/rela
 import { type StoreQueueOptions, storeQueue } from '../messaging/queue/store-queue.ts'
 import { leaseTtlMs } from '../primitives/lease/acquire.ts'
 import { OWNER_LABEL_MAX } from '../primitives/lease/owner.ts'
-import { stepRetentionMs } from '../workflows/participant/participant.ts'
 import { type SagaRunnerOptions, SagaRunnerSchema } from '../workflows/saga/runner/runner-options.ts'
+import { stepRetentionMs } from './barriers.ts'
 import type { DefinedWork, Internals } from './internals.ts'
 
 type SetByWorker = 'broker' | 'autostart' | 'log' | 'signal' | 'owner' | 'sagas' | 'recurring' | 'source'

@@ -5,6 +5,8 @@ import { exceededLimits } from '../../src/cli/commands/status.ts'
 import { ratesBetween } from '../../src/cli/status/measure-rates.ts'
 import { printStatus } from '../../src/cli/status/print-status.ts'
 
+const exactly = (value: number) => ({ value, isCapped: false })
+
 const quiet: Status = {
   outboxes: [],
   queueGroups: [],
@@ -20,7 +22,16 @@ const quiet: Status = {
   sagas: undefined,
 }
 const busy: Status = {
-  outboxes: [{ name: 'default', backlog: 12, oldestAgeMs: 61_000, failing: 1, later: 2 }],
+  outboxes: [
+    {
+      name: 'default',
+      ready: exactly(11),
+      blocked: exactly(1),
+      delayed: exactly(2),
+      oldestAgeMs: 61_000,
+      failing: 1,
+    },
+  ],
   queueGroups: [{ topic: 'order.placed', group: 'kitchen', backlog: 3, oldestAgeMs: 5_000 }],
   retried: [{ scope: 'inbox/kitchen', messages: 1, maxAttempts: 4 }],
   parked: [],
@@ -73,9 +84,7 @@ const busy: Status = {
     withoutWorker: [],
     oldestDueMs: 65_000,
     stepMs: { p50: 4, p95: 20 },
-    stuckSagas: [
-      { id: 'order-17', name: 'place-order', ageMs: 90_000, reason: 'compensate of step "pay": no' },
-    ],
+    stuckSagas: [],
   },
 }
 
@@ -111,7 +120,8 @@ default        1               4.0 s
 
 prepared transactions: 2, the oldest for 61 s
 
-sagas: 7 in flight, 1 stuck, the oldest is 90 s old, a step takes 4 ms (95th percentile: 20 ms)
+sagas: 7 in flight, 1 stuck, the oldest is 90 s old
+  a step takes 4 ms (95th percentile: 20 ms)
 
 lease scope     holder  names     epoch   left
 outbox/default  host-1  4 leases  1 to 4  3.0 s`)

@@ -1,8 +1,4 @@
-import * as v from 'valibot'
-import { checkArguments } from '../../core/validation/arguments.ts'
-import { resolveOptions } from '../../core/validation/option-schemas.ts'
 import { listFences } from '../../primitives/fence/stored-fences.ts'
-import { isStore } from '../../store/arguments.ts'
 import type { Store } from '../../store/store.ts'
 import { actOnBatch, planAction, runAction } from './actions/actions.ts'
 import { listAudit } from './actions/audit.ts'
@@ -22,7 +18,7 @@ import {
   SAGAS,
 } from './input.ts'
 import type { Admin } from './model.ts'
-import { type AdminOptions, adminEntries } from './options.ts'
+import type { ResolvedAdmin } from './options.ts'
 import { ANY_PART, type BoundedReader, createContext } from './paging/reader.ts'
 import { listBlockers, readDatabase } from './queries/database.ts'
 import { listDeadLetters, showDeadLetter } from './queries/dead-letters.ts'
@@ -39,9 +35,8 @@ import { readTransactions } from './queries/two-phase.ts'
 import { readSchedules, readWorkers } from './queries/workers.ts'
 
 /** Returns the queries and actions for operators. The object has no state and does not need to be closed. */
-export function adminOf(store: Store, options: AdminOptions = {}): Admin {
-  checkArguments('createAdmin', isStore(store))
-  const context = createContext(store, resolveOptions('createAdmin', v.object(adminEntries), options))
+export function adminOf(store: Store, options: ResolvedAdmin): Admin {
+  const context = createContext(store, options)
   const read = <Given extends unknown[], T>(
     part: string,
     work: (reader: BoundedReader, ...given: Given) => Promise<T>,
@@ -50,10 +45,10 @@ export function adminOf(store: Store, options: AdminOptions = {}): Admin {
   return {
     database: () => readDatabase(store),
     now: () => readNow(context),
-    find: async (text) => find(context, parseTextInput(text)),
+    find: async (text) => find(context, parseTextInput('admin.find', text)),
     delivery: () => readDelivery(context),
     async messages(query) {
-      const [filter, page] = parseQuery(MESSAGES, query)
+      const [filter, page] = parseQuery('admin.messages', MESSAGES, query)
       return read(PART_OF[filter.state], listMessages, filter, page)
     },
     async message(id) {
@@ -62,24 +57,28 @@ export function adminOf(store: Store, options: AdminOptions = {}): Admin {
     },
     events: async (query) => read('queue', findEvents, ...parseEventQuery(query)),
     gaveUp: () => readGaveUp(context),
-    deadLetters: async (query) => read('dead-letter', listDeadLetters, ...parseQuery(DEAD_LETTERS, query)),
-    deadLetter: async (id) => read('dead-letter', showDeadLetter, parseTextInput(id)),
+    deadLetters: async (query) =>
+      read('dead-letter', listDeadLetters, ...parseQuery('admin.deadLetters', DEAD_LETTERS, query)),
+    deadLetter: async (id) => read('dead-letter', showDeadLetter, parseTextInput('admin.deadLetter', id)),
     sagaGroups: () => read('saga', groupSagas),
-    sagas: async (query) => read('saga', readSagaPage, ...parseQuery(SAGAS, query)),
-    saga: async (id) => readSagaDetails(context, parseTextInput(id)),
+    sagas: async (query) => read('saga', readSagaPage, ...parseQuery('admin.sagas', SAGAS, query)),
+    saga: async (id) => readSagaDetails(context, parseTextInput('admin.saga', id)),
     workers: () => read('lease', readWorkers),
     schedules: () => read('saga', readSchedules),
     history: () => read('audit', readHistory),
     blockers: async () => (await read(ANY_PART, listBlockers)) ?? [],
     fences: () => read('fence', (reader) => listFences(reader.store, 100)),
-    locks: async (name) => readLocksAndLeases(context, name === undefined ? undefined : parseTextInput(name)),
+    locks: async (name) =>
+      readLocksAndLeases(context, name === undefined ? undefined : parseTextInput('admin.locks', name)),
     twoPhase: () => readTransactions(context),
     replicas: () => read('replica', readReplica),
-    conflicts: async (query) => read('replica', pageConflicts, ...parseQuery(CONFLICTS, query)),
-    conflict: async (id) => read('replica', readConflict, parseTextInput(id)),
-    audit: async (query) => read('audit', listAudit, parseQuery({}, query as object)[1]),
-    run: async (request, by) => runAction(context, parseRequest(request), parseRunOptions(by)),
-    plan: async (request, by) => planAction(context, parseRequest(request), parseActor(by)),
-    act: async (plan, by) => actOnBatch(context, parsePlan(plan), parseActor(by)),
+    conflicts: async (query) =>
+      read('replica', pageConflicts, ...parseQuery('admin.conflicts', CONFLICTS, query)),
+    conflict: async (id) => read('replica', readConflict, parseTextInput('admin.conflict', id)),
+    audit: async (query) => read('audit', listAudit, parseQuery('admin.audit', {}, query as object)[1]),
+    run: async (request, by) => runAction(context, parseRequest('admin.run', request), parseRunOptions(by)),
+    plan: async (request, by) =>
+      planAction(context, parseRequest('admin.plan', request), parseActor('admin.plan', by)),
+    act: async (plan, by) => actOnBatch(context, parsePlan(plan), parseActor('admin.act', by)),
   }
 }

@@ -78,15 +78,16 @@ const QuerySchema = v.object({
 })
 
 export function parseQuery<Filter>(
+  subject: string,
   entries: EntriesOf<Filter>,
   query: { readonly filter?: Filter } | undefined,
 ): [Filter, PageRequest] {
-  const { filter, ...page } = resolveOptions('query', QuerySchema, query)
-  return [resolveOptions('filter', v.object(entries as Entries), filter) as Filter, page]
+  const { filter, ...page } = resolveOptions(subject, QuerySchema, query)
+  return [resolveOptions(`${subject}: filter`, v.object(entries as Entries), filter) as Filter, page]
 }
 
-export function parseTextInput(text: unknown): string {
-  return resolveOptions('query', v.object({ text: name }), { text }).text
+export function parseTextInput(subject: string, text: unknown): string {
+  return resolveOptions(subject, v.object({ text: name }), { text }).text
 }
 
 const EventQuery = v.object({
@@ -97,7 +98,7 @@ const EventQuery = v.object({
 })
 
 export function parseEventQuery(query: unknown): [key: string, before?: bigint] {
-  const { key, after } = resolveOptions('query', EventQuery, query)
+  const { key, after } = resolveOptions('admin.events', EventQuery, query)
   return after === undefined ? [key] : [key, BigInt(after)]
 }
 
@@ -114,7 +115,7 @@ export type MessageAddress = v.InferOutput<typeof Address>
 
 /** Parses `WaitingMessage.id`. Returns undefined if the id is malformed. */
 export function parseAddress(id: unknown): MessageAddress | undefined {
-  checkArguments('query', typeof id === 'string' || 'the id must be a string')
+  checkArguments('admin.message', typeof id === 'string' || 'the id must be a string')
   const result = v.safeParse(v.pipe(v.string(), v.parseJson(), Address), id)
   return result.success ? result.output : undefined
 }
@@ -158,8 +159,8 @@ const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, oth
 }
 const action = oneOf(...(Object.keys(ACTION_ENTRIES) as ActionName[]))
 
-export function parseRequest(given: ActionRequest): ActionRequest {
-  const subject = resolveOptions('action', v.object({ action }), { action: given?.action }).action
+export function parseRequest(call: string, given: ActionRequest): ActionRequest {
+  const subject = resolveOptions(call, v.object({ action }), { action: given?.action }).action
   const [entries, others] = ACTION_ENTRIES[subject]
   const request = resolveOptions(subject, v.object({ action, filter: anything, ...others }), given)
   const filter = resolveOptions(subject, v.object(entries), request.filter)
@@ -178,15 +179,19 @@ export function parseRequest(given: ActionRequest): ActionRequest {
   return { ...request, filter } as ActionRequest
 }
 
-export function parseActor(by: unknown): string {
-  return resolveOptions('action', v.object({ actor: storedName() }), by).actor
+export function parseActor(subject: string, by: unknown): string {
+  return resolveOptions(subject, v.object({ actor: storedName() }), by).actor
 }
 
 export function parseRunOptions(options: unknown) {
-  return resolveOptions('action', v.object({ actor: storedName(), dryRun: v.optional(flag, false) }), options)
+  return resolveOptions(
+    'admin.run',
+    v.object({ actor: storedName(), dryRun: v.optional(flag, false) }),
+    options,
+  )
 }
 
 /** Validates `id` and `action`. Ignores other fields, so that the caller can pass a whole plan. */
 export function parsePlan(plan: { readonly id: string; readonly action: ActionName }) {
-  return resolveOptions('action', v.object({ id: name, action }), { id: plan?.id, action: plan?.action })
+  return resolveOptions('admin.act', v.object({ id: name, action }), { id: plan?.id, action: plan?.action })
 }

@@ -1,6 +1,14 @@
 import * as v from 'valibot'
 import type { Locks } from '../../concurrency/lock/locks.ts'
-import { durationMs, type EntriesOf, functionOf, objectWith } from '../../core/validation/option-schemas.ts'
+import { isObject } from '../../core/validation/arguments.ts'
+import {
+  durationMs,
+  type EntriesOf,
+  functionOf,
+  objectWith,
+  valueThat,
+} from '../../core/validation/option-schemas.ts'
+import { INTERNALS } from '../../core/validation/private-keys.ts'
 import type { Store } from '../../store/store.ts'
 import type { Redact } from './model.ts'
 
@@ -15,15 +23,35 @@ export interface AdminOptions {
    * locks in the store.
    */
   readonly locks?: Locks | undefined
-  /** The participants of two-phase commits, named as in `createTwoPhase`. Recovery needs them. */
-  readonly participants?: Readonly<Record<string, Store>> | undefined
+  /**
+   * The participants of two-phase commits, as passed to `createTwoPhase`. Recovery needs them. Default: none.
+   */
+  readonly participants?:
+    | Readonly<Record<string, { readonly [INTERNALS]: { readonly store: Store } }>>
+    | undefined
   /** The time limit for each read on PostgreSQL. Default 2,000. */
   readonly statementTimeoutMs?: number | undefined
 }
 
-export const adminEntries = {
+export const STATEMENT_TIMEOUT_MS = 2_000
+
+const participants = v.pipe(
+  valueThat<NonNullable<AdminOptions['participants']>>(
+    'an object whose values are results of holdfast(db)',
+    (all) =>
+      isObject('', all) === true && Object.values(all as object).every((one) => one?.[INTERNALS]?.store),
+  ),
+  v.transform((all) => {
+    const stores = Object.entries(all).map(([name, one]) => [name, one[INTERNALS].store] as const)
+    return stores.length === 0 ? undefined : Object.fromEntries(stores)
+  }),
+)
+
+export const AdminSchema = v.object({
   redact: v.optional(functionOf<Redact>()),
   locks: v.optional(objectWith<Locks>('locks', 'list', 'show', 'forceRelease')),
-  participants: v.optional(v.record(v.string(), objectWith<Store>('a store', 'transaction', 'table'))),
-  statementTimeoutMs: v.optional(durationMs({ min: 1, max: 600_000 }), 2_000),
-} satisfies EntriesOf<AdminOptions>
+  participants: v.optional(participants),
+  statementTimeoutMs: v.optional(durationMs({ min: 1, max: 600_000 }), STATEMENT_TIMEOUT_MS),
+} satisfies EntriesOf<AdminOptions>)
+
+export type ResolvedAdmin = v.InferOutput<typeof AdminSchema>

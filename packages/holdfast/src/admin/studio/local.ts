@@ -5,14 +5,16 @@
  */
 import { createHash, randomBytes } from 'node:crypto'
 import type { IncomingMessage, RequestListener } from 'node:http'
+import { consoleLog } from '../../core/diagnostics/log.ts'
 import type { Store } from '../../store/store.ts'
+import type { ResolvedAdmin } from '../api/options.ts'
 import { toExchange } from './exchange.ts'
-import type { StudioOptions } from './options.ts'
 import { SESSION_HEADER } from './protocol.ts'
 import { jsonReply } from './reply.ts'
-import { studio } from './studio.ts'
+import { studioHandler } from './studio.ts'
 
-interface LocalOptions extends Omit<StudioOptions, 'authorize'> {
+interface LocalOptions extends ResolvedAdmin {
+  readonly readOnly: boolean
   readonly actor: string
   /** Receives the next token after each login. */
   readonly onToken: (token: string) => void
@@ -23,9 +25,12 @@ export function localStudio(store: Store, { actor, onToken, ...options }: LocalO
   const sessions = new Set<string>()
   const presented = (request: IncomingMessage) => hashSecret(String(request.headers[SESSION_HEADER]))
   const isPage = ({ method, url }: IncomingMessage) => method === 'GET' && url === '/'
-  const handler = studio(store, {
+  const isAllowed = (request: IncomingMessage) => isPage(request) || sessions.has(presented(request))
+  const handler = studioHandler<IncomingMessage>(store, {
     ...options,
-    authorize: (request) => (isPage(request) || sessions.has(presented(request))) && actor,
+    origins: [],
+    log: consoleLog,
+    authorize: (request) => isAllowed(request as IncomingMessage) && actor,
   })
 
   const listener: RequestListener = (request, response) => {

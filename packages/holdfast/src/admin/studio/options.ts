@@ -1,12 +1,13 @@
+import type { IncomingMessage } from 'node:http'
 import * as v from 'valibot'
 import type { Logger } from '../../core/diagnostics/log.ts'
 import { type EntriesOf, flag, functionOf, log, valueThat } from '../../core/validation/option-schemas.ts'
-import { type AdminOptions, adminEntries } from '../api/options.ts'
+import { type AdminOptions, AdminSchema } from '../api/options.ts'
 import type { StudioAction } from './protocol.ts'
 
 type AuthorizeResult = string | false | null | undefined
 
-export interface StudioOptions<Request = unknown> extends AdminOptions {
+export interface StudioOptions<Request = IncomingMessage> extends AdminOptions {
   /**
    * Receives the request object of your framework. To allow the action, return the operator's name, which the
    * audit log records. Any other result, including `true`, denies the action.
@@ -28,10 +29,12 @@ const origin = valueThat<string>(
   (value) => typeof value === 'string' && /^https?:\/\/[^/*]+\/?$/.test(value) && URL.canParse(value),
 )
 
-export const studioSchema = v.object({
-  ...adminEntries,
-  authorize: functionOf<StudioOptions['authorize']>(),
+export const StudioSchema = v.object({
+  ...AdminSchema.entries,
+  authorize: functionOf<StudioOptions<unknown>['authorize']>(),
   origins: v.optional(v.array(origin, 'must be an array'), []),
   readOnly: v.optional(flag, false),
   log,
 } satisfies EntriesOf<StudioOptions>)
+
+export type ResolvedStudio = v.InferOutput<typeof StudioSchema>

@@ -1,12 +1,8 @@
-import type { IncomingMessage } from 'node:http'
-import { checkArguments } from '../../core/validation/arguments.ts'
-import { resolveOptions } from '../../core/validation/option-schemas.ts'
-import { isStore } from '../../store/arguments.ts'
 import type { Store } from '../../store/store.ts'
-import { adminOf } from '../api/index.ts'
+import { adminOf } from '../api/admin.ts'
 import { type Exchange, parseRequestJson, toExchange } from './exchange.ts'
 import { checkHost, checkJsonPost, checkOrigin } from './guards.ts'
-import { type StudioOptions, studioSchema } from './options.ts'
+import type { ResolvedStudio } from './options.ts'
 import { pageReply } from './page.ts'
 import { ACTIONS, READS, type StudioAccess, type StudioAction } from './protocol.ts'
 import { errorReply, HttpRefusal, jsonReply, type StudioReply } from './reply.ts'
@@ -16,17 +12,9 @@ import { SharedReads } from './shared-reads.ts'
 // biome-ignore lint/suspicious/noExplicitAny: each framework expects a different return type
 export type StudioHandler<Request> = (request: Request, response?: unknown) => Promise<any>
 
-/**
- * Returns a request handler that serves the studio. Route the GET and POST requests of one path to it. The
- * handler runs nothing in the background, so it does not need to be stopped.
- * @throws CONFIG_INVALID if an option is invalid or `authorize` is missing
- */
-export function studio<Request = IncomingMessage>(
-  store: Store,
-  options: StudioOptions<Request>,
-): StudioHandler<Request> {
-  checkArguments('studio', isStore(store))
-  const { authorize, origins, readOnly, log, ...rest } = resolveOptions('studio', studioSchema, options)
+/** Returns a request handler that serves the studio. */
+export function studioHandler<Request>(store: Store, options: ResolvedStudio): StudioHandler<Request> {
+  const { authorize, origins, readOnly, log, ...rest } = options
   const knownOrigins = origins.map((origin) => new URL(origin))
   const admin = adminOf(store, rest)
   const reads = new SharedReads(store.clock)

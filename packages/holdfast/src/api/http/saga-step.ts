@@ -1,8 +1,31 @@
-import { checkArguments, isOptions } from '../../core/validation/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import {
+  count,
+  durationMs,
+  type EntriesOf,
+  functionOf,
+  resolveOptions,
+  storedName,
+} from '../../core/validation/option-schemas.ts'
+import { standardSchemaOption } from '../../workflows/participant/call-options.ts'
 import { type HttpStep, stepRoute } from '../../workflows/participant/http/answer-step.ts'
+import { STEP_MAX, STEP_PHASES } from '../../workflows/participant/step.ts'
 import { barrierOf } from '../barriers.ts'
 import type { Holdfast } from '../holdfast.ts'
 import { internalsOf } from '../internals.ts'
+
+const Options = v.object({
+  step: v.optional(storedName(STEP_MAX)),
+  schema: v.optional(standardSchemaOption),
+  do: v.optional(functionOf()),
+  compensate: v.optional(functionOf()),
+  try: v.optional(functionOf()),
+  confirm: v.optional(functionOf()),
+  cancel: v.optional(functionOf()),
+  maxPayloadBytes: v.optional(count(1, 100_000_000)),
+  timeoutMs: v.optional(durationMs()),
+} satisfies EntriesOf<HttpStep>)
 
 /**
  * Returns a route that serves one step of the sagas of another service, which call it with `s.http`. Each
@@ -29,9 +52,16 @@ import { internalsOf } from '../internals.ts'
  */
 export function sagaStep<Tx, Input = unknown, Result = unknown>(
   hf: Holdfast<Tx>,
-  step: Omit<HttpStep<Input, NoInfer<Tx>, Result>, 'log'>,
+  step: HttpStep<Input, NoInfer<Tx>, Result>,
 ): (request: Request) => Promise<Response> {
   const owner = internalsOf('sagaStep', hf)
-  checkArguments('sagaStep', isOptions('step', step, 'log'))
-  return stepRoute(barrierOf(owner, 'http'), { ...step, log: owner.log })
+  resolveOptions('sagaStep', Options, step)
+  checkArguments(
+    'sagaStep',
+    STEP_PHASES.some((phase) => step[phase] !== undefined) || 'a step must define "do" or "try"',
+    step.compensate === undefined || step.do !== undefined || '"compensate" requires "do"',
+    (step.try === undefined) === (step.confirm === undefined) || 'define "try" and "confirm" together',
+    (step.try === undefined) === (step.cancel === undefined) || 'define "try" and "cancel" together',
+  )
+  return stepRoute(barrierOf(owner, 'http'), { ...step }, owner.log)
 }

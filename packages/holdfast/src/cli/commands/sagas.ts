@@ -1,13 +1,12 @@
 import { findSagas } from '../../admin/api/actions/named-sagas.ts'
 import type { ActionRequest } from '../../admin/api/model/actions.ts'
 import type { SagaAction } from '../../admin/api/model/sagas.ts'
-import { toErrorView } from '../../admin/api/paging/content.ts'
 import { exactReader } from '../../admin/api/paging/reader.ts'
-import { listWholeSagas } from '../../admin/api/queries/sagas.ts'
+import { readSagaDetails } from '../../admin/api/queries/saga-details.ts'
+import { groupSagas, listSagas } from '../../admin/api/queries/sagas.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { hasUnsafeInteger } from '../../core/text/large-integers.ts'
 import { checkUpgrade } from '../../workflows/saga/admin/check-upgrade.ts'
-import { readStats, showSaga } from '../../workflows/saga/admin/queries.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
 import { printCauses } from '../error-text.ts'
@@ -20,9 +19,8 @@ import {
   readSagaFilter,
   SAGA_FILTERS,
 } from '../sagas/filters.ts'
-import { printSagaList } from '../sagas/list.ts'
+import { printSagaCounts, printSagaList } from '../sagas/list.ts'
 import { loadSagas } from '../sagas/load-module.ts'
-import { printStats } from '../sagas/stats.ts'
 import { printSagaTimeline } from '../sagas/timeline.ts'
 import { indentStoredText } from '../terminal-text.ts'
 import { readLimit } from '../whole-number.ts'
@@ -48,13 +46,13 @@ const listCommand: Command = {
     const limit = readLimit(invocation, 50)
     return withStore(invocation, async ({ store }) => {
       const reader = await exactReader(store)
-      const sagas = await listWholeSagas(reader, filter, limit)
-      const stats = await readStats(store)
-      const head = printStats(stats)
+      const sagas = await listSagas(reader, filter, limit)
+      const { groups } = await groupSagas(reader)
+      const head = printSagaCounts(groups)
       return {
         exitCode: EXIT.ok,
         text: sagas.length === 0 ? [head] : [head, '', ...printSagaList(sagas, reader.nowMs)],
-        data: { sagas, stats },
+        data: { sagas, groups },
       }
     })
   },
@@ -73,10 +71,11 @@ const showCommand: Command = {
   ],
   run: (invocation) =>
     withStore(invocation, async ({ store }) => {
-      const saga = await showSaga(store, invocation.positionals[0] as string)
-      const error =
-        saga.error?.group && toErrorView(await exactReader(store), JSON.stringify(saga.error), saga.name)
-      const text = [...printSagaTimeline(saga), ...(error ? ['', ...printCauses(error)] : [])]
+      const sagaId = invocation.positionals[0] as string
+      const reader = await exactReader(store)
+      const saga = await readSagaDetails({ read: (_part, work) => work(reader) }, sagaId)
+      if (saga === null) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId })
+      const text = [...printSagaTimeline(saga), ...(saga.error ? ['', ...printCauses(saga.error)] : [])]
       return { exitCode: EXIT.ok, text, data: saga }
     }),
 }

@@ -107,7 +107,7 @@ export function exceededLimits(found: Status, { maxLagMs, maxDead, maxStuck }: B
   const lags = new Map<string, number>()
   for (const [subject, ageMs] of [
     ...found.outboxes.map((o) => [`outbox "${o.name}"`, o.oldestAgeMs] as const),
-    ...found.parked.map((p) => [`"${p.scope}" in topic "${p.topic}"`, p.oldestAgeMs] as const),
+    ...found.parked.map((p) => [`"${p.source}" in topic "${p.topic}"`, p.oldestAgeMs] as const),
     ...found.queueGroups.map((g) => [`group "${g.group}" of topic "${g.topic}"`, g.oldestAgeMs] as const),
     ...found.unattended.map((u) => [u.subject, u.oldestAgeMs ?? 0] as const),
     ['the oldest due saga', found.sagas?.oldestDueMs ?? 0] as const,

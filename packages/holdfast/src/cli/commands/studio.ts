@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import type { AdminOptions } from '../../admin/api/options.ts'
+import { type ResolvedAdmin, STATEMENT_TIMEOUT_MS } from '../../admin/api/options.ts'
 import { localStudio } from '../../admin/studio/local.ts'
 import type { Locks } from '../../concurrency/lock/locks.ts'
 import { messageOf } from '../../core/errors/thrown.ts'
@@ -77,7 +77,7 @@ async function serveUntilSignal(
   invocation: Invocation,
   store: Store,
   port: number,
-  options: AdminOptions,
+  options: Pick<ResolvedAdmin, 'locks' | 'participants'>,
 ): Promise<Report> {
   const print = (purpose: string, token: string): void => {
     const address = `http://127.0.0.1:${(server.address() as AddressInfo).port}/#token=${token}`
@@ -85,6 +85,7 @@ async function serveUntilSignal(
   }
   const { listener, firstToken } = localStudio(store, {
     ...options,
+    statementTimeoutMs: STATEMENT_TIMEOUT_MS,
     actor: actorOf(invocation),
     readOnly: hasFlag(invocation, 'read-only'),
     onToken: (token) => print('signed in; for another browser', token),

@@ -1,6 +1,5 @@
-import { printAge } from '../../core/text/print-age.ts'
+import { readInFlight, readUnsettled, type SagasInFlight } from '../../admin/api/queries/sagas-in-flight.ts'
 import type { Store } from '../../store/store.ts'
-import { readInFlight, readUnsettled, type SagasInFlight } from '../../workflows/saga/admin/in-flight.ts'
 import { type DoctorFinding, ok, warning } from './finding.ts'
 
 type SagaFacts = SagasInFlight & { readonly unsettled?: readonly string[] }
@@ -24,7 +23,7 @@ export function judgeSagas(facts: SagaFacts | undefined): DoctorFinding[] {
     findings.push(
       warning(
         'sagas-stuck',
-        `${stuck} ${stuck === 1 ? 'saga is' : 'sagas are'} stuck, the oldest is ${printAge(first.ageMs)} old: "${first.id}", ${first.reason ?? 'no reason is recorded'}`,
+        `${stuck} ${stuck === 1 ? 'saga is' : 'sagas are'} stuck, the oldest is "${first.id}": ${first.why}`,
         'see "holdfast sagas list --state stuck"; fix the cause, then use "holdfast sagas retry", skip-step or force-compensate',
       ),
     )

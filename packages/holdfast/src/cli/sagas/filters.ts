@@ -1,10 +1,9 @@
 import { findSagas } from '../../admin/api/actions/named-sagas.ts'
 import { SAGA_STATES } from '../../admin/api/actions/targets.ts'
-import type { SagaAction } from '../../admin/api/model/sagas.ts'
+import type { SagaAction, SagaSelection } from '../../admin/api/model/sagas.ts'
 import type { Admin } from '../../admin/api/model.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Store } from '../../store/store.ts'
-import type { SagaFilter } from '../../workflows/saga/admin/queries.ts'
 import type { SagaState } from '../../workflows/saga/journal/rows.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
@@ -46,7 +45,7 @@ export const BULK: Readonly<Record<string, OptionSpec>> = {
 type BulkAction = 'sagas.cancel' | 'sagas.retry' | 'sagas.purge'
 
 /** Applies the action to the selected sagas. */
-export function changeSagas(invocation: Invocation, admin: Admin, action: BulkAction, filter: SagaFilter) {
+export function changeSagas(invocation: Invocation, admin: Admin, action: BulkAction, filter: SagaSelection) {
   return runAs(invocation, admin, { action, filter: hasFlag(invocation, 'all') ? { all: true } : filter })
 }
 
@@ -55,7 +54,11 @@ export function changeSagas(invocation: Invocation, admin: Admin, action: BulkAc
  * @throws SAGA_NOT_FOUND if a saga does not exist
  * @throws SAGA_STATE if a saga's state does not allow the action
  */
-export async function checkSelectedIds(store: Store, action: SagaAction, { ids }: SagaFilter): Promise<void> {
+export async function checkSelectedIds(
+  store: Store,
+  action: SagaAction,
+  { ids }: SagaSelection,
+): Promise<void> {
   if (ids === undefined) return
   const states = SAGA_STATES[action]
   for (const { id, state } of await findSagas(store, ids)) {
@@ -67,7 +70,7 @@ export async function checkSelectedIds(store: Store, action: SagaAction, { ids }
 }
 
 /** Reads the filter of a bulk command. Requires either a filter or --all, to prevent accidents. */
-export function readBulkFilter(invocation: Invocation): SagaFilter {
+export function readBulkFilter(invocation: Invocation): SagaSelection {
   const filter = readSagaFilter(invocation)
   const all = hasFlag(invocation, 'all')
   if (Object.keys(filter).length === 0 && !all)
@@ -76,7 +79,7 @@ export function readBulkFilter(invocation: Invocation): SagaFilter {
   return filter
 }
 
-export function readSagaFilter(invocation: Invocation): SagaFilter {
+export function readSagaFilter(invocation: Invocation): SagaSelection {
   const name = textValue(invocation, 'name')
   const state = textValue(invocation, 'state')
   const cause = textValue(invocation, 'cause')

@@ -1,13 +1,22 @@
+import type { SagaGroup, SagaSummary } from '../../admin/api/model/sagas.ts'
 import { printAge } from '../../core/text/print-age.ts'
-import type { SagaInfo } from '../../workflows/saga/admin/queries.ts'
+import { FILTER_STATES } from './filters.ts'
 import { truncateToLine } from './one-line.ts'
 
-export function printSagaList(
-  sagas: readonly (SagaInfo & { readonly why: string })[],
-  nowMs: number,
-): string[] {
+export function printSagaList(sagas: readonly SagaSummary[], nowMs: number): string[] {
   return sagas.flatMap(({ id, name, state, startedAtMs, why }) => [
     `${id}  ${name}  ${state}  ${printAge(Math.max(0, nowMs - startedAtMs))}`,
     `  ${truncateToLine(why, 200)}`,
   ])
+}
+
+/** Returns one line with the number of sagas per state, and the age of the oldest unfinished saga. */
+export function printSagaCounts(groups: readonly SagaGroup[]): string {
+  const counts = FILTER_STATES.flatMap((state) => {
+    const n = groups.reduce((sum, group) => sum + (group.state === state ? group.count.value : 0), 0)
+    return n === 0 ? [] : [`${n} ${state}`]
+  })
+  const ages = groups.filter(({ waitsFor }) => waitsFor !== null).map(({ oldestAgeMs }) => oldestAgeMs)
+  if (ages.length > 0) counts.push(`the oldest unfinished is ${printAge(Math.max(...ages))} old`)
+  return counts.join(', ') || 'no sagas'
 }

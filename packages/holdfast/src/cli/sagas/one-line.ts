@@ -1,5 +1,5 @@
-/** Collapses whitespace and shortens the text to `lengthMax` characters. */
-export function truncateToLine(text: string, lengthMax = 80): string {
+/** Collapses whitespace and shortens the text to `maxLength` characters. */
+export function truncateToLine(text: string, maxLength = 80): string {
   const flat = text.replaceAll(/\s+/g, ' ')
-  return flat.length > lengthMax ? `${flat.slice(0, lengthMax - 1)}…` : flat
+  return flat.length > maxLength ? `${flat.slice(0, maxLength - 1)}…` : flat
 }

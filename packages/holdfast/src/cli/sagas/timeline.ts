@@ -1,10 +1,10 @@
+import type { SagaDetailsView, TimelineEntry } from '../../admin/api/model/sagas.ts'
+import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
-import type { SagaDetails } from '../../workflows/saga/admin/queries.ts'
-import { type CallRow, STAGE } from '../../workflows/saga/journal/rows.ts'
 import { alignColumns } from '../text-table.ts'
 import { truncateToLine } from './one-line.ts'
 
-const MARKS: Readonly<Partial<Record<CallRow['kind'], string>>> = {
+const MARKS: Readonly<Record<string, string>> = {
   pivot: '▲',
   sleep: '⏲',
   receive: '✉',
@@ -17,7 +17,7 @@ const MARKS: Readonly<Partial<Record<CallRow['kind'], string>>> = {
 }
 
 /** Formats a saga as a summary followed by one line per call. Times are relative to the saga's start. */
-export function printSagaTimeline(saga: SagaDetails): string[] {
+export function printSagaTimeline(saga: SagaDetailsView): string[] {
   const head = alignColumns([
     ['saga', saga.name],
     ['id', saga.id],
@@ -25,11 +25,11 @@ export function printSagaTimeline(saga: SagaDetails): string[] {
     ['started', new Date(saga.startedAtMs).toISOString()],
     ...(saga.endedAtMs === null ? [] : [['ended', `${new Date(saga.endedAtMs).toISOString()}`]]),
     ...(saga.parentId === null ? [] : [['child of', saga.parentId]]),
-    ['input', truncateToLine(saga.input ?? '-')],
-    ...(saga.output === null ? [] : [['output', truncateToLine(saga.output)]]),
+    ['input', truncateToLine(saga.input?.text ?? '-')],
+    ...(saga.output === null ? [] : [['output', truncateToLine(saga.output.text ?? '-')]]),
     ['why', saga.why],
   ])
-  const lines = saga.entries.map((row) => [
+  const lines = saga.timeline.map((row) => [
     `+${printAge(Math.max(0, row.beganAtMs - saga.startedAtMs))}`,
     markOf(row),
     `${'  '.repeat(Math.max(0, row.step.split('/').length - 1))}${describeCall(row)}`,
@@ -38,34 +38,36 @@ export function printSagaTimeline(saga: SagaDetails): string[] {
   return [...head, '', ...(lines.length === 0 ? ['no calls yet'] : alignColumns(lines, [0])), ...waiting]
 }
 
-function markOf({ kind, stage, outcome }: CallRow): string {
-  if (stage === STAGE.compensated) return '↩'
-  if (stage === STAGE.settled && outcome !== 'done') return '✗'
-  return MARKS[kind] ?? (outcome === 'done' ? '✓' : '·')
+function markOf({ kind, status }: TimelineEntry): string {
+  if (status === 'compensated') return '↩'
+  if (status === 'refused' || status === 'failed') return '✗'
+  return MARKS[kind] ?? (status === 'done' || status === 'confirmed' ? '✓' : '·')
 }
 
-function describeCall(row: CallRow): string {
-  const { kind, step, stage, outcome, result, attempts, dueAtMs } = row
-  if (kind === 'compensate')
-    return `compensates: ${recordedReason((JSON.parse(result ?? '{}') as { error?: object }).error)}`
+function describeCall(call: TimelineEntry): string {
+  const { kind, step, status, result, attempts, dueAtMs, settledAtMs } = call
+  const error = call.error ?? 'no reason is recorded'
+  if (kind === 'compensate') return `compensates: ${error}`
   if (kind === 'confirm') return 'confirms its reservations'
   const name = `${step.slice(step.lastIndexOf('/') + 1)}${kind === 'step' ? '' : ` (${kind})`}`
-  const error = row.error === null ? '' : truncateToLine(recordedReason(JSON.parse(row.error) as object))
-  const value = outcome === 'done' && result !== null ? ` → ${truncateToLine(result)}` : ''
-  const failures =
-    attempts === 0
-      ? ''
-      : `; ${attempts} failed ${attempts === 1 ? 'attempt' : 'attempts'}, the last: ${error}`
-  if (stage === STAGE.compensated) return `${name}${value}; compensated`
-  if (stage === STAGE.confirmed) return `${name}${value}; confirmed`
-  if (outcome === 'refused' && stage === STAGE.settled) return `${name} failed without an effect: ${error}`
-  if (outcome === 'failed' && stage === STAGE.settled)
-    return `${name} failed, and may have had its effect: ${error}${failures}`
+  const value = result?.text ? ` → ${truncateToLine(result.text)}` : ''
+  switch (status) {
+    case 'compensated':
+    case 'confirmed':
+      return `${name}${value}; ${status}`
+    case 'refused':
+      return `${name} failed without an effect: ${truncateToLine(error)}`
+    case 'failed':
+      return `${name} failed, and may have had its effect: ${truncateToLine(error)}`
+    case 'failing': {
+      const call =
+        settledAtMs === null
+          ? `${name}: started`
+          : `${name}${value}; ${kind === 'tcc' ? 'its confirm or cancel' : 'its compensation'} fails`
+      const count = attempts === 0 ? '' : `${plural(attempts, 'failed attempt')}, the last: `
+      return `${call}; ${count}${truncateToLine(error)}`
+    }
+  }
   if (kind === 'sleep') return `${name} until ${new Date(dueAtMs ?? 0).toISOString()}`
-  if (outcome === 'done') return `${name}${value}${failures}`
-  return `${name}: started${outcome === 'failed' ? '; an earlier attempt may have had its effect' : ''}${failures}`
-}
-
-function recordedReason(error: object | undefined): string {
-  return (error as { headline?: string } | undefined)?.headline ?? 'no reason is recorded'
+  return status === 'done' ? `${name}${value}` : `${name}: started`
 }

@@ -1,4 +1,5 @@
-import { backlogRows } from '../../messaging/outbox/publish-statements.ts'
+import { exactReader } from '../../admin/api/paging/reader.ts'
+import { readOutboxes } from '../../admin/api/queries/delivery.ts'
 import { compileSql, type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 
@@ -38,16 +39,12 @@ export function ratesBetween(before: RateSample, after: RateSample): Rates {
 }
 
 async function sample(store: Store): Promise<RateSample | undefined> {
-  return store.transaction(
-    async (tx) => {
-      const [row] = await tx.query<{ last: unknown; waiting: unknown }>(
-        sql`select (${lastNumber(store)}) as last, (select count(*) from ${backlogRows(store)}) as waiting`,
-      )
-      if (row === undefined || row.last === null) return undefined
-      return { last: Number(row.last), waiting: Number(row.waiting), atMs: store.clock.monotonic() }
-    },
-    { readOnly: true },
-  )
+  const [row] = await store.read<{ last: unknown }>(sql`select (${lastNumber(store)}) as last`)
+  if (row === undefined || row.last === null) return undefined
+  const atMs = store.clock.monotonic()
+  const outboxes = await readOutboxes(await exactReader(store))
+  const waiting = outboxes.reduce((sum, { ready, blocked }) => sum + ready.value + blocked.value, 0)
+  return { last: Number(row.last), waiting, atMs }
 }
 
 /** Selects the last sequence number of the outbox: 0 before the first message, null if access is denied. */

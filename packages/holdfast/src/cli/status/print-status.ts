@@ -3,7 +3,6 @@ import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import type { LeaseInfo } from '../../primitives/lease/list.ts'
 import { truncateToLine } from '../sagas/one-line.ts'
-import { printStepMs } from '../sagas/stats.ts'
 import { alignColumns } from '../text-table.ts'
 import type { Rates } from './measure-rates.ts'
 
@@ -27,7 +26,10 @@ export function printStatus(
     section(
       'outbox: empty',
       ['outbox', 'backlog', 'lag', 'failing', 'later'],
-      outboxes.map((o) => [o.name, `${o.backlog}`, age(o), `${o.failing}`, `${o.later}`]),
+      outboxes.map(({ name, ready, blocked, delayed, failing, oldestAgeMs }) => {
+        const backlog = ready.value + blocked.value
+        return [name, `${backlog}`, age({ backlog, oldestAgeMs }), `${failing}`, `${delayed.value}`]
+      }),
     ),
     rates === undefined
       ? []
@@ -46,8 +48,8 @@ export function printStatus(
     ),
     section(
       '',
-      ['parked by', 'topic', 'keys', 'messages', 'oldest'],
-      status.parked.map((p) => [p.scope, p.topic, `${p.keys}`, `${p.messages}`, printAge(p.oldestAgeMs)]),
+      ['parked by', 'topic', 'messages', 'oldest'],
+      status.parked.map((p) => [p.source, p.topic, `${p.messages.value}`, printAge(p.oldestAgeMs)]),
     ),
     section(
       '',
@@ -101,7 +103,10 @@ function printSagas(sagas: Status['sagas']): string[] {
   if (sagas === undefined) return []
   const { inFlight, stuck, oldestAgeMs, stepMs } = sagas
   const oldest = inFlight + stuck === 0 ? '' : `, the oldest is ${printAge(oldestAgeMs)} old`
-  return [`sagas: ${inFlight} in flight, ${stuck} stuck${oldest}${printStepMs(stepMs)}`]
+  return [
+    `sagas: ${inFlight} in flight, ${stuck} stuck${oldest}`,
+    ...(stepMs ? [`  a step takes ${printAge(stepMs.p50)} (95th percentile: ${printAge(stepMs.p95)})`] : []),
+  ]
 }
 
 /** Returns warnings about sagas that no runner handles. */

@@ -638,8 +638,8 @@ const sagaErrors = {
   },
   SAGA_TOO_LONG: {
     outcome: 'not-applied',
-    message: (d: { readonly callsMax: number }) =>
-      `the saga has reached the limit of ${d.callsMax} calls; divide its work among child sagas`,
+    message: (d: { readonly maxCalls: number }) =>
+      `the saga has reached the limit of ${d.maxCalls} calls; divide its work among child sagas`,
     cause: 'The saga has made too many calls. It is stuck.',
     remedy: 'Run `holdfast sagas force-compensate`, and divide the work among child sagas.',
   },

@@ -1,7 +1,5 @@
-import { checkArguments } from '../../core/validation/arguments.ts'
+import { type AnyHoldfast, internalsOf } from '../../api/internals.ts'
 import { resolveOptions } from '../../core/validation/option-schemas.ts'
-import { isStore } from '../../store/arguments.ts'
-import type { Store } from '../../store/store.ts'
 import { type Observers, observe } from '../observe.ts'
 import { DURATION_BUCKETS, latenciesOf, lockOutcomeOf, WAIT_BUCKETS } from './measures.ts'
 import { printFamily, Registry } from './prometheus.ts'
@@ -20,12 +18,18 @@ export interface Metrics extends Disposable {
 }
 
 /**
- * Starts collecting metrics. Counters and histograms cover all stores of this process. Gauges are read from
- * `store` when the metrics are requested.
+ * Starts collecting metrics, and returns a function that renders them. Counters and histograms cover the
+ * whole process. Gauges, such as the backlog, are read from the database of `hf` when you render.
+ *
  * @throws CONFIG_INVALID
+ * @example
+ * ```ts
+ * const metrics = createMetrics(hf)
+ * app.get('/metrics', async (_, response) => response.type(metrics.contentType).send(await metrics()))
+ * ```
  */
-export function createMetrics(store: Store, given: MetricsOptions = {}): Metrics {
-  checkArguments('createMetrics', isStore(store))
+export function createMetrics(hf: AnyHoldfast, given?: MetricsOptions): Metrics {
+  const { store } = internalsOf('createMetrics', hf)
   const options = resolveOptions('createMetrics', MetricsSchema, given)
   const gauges = new StoreGauges(store, options)
   const registry = new Registry(options.maxSeries)

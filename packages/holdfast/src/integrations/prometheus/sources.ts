@@ -1,8 +1,15 @@
-/** Defines the store's gauges and the queries that read them. */
+/** Defines the store's gauges. Their values come from the reads that the studio and the command line use. */
+import type { Count } from '../../admin/api/model.ts'
+import { countGroups, type Grouping } from '../../admin/api/paging/groups.ts'
+import type { BoundedReader } from '../../admin/api/paging/reader.ts'
+import { BLOCKED, PARKED, READY } from '../../admin/api/queries/delivery.ts'
+import { FAILURES } from '../../admin/api/queries/gave-up.ts'
+import { parseStatus } from '../../admin/api/queries/saga-summaries.ts'
+import { UNFINISHED } from '../../admin/api/queries/sagas.ts'
+import { readGroupStats } from '../../messaging/queue/stats.ts'
 import { selectNames } from '../../store/select-names.ts'
-import { type Sql, sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
-import { IS_IN_FLIGHT, IS_STUCK } from '../../workflows/saga/journal/tables.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Labels } from './series.ts'
 
 export interface Gauge {
   /** The OpenTelemetry name. The Prometheus name uses underscores and ends with the unit. */
@@ -38,123 +45,109 @@ export const GAUGES = {
   },
 } satisfies Record<string, Gauge>
 
+/** A part of a gauge. Parts with equal labels are added up. */
+export interface Amount {
+  readonly labels: Labels
+  readonly count: Count
+  readonly oldestAgeMs: number
+}
+
 export interface Source {
   readonly name: string
   /** The source is skipped if the tables of this capability do not exist. */
   readonly capability?: string
-  readonly labels: readonly string[]
   readonly count: Gauge
   readonly age?: Gauge
-  /**
-   * Returns the query for the gauges. It must select these columns:
-   * - one column for each label
-   * - `amount`, which is summed for the gauge `count`
-   * - the timestamp `since_ms`, if the gauge `age` is set
-   */
-  rows(store: Store): Sql
+  /** Counts at most `reader.maxCount` rows per group, and takes no row locks. */
+  read(reader: BoundedReader): Promise<{ readonly amounts: readonly Amount[]; readonly hasMore?: boolean }>
 }
 
-const outbox = {
-  capability: 'outbox',
-  labels: ['outbox', 'state'],
-  count: GAUGES.outboxBacklog,
-  age: GAUGES.outboxLag,
+function counting<Column extends string>(
+  grouping: Grouping<Column>,
+  labelsOf: (key: Readonly<Record<Column, string>>) => Labels,
+): Source['read'] {
+  return async (reader) => {
+    const { groups, hasMore } = await countGroups(reader, grouping)
+    return { amounts: groups.map((group) => ({ ...group, labels: labelsOf(group.key) })), hasMore }
+  }
 }
-const gaveUp = { labels: ['kind', 'name'], count: GAUGES.gaveUp }
-const sagas = { capability: 'saga', labels: ['saga', 'state'], count: GAUGES.sagas }
+
+const outbox = { capability: 'outbox', count: GAUGES.outboxBacklog, age: GAUGES.outboxLag }
 
 export const SOURCES: readonly Source[] = [
   {
     name: 'store',
-    labels: ['database', 'schema'],
     count: GAUGES.info,
-    rows: (store) => sql`select *, 1 as amount from (${selectNames(store)}) as names`,
+    async read({ store }) {
+      const rows = await store.read<Labels>(selectNames(store))
+      return {
+        amounts: rows.map((labels) => ({ labels, count: { value: 1, isCapped: false }, oldestAgeMs: 0 })),
+      }
+    },
   },
-  {
-    ...outbox,
-    name: 'outbox',
-    // Sorted by primary key, so that the row limit drops the newest messages of a partition, not the oldest.
-    rows: (store) =>
-      sql`select name as outbox, 'ready' as state, 1 as amount, published_at_ms as since_ms from ${store.table('outbox')}
-        order by ${store.dialect.singleWriter ? sql`sequence` : sql`name, partition_no, sequence`}`,
-  },
+  { ...outbox, name: 'outbox', read: counting(READY, ({ name }) => ({ outbox: name, state: 'ready' })) },
   {
     ...outbox,
     name: 'outbox_parked',
-    rows: (store) =>
-      sql`select name as outbox, 'parked' as state, 1 as amount, published_at_ms as since_ms from ${store.table('outbox_parked')}
-        order by partition_no, sequence`,
+    read: counting(BLOCKED, ({ name }) => ({ outbox: name, state: 'parked' })),
   },
   {
     name: 'queue',
     capability: 'queue',
-    labels: ['topic', 'group'],
     count: GAUGES.queueBacklog,
     age: GAUGES.queueLag,
-    rows: (store) =>
-      sql`select topic, group_name as ${sql.ident('group')}, case when p.group_id is null then 0 else 1 end as amount, appended_at_ms as since_ms
-        from ${store.table('queue_group')} g left join ${store.table('queue_pending')} p on p.group_id = g.id`,
+    async read({ store, maxCount }) {
+      const groups = await readGroupStats(store, maxCount)
+      const hasMore = groups.reduce((rows, { backlog }) => rows + Math.max(1, backlog), 0) >= maxCount
+      const amounts = groups.map(({ backlog, oldestAgeMs, ...labels }) => ({
+        labels,
+        count: { value: backlog, isCapped: false },
+        oldestAgeMs,
+      }))
+      return { amounts, hasMore }
+    },
   },
   {
     name: 'inbox_parked',
     capability: 'inbox',
-    labels: ['topic', 'group'],
     count: GAUGES.parked,
-    rows: (store) =>
-      sql`select topic, substr(scope, length('inbox/') + 1) as ${sql.ident('group')}, 1 as amount from ${store.table('inbox_parked')}`,
+    read: counting(PARKED, ({ topic, scope }) => ({ topic, group: scope.slice('inbox/'.length) })),
   },
   {
     name: 'dead_letters',
     capability: 'dead-letter',
-    labels: ['source'],
     count: GAUGES.deadLetters,
-    rows: (store) => sql`select source, 1 as amount from ${store.table('dead_letter')}`,
+    read: counting({ ...FAILURES['dead-letters'].grouping, columns: ['source'] }, (labels) => labels),
   },
   {
-    ...gaveUp,
     name: 'messages_that_gave_up',
     capability: 'dead-letter',
-    rows: (store) =>
-      sql`select 'dead-letters' as kind, topic as name, 1 as amount from ${store.table('dead_letter')}`,
+    count: GAUGES.gaveUp,
+    read: counting({ ...FAILURES['dead-letters'].grouping, columns: ['topic'] }, ({ topic }) => ({
+      kind: 'dead-letters',
+      name: topic,
+    })),
   },
   {
-    ...gaveUp,
     name: 'sagas_that_gave_up',
     capability: 'saga',
-    rows: (store) =>
-      sql`select 'sagas' as kind, name, 1 as amount from ${store.table('saga')} where cause is not null`,
+    count: GAUGES.gaveUp,
+    read: counting(FAILURES.sagas.grouping, ({ name }) => ({ kind: 'sagas', name })),
   },
   {
-    ...sagas,
     name: 'sagas',
-    rows: (store) => sagasWhere(store, IS_IN_FLIGHT),
+    capability: 'saga',
+    count: GAUGES.sagas,
+    read: counting(UNFINISHED, ({ name, status }) => ({ saga: name, state: parseStatus(status).state })),
   },
-  // Stuck sagas have their own query. Otherwise running sagas could fill the row limit and hide them.
-  { ...sagas, name: 'stuck_sagas', rows: (store) => sagasWhere(store, IS_STUCK) },
   {
-    ...sagas,
     name: 'ended_sagas',
+    capability: 'saga',
     count: GAUGES.endedSagas,
-    // The subquery reads the clock once, so that the index can be used.
-    rows: (store) =>
-      sagasWhere(
-        store,
-        sql`ended_at_ms > (select ${store.dialect.nowMs} - 300000) order by ended_at_ms desc`,
-      ),
+    read(reader) {
+      const partial = sql`ended_at_ms > ${reader.nowMs - 300_000}`
+      const recent = { table: 'saga', columns: ['name', 'state'], time: 'ended_at_ms', partial } as const
+      return counting(recent, ({ name, state }) => ({ saga: name, state }))(reader)
+    },
   },
 ]
-
-function sagasWhere(store: Store, condition: Sql): Sql {
-  return sql`select name as saga, state, 1 as amount from ${store.table('saga')} where ${condition}`
-}
-
-/** Groups at most `maxRows` rows of the source by its labels. Takes no row locks. */
-export function summarize(store: Store, source: Source, maxRows: number): Sql {
-  const labels = sql.join(
-    source.labels.map((label) => sql.ident(label)),
-    ', ',
-  )
-  const ageMs = source.age === undefined ? sql`0` : sql`coalesce(${store.dialect.nowMs} - min(since_ms), 0)`
-  return sql`select ${labels}, count(*) as row_count, sum(amount) as amount, ${ageMs} as age_ms
-    from (${source.rows(store)} limit ${maxRows}) as limited group by ${labels}`
-}

@@ -1,21 +1,22 @@
 import * as v from 'valibot'
+import { ANY_PART, readerIn } from '../../admin/api/paging/reader.ts'
 import { asOwnWork } from '../../core/diagnostics/channels.ts'
 import type { Logger } from '../../core/diagnostics/log.ts'
 import { orAbort } from '../../core/time/abort.ts'
 import { after } from '../../core/time/timer.ts'
 import { count, durationMs, type EntriesOf, log } from '../../core/validation/option-schemas.ts'
 import { FailureLogLimiter } from '../../primitives/worker/failure-log-limiter.ts'
-import { type Sql, sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { OwnTransaction, Store } from '../../store/store.ts'
 import { type Labels, SeriesSet } from './series.ts'
-import { GAUGES, type Gauge, SOURCES, type Source, summarize } from './sources.ts'
+import { type Amount, GAUGES, type Gauge, SOURCES, type Source } from './sources.ts'
 
 export interface MetricsOptions {
   /** The total time limit for reading all gauges. Default 2,000. */
   readonly timeoutMs?: number | undefined
   /** How long gauge values are cached. Default 5,000. */
   readonly refreshIntervalMs?: number | undefined
-  /** The maximum number of rows that one query counts. Default 10,000. */
+  /** The maximum number of rows that are counted per group, such as a saga name. Default 10,000. */
   readonly maxRows?: number | undefined
   /** The maximum number of label combinations per metric. Default 200. */
   readonly maxSeries?: number | undefined
@@ -37,7 +38,7 @@ export interface Sample {
   readonly value: number
 }
 
-type Row = Readonly<Record<string, unknown>>
+type Counted = Awaited<ReturnType<Source['read']>>
 
 /** Reads the gauges of a store. Uses at most one connection at a time. */
 export class StoreGauges {
@@ -74,23 +75,27 @@ export class StoreGauges {
       timeout.abort(new Error(`no reply within ${timeoutMs} ms`)),
     )
     try {
-      const tables = await this.#query(sql`select capability from ${store.table('revision')}`, timeout.signal)
+      const tables = await this.#query(timeout.signal, (tx) =>
+        tx.query<{ capability: string }>(sql`select capability from ${store.table('revision')}`),
+      )
       if (tables === undefined) return [{ gauge: GAUGES.up, labels: {}, value: 0 }]
-      const results = new Map<Source, Row[] | undefined>()
-      for (const source of SOURCES)
-        if (
-          source.capability === undefined ||
-          tables.some(({ capability }) => capability === source.capability)
-        )
-          results.set(source, await this.#query(summarize(store, source, maxRows), timeout.signal))
+      const results = new Map<Source, Counted | undefined>()
+      for (const source of SOURCES) {
+        if (!tables.some(({ capability }) => capability === (source.capability ?? capability))) continue
+        const counted = await this.#query(timeout.signal, async (tx) => {
+          const reader = await readerIn(tx, ANY_PART, timeoutMs)
+          return reader === null ? undefined : source.read({ ...reader, maxCount: maxRows })
+        })
+        results.set(source, counted)
+      }
       return this.#toSamples(results)
     } finally {
       alarm.cancel()
     }
   }
 
-  /** Runs a read-only query. Returns undefined if the query fails. */
-  async #query(statement: Sql, signal: AbortSignal): Promise<Row[] | undefined> {
+  /** Runs a read-only transaction. Returns undefined if it fails. */
+  async #query<T>(signal: AbortSignal, work: (tx: OwnTransaction) => Promise<T>): Promise<T | undefined> {
     const { timeoutMs, log } = this.#options
     const options = {
       readOnly: true,
@@ -101,10 +106,7 @@ export class StoreGauges {
     } as const
     try {
       // Cancelling a statement takes seconds if the server does not respond. `orAbort` skips that wait.
-      return await orAbort(
-        this.#store.transaction((tx) => tx.query<Row>(statement), options),
-        signal,
-      )
+      return await orAbort(this.#store.transaction(work, options), signal)
     } catch (error) {
       if (this.#logLimiter.failed(this.#store.clock.monotonic()))
         log.warn('could not read metrics from the store', { error })
@@ -112,17 +114,17 @@ export class StoreGauges {
     }
   }
 
-  #toSamples(results: ReadonlyMap<Source, readonly Row[] | undefined>): Sample[] {
+  #toSamples(results: ReadonlyMap<Source, Counted | undefined>): Sample[] {
     for (const set of this.#series.values()) for (const series of set.all()) series.value = 0
     const samples: Sample[] = []
     const unknown = new Set<Gauge | undefined>()
-    for (const [source, rows] of results) {
-      if (rows === undefined) {
+    for (const [source, counted] of results) {
+      if (counted === undefined) {
         unknown.add(source.count).add(source.age)
         continue
       }
-      for (const row of rows) this.#add(source, row)
-      const isTruncated = rows.reduce((sum, row) => sum + Number(row.row_count), 0) >= this.#options.maxRows
+      for (const amount of counted.amounts) this.#add(source, amount)
+      const isTruncated = counted.hasMore || counted.amounts.some(({ count }) => count.isCapped)
       samples.push({ gauge: GAUGES.truncated, labels: { query: source.name }, value: Number(isTruncated) })
     }
     for (const [gauge, set] of this.#series)
@@ -130,12 +132,11 @@ export class StoreGauges {
     return [{ gauge: GAUGES.up, labels: {}, value: Number(unknown.size === 0) }, ...samples]
   }
 
-  #add(source: Source, row: Row): void {
-    const labels = Object.fromEntries(source.labels.map((name) => [name, String(row[name])]))
-    this.#seriesOf(source.count, labels).value += Number(row.amount)
+  #add(source: Source, { labels, count, oldestAgeMs }: Amount): void {
+    this.#seriesOf(source.count, labels).value += count.value
     if (source.age === undefined) return
     const age = this.#seriesOf(source.age, labels)
-    age.value = Math.max(age.value, Number(row.age_ms) / 1_000)
+    age.value = Math.max(age.value, oldestAgeMs / 1_000)
   }
 
   #seriesOf(gauge: Gauge, labels: Labels): { value: number } {

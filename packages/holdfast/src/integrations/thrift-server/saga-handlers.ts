@@ -1,4 +1,4 @@
-import { findSagas, sendSignal } from '../../admin/api/actions/named-sagas.ts'
+import { type FoundSaga, findSagas, sendSignal } from '../../admin/api/actions/named-sagas.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { anySignal } from '../../core/time/abort.ts'
 import { after } from '../../core/time/timer.ts'
@@ -8,7 +8,6 @@ import { encodeJson } from '../../core/validation/json.ts'
 import { parseExactJson } from '../../primitives/thrift/exact-json.ts'
 import { readSaga, signalSaga, startSaga, type WireSaga } from '../../primitives/thrift/idl.ts'
 import type { Store } from '../../store/store.ts'
-import type { SagaInfo } from '../../workflows/saga/admin/queries.ts'
 import type { AnySaga } from '../../workflows/saga/definition.ts'
 import { sagaHandle } from '../../workflows/saga/handle.ts'
 import { SAGA_ID_LENGTH_MAX } from '../../workflows/saga/journal/rows.ts'
@@ -21,14 +20,14 @@ import { DURATION_MAX_MS } from './options.ts'
 export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHandler[] {
   const byName = new Map(sagas.map((saga) => [saga.name, saga]))
 
-  async function find(id: string): Promise<SagaInfo> {
+  async function find(id: string): Promise<FoundSaga> {
     checkArguments('saga', isName('id', id, 500))
     const [info] = await findSagas(store, [id], [...byName.keys()])
-    return info as SagaInfo
+    return info as FoundSaga
   }
 
   /** Waits until the saga has ended or is stuck. */
-  async function describeEnd({ id, name }: SagaInfo, signal: AbortSignal): Promise<WireSaga> {
+  async function describeEnd({ id, name }: FoundSaga, signal: AbortSignal): Promise<WireSaga> {
     try {
       const output = await sagaHandle(store, id).result({ signal })
       const outputJson = encodeResult('output', output, Number.POSITIVE_INFINITY) ?? 'null'
@@ -77,8 +76,8 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
   ]
 }
 
-function isOver({ endedAtMs, state }: SagaInfo): boolean {
-  return endedAtMs !== null || state === 'stuck'
+function isOver({ state }: FoundSaga): boolean {
+  return state !== 'running' && state !== 'compensating'
 }
 
 function parseOptionalJson(subject: string, json: string | undefined): unknown {

@@ -1,6 +1,7 @@
 import { sagasIn } from '../../api/admin.ts'
 import { createIdGenerator } from '../../api/ids.ts'
 import { type AnyHoldfast, internalsOf } from '../../api/internals.ts'
+import { findSagas } from '../../admin/api/actions/named-sagas.ts'
 import { storeLocks } from '../../concurrency/lock/store/store-engine.ts'
 import { orAbort } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'
@@ -17,7 +18,6 @@ import {
 } from '../../primitives/thrift/idl.ts'
 import { type Background, background } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
-import { listSagas } from '../../workflows/saga/admin/queries.ts'
 import { handler } from './handler.ts'
 import { listenOnSocket } from './listener.ts'
 import { resolveSettings, type ServeThriftOptions } from './options.ts'
@@ -62,7 +62,7 @@ export async function serveThrift(hf: AnyHoldfast, options: ServeThriftOptions):
 
   async function probe(): Promise<void> {
     await lockEngine.show('health')
-    if (sagas.length > 0) await listSagas(store, { ids: ['health'] })
+    if (sagas.length > 0) await findSagas(store, [])
   }
 
   const listener = await listenOnSocket(settings, [

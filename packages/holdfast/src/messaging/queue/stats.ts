@@ -11,8 +11,8 @@ export interface GroupStats {
   readonly oldestAgeMs: number
 }
 
-/** Returns the backlog of each registered group, sorted by topic and group. */
-export async function readGroupStats(store: Store): Promise<GroupStats[]> {
+/** Returns the backlog of each registered group, sorted by topic and group. Reads at most `maxRows` rows. */
+export async function readGroupStats(store: Store, maxRows?: number): Promise<GroupStats[]> {
   const rows = await store.read<{
     topic: string
     group_name: string
@@ -20,8 +20,9 @@ export async function readGroupStats(store: Store): Promise<GroupStats[]> {
     oldest: string | null
     now_ms: string
   }>(
-    sql`select topic, group_name, count(p.group_id) as backlog, min(p.appended_at_ms) as oldest, ${store.dialect.nowMs} as now_ms
-      from ${store.table('queue_group')} as g left join ${store.table('queue_pending')} as p on p.group_id = g.id
+    sql`select topic, group_name, count(appended_at_ms) as backlog, min(appended_at_ms) as oldest, ${store.dialect.nowMs} as now_ms
+      from (select topic, group_name, appended_at_ms from ${store.table('queue_group')} as g
+        left join ${store.table('queue_pending')} as p on p.group_id = g.id ${maxRows === undefined ? sql`` : sql`limit ${maxRows}`}) as pending
       group by topic, group_name order by topic, group_name`,
   )
   return rows.map((row) => ({

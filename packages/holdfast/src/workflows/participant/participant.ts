@@ -25,57 +25,16 @@
  * @see docs/design/0007-participants-and-two-phase.md
  */
 
-import * as v from 'valibot'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import { checkArguments, isFunction, isObject, isOptions } from '../../core/validation/arguments.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
-import {
-  abortSignal,
-  type EntriesOf,
-  resolveOptions,
-  storedName,
-  valueThat,
-} from '../../core/validation/option-schemas.ts'
 import { pruneEffects } from '../../primitives/idempotency/prune.ts'
-import { isStore } from '../../store/arguments.ts'
-import { callIn } from '../../store/orm/call-in.ts'
-import type {
-  AnyTransaction,
-  OwnTransaction,
-  Store,
-  Transaction,
-  TransactionOptions,
-} from '../../store/store.ts'
+import type { OwnTransaction, Store, Transaction, TransactionOptions } from '../../store/store.ts'
 import { type BarrierVerdict, decideStepCall, stepRowsToInsert, verdictFromInserts } from './barrier-rules.ts'
-import { checkStepCall } from './call-options.ts'
 import { deleteStepRows, findPhaseRows, passGate, stepRowKey } from './gate.ts'
 import { encodeBarrierResult, encodeRefusal } from './result-encoding.ts'
 import { describeStepCall, isForward, STEP_PHASES, type StepCall, type StepPhase } from './step.ts'
 import { storeResults } from './store-results.ts'
-
-export interface ParticipantOptions {
-  /** Distinguishes participants that share a database. The default name is "default". */
-  readonly name?: string
-  /**
-   * How long the participant remembers a step (default 30 days, by the store's clock). After this time, a
-   * duplicate call runs again and a compensation has no effect. Choose a value above the duration of your
-   * longest saga, including delays.
-   */
-  readonly retentionMs?: number
-}
-
-export const stepRetentionMs = v.optional(
-  valueThat<number>('at least 1000 milliseconds', (ms) => Number.isFinite(ms) && Number(ms) >= 1_000),
-  30 * 86_400_000,
-)
-
-const Options = v.object({
-  name: v.optional(storedName(150), 'default'),
-  retentionMs: stepRetentionMs,
-} satisfies EntriesOf<ParticipantOptions>)
-
-const PruneStepsOptions = v.object({ signal: v.optional(abortSignal) })
 
 /** The outcome of a call. The result is always the stored value, even for the first call. */
 export interface StepOutcome<Result> {
@@ -100,8 +59,6 @@ export interface StepContext<Forward = unknown> extends StepCall {
  */
 export interface Participant {
   readonly store: Store
-  readonly name: string
-  readonly retentionMs: number
 
   /**
    * Runs `work` in your open transaction, unless the call was already handled.
@@ -118,7 +75,7 @@ export interface Participant {
    * @throws PAYLOAD_INVALID if the result exceeds 1,000,000 bytes
    */
   run<Result>(
-    tx: AnyTransaction,
+    tx: Transaction,
     call: StepCall,
     work: (context: StepContext) => Promise<Result>,
   ): Promise<StepOutcome<Result>>
@@ -138,45 +95,18 @@ export interface Participant {
    * are rejected. If another call of the saga is in flight, waits for it to end.
    * @throws STALE_EPOCH if a newer epoch is already stored
    */
-  advance(tx: AnyTransaction, call: StepCall): Promise<void>
-
-  /** Deletes rows older than `retentionMs` in batches. Returns the number of deleted rows. */
-  prune(options?: { readonly signal?: AbortSignal }): Promise<number>
+  advance(tx: Transaction, call: StepCall): Promise<void>
 }
 
-/** @throws CONFIG_INVALID */
-export function createParticipant(store: Store, options: ParticipantOptions = {}): Participant {
-  checkArguments('createParticipant', isStore(store))
-  const { name, retentionMs } = resolveOptions('createParticipant', Options, options)
-  const scope = `participant/${name}`
+/** `name` distinguishes the participants that share a database. */
+export function createParticipant(store: Store, name: string): Participant {
+  const scope = scopeOf(name)
 
-  function advance(tx: AnyTransaction, call: StepCall): Promise<void> {
-    return callIn(tx, { subject: 'participant.advance', store }, (open) => advanceIn(open, call))
-  }
-
-  async function advanceIn(tx: Transaction, call: StepCall): Promise<void> {
-    checkArguments('participant.advance', isObject('call', call))
-    checkStepCall('participant.advance', call)
-    await passGate(tx, scope, call, [])
-  }
-
-  function run<Result>(
-    tx: AnyTransaction,
-    call: StepCall,
-    work: (context: StepContext) => Promise<Result>,
-  ): Promise<StepOutcome<Result>> {
-    return callIn(tx, { subject: 'participant.run', store, hasCallback: true }, (open) =>
-      runIn<Result>(open, call, work),
-    )
-  }
-
-  async function runIn<Result>(
+  async function run<Result>(
     tx: Transaction,
     call: StepCall,
     work: (context: StepContext) => Promise<Result>,
   ): Promise<StepOutcome<Result>> {
-    checkArguments('participant.run', isObject('call', call), isFunction('the work', work))
-    checkStepCall('participant.run', call)
     await failpoint('participant.begun')
     const { verdict, inserted } = await enter(tx, call, stepRowsToInsert(call.phase))
     await failpoint('participant.recorded')
@@ -234,16 +164,10 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
     work: (tx: OwnTransaction, context: StepContext) => Promise<Result>,
     given: Omit<TransactionOptions, 'readOnly'> = {},
   ): Promise<StepOutcome<Result>> {
-    checkArguments(
-      'participant.transaction',
-      isObject('call', call),
-      isFunction('the work', work),
-      isOptions('options', given, 'application'),
-    )
     try {
       return await store.transaction(
         (tx) =>
-          runIn(tx, call, (context) => {
+          run(tx, call, (context) => {
             // The signal might have aborted while the barrier's statement ran. Do not start the work in that
             // case, because the caller might already have compensated the step.
             given.signal?.throwIfAborted()
@@ -275,18 +199,23 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
     return { kind: 'repeated', result: verdict.result as Result }
   }
 
-  return {
-    store,
-    name,
-    retentionMs,
-    run,
-    transaction,
-    advance,
-    async prune(options = {}) {
-      const { signal } = resolveOptions('participant.prune', PruneStepsOptions, options)
-      return pruneEffects(store, { scope, olderThanMs: retentionMs, ...(signal && { signal }) })
-    },
-  }
+  return { store, run, transaction, advance: async (tx, call) => void (await passGate(tx, scope, call, [])) }
+}
+
+/**
+ * Deletes a participant's old rows in batches, and returns their number. Afterwards, a duplicate of such a
+ * call runs again, and a compensation has no effect.
+ */
+export function pruneParticipant(
+  store: Store,
+  name: string,
+  options: { readonly olderThanMs: number; readonly signal?: AbortSignal },
+): Promise<number> {
+  return pruneEffects(store, { scope: scopeOf(name), ...options })
+}
+
+function scopeOf(name: string): string {
+  return `participant/${name}`
 }
 
 /** `signal` is a getter, because creating an AbortSignal is expensive and most steps do not use it. */

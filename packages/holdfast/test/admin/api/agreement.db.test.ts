@@ -1,7 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { previewRecovery } from '../../../src/admin/api/queries/two-phase.ts'
-import { studio } from '../../../src/admin/studio/studio.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { acquireLock, readSaga, signalSaga } from '../../../src/primitives/thrift/idl.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -10,6 +9,7 @@ import { clientOf, serve } from '../../integrations/thrift-server/served.ts'
 import { saga } from '../../workflows/saga/engine.ts'
 import { startRunner } from '../../workflows/saga/stores.ts'
 import { move, openWorld } from '../../workflows/two-phase/world.ts'
+import { studio } from '../on-store.ts'
 import { listen, readUrl, send } from '../studio/http.ts'
 import { fill, fillDeadLetters } from './scene.ts'
 
@@ -50,9 +50,11 @@ describe.each(storeKinds)('the command line, the studio and the Thrift server on
         .poll(() => ends.json(`sagas show ${id}`))
         .toMatchObject({
           state: id,
-          ...(id === 'running' && { inMemory: false, reason: expect.stringContaining('paid') }),
+          ...(id === 'running' && { waitsFor: 'signal', why: expect.stringContaining('paid') }),
         })
-      const { name, state, why } = await ends.api('saga', id)
+      const { nowMs: _, ...view } = await ends.api('saga', id)
+      expect(await ends.json(`sagas show ${id}`)).toEqual({ ...view, nowMs: expect.any(Number) })
+      const { name, state, why } = view
       const same = { id, name, state, why }
       expect((await ends.json(`sagas list --state ${id}`)).sagas).toMatchObject([same])
       expect((await ends.api('sagas', { filter: { state } })).items).toMatchObject([same])
@@ -60,7 +62,7 @@ describe.each(storeKinds)('the command line, the studio and the Thrift server on
       const { success } = await client.call(readSaga, { id })
       expect(success).toMatchObject({ id, name, state })
       if (id === 'stuck' || id === 'failed') {
-        expect(success?.message).toBe((await ends.json(`sagas show ${id}`)).reason)
+        expect(success?.message).toBe(view.error.headline)
         for (const text of [why, success?.message]) expect(text).toContain('the gate is closed')
       }
     }

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { adminOf } from '../../../src/admin/api/index.ts'
 import { deadLetterTables } from '../../../src/admin/tables/index.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { holdfast } from '../../cli/run.ts'
+import { adminOf } from '../on-store.ts'
 import { ANN, addDeadLetter, exactly, fillDeadLetters, finish, hideCard, run } from './scene.ts'
 
 describe.each(storeKinds)('operations on dead letters on %s', (kind) => {

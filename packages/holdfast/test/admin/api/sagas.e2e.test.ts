@@ -2,16 +2,15 @@ import { describe, expect, it } from 'vitest'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { runAction } from '../../../src/admin/api/actions/actions.ts'
-import { adminOf } from '../../../src/admin/api/index.ts'
 import { createContext } from '../../../src/admin/api/paging/reader.ts'
 import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
 import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { deliverReply, replyAddressOf, replyMessage } from '../../../src/workflows/saga/message-step.ts'
-import { sagaOperations } from '../../workflows/saga/admin/operations.ts'
 import { saga } from '../../workflows/saga/engine.ts'
 import { commands, replies } from '../../workflows/saga/parts.ts'
 import { startRunner } from '../../workflows/saga/stores.ts'
+import { adminOf } from '../on-store.ts'
 import { ANN, addDeadLetter, exactly, finish, hideCard, run } from './scene.ts'
 
 const HOUR_MS = 3_600_000
@@ -102,8 +101,8 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       deliverReply(tx, { id: 'r', headers, payload: { type: 'reply', data: 1 } }),
     )
     await handle.result()
-    for (const shown of [await operations.saga('o'), await sagaOperations(store).get('o')])
-      expect(shown?.signals.map(({ received }) => received)).toEqual([false, true, true])
+    const shown = await operations.saga('o')
+    expect(shown?.signals.map(({ received }) => received)).toEqual([false, true, true])
   })
 
   it.each(['o', 'o'.repeat(200)])('report the dead command or reply of a waiting step (%#)', async (id) => {

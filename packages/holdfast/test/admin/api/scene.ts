@@ -1,4 +1,4 @@
-import type { ActionPlan, ActionRequest, Admin, ItemResult } from '../../../src/admin/api/index.ts'
+import type { ActionPlan, ActionRequest, Admin, ItemResult } from '../../../src/admin/api/model.ts'
 import { putDeadLetters } from '../../../src/messaging/dead-letters/insert-dead-letter.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'

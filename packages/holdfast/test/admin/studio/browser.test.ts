@@ -11,12 +11,11 @@ import { twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { startPostgres } from '../../../../../test/support/postgres-server.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import type { StudioOptions } from '../../../src/admin/studio/options.ts'
-import { studio } from '../../../src/admin/studio/studio.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import { saga } from '../../workflows/saga/engine.ts'
-
+import { type OnStores, studio } from '../on-store.ts'
 import { launchChromium } from './chromium.ts'
 import { startCommand } from './command.ts'
 import { listen, proxyTo } from './http.ts'
@@ -28,7 +27,7 @@ let url: string
 let storeUrl: string
 let problems: string[]
 
-const handlerWith = (options: Partial<StudioOptions> = {}, store = night.store) =>
+const handlerWith = (options: Partial<OnStores<StudioOptions>> = {}, store = night.store) =>
   studio(store, { authorize: () => 'ada', ...options })
 
 beforeAll(async () => {

@@ -10,9 +10,9 @@ import { beforeEach, describe, expect, it, vi } from 'vitest'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import type { StudioOptions } from '../../../src/admin/studio/options.ts'
 import { ACTIONS, READS } from '../../../src/admin/studio/protocol.ts'
-import { studio } from '../../../src/admin/studio/studio.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { saga } from '../../workflows/saga/engine.ts'
+import { type OnStores, studio } from '../on-store.ts'
 import { type HeaderValues, listen, proxyTo, readUrl, send } from './http.ts'
 
 const order = saga('order', async (_, _input: { card: string }) => {})
@@ -28,7 +28,7 @@ beforeEach(async () => {
   return () => fresh[Symbol.asyncDispose]()
 })
 
-const serve = (options: Partial<StudioOptions> = {}) =>
+const serve = (options: Partial<OnStores<StudioOptions>> = {}) =>
   listen(studio(store, { authorize: () => 'ada', ...options }))
 const isCancelled = async () =>
   (await store.query("select 1 from holdfast_saga_signal where name = '/cancel'")).length > 0

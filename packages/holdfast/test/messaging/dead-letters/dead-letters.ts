@@ -1,8 +1,8 @@
 /** Reads and changes the dead letters of a store as an operator does. */
 
-import { adminOf } from '../../../src/admin/api/admin.ts'
 import type { DeadLetterViewFilter } from '../../../src/admin/api/model/dead-letters.ts'
 import type { Store } from '../../../src/store/store.ts'
+import { adminOf } from '../../admin/on-store.ts'
 
 export function deadLetters(store: Store) {
   const admin = adminOf(store, { statementTimeoutMs: 60_000 })

@@ -232,7 +232,7 @@ async function parkAndTakeOver(
   expect(first.stats()).toMatchObject({ inFlight: 0, deadLetters: 0 })
   await first.stop()
   const status = await readStatus(store)
-  expect(status.parked).toMatchObject([{ scope: 'inbox/g', topic, messages: 250 }])
+  expect(status.parked).toMatchObject([{ source: 'inbox/g', topic, messages: { value: 250 } }])
   expect(status.unattended.map(({ kind }) => kind)).toContain('parked')
 
   await publishAll(broker, bad.slice(250))

@@ -75,7 +75,7 @@ export async function serveAccounts(
   store: Store,
   step: HttpStep<Input> = accountStep,
 ): Promise<Service> {
-  const participant = createParticipant(store, { name: 'accounts' })
+  const participant = createParticipant(store, 'accounts')
   switch (framework) {
     case 'express':
     case 'express.json()':

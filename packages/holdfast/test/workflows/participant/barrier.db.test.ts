@@ -6,7 +6,12 @@ import { failpoints } from '../../../src/api/testing/index.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { createParticipant, type Participant } from '../../../src/workflows/participant/participant.ts'
+import { checkStepCall } from '../../../src/workflows/participant/call-options.ts'
+import {
+  createParticipant,
+  type Participant,
+  pruneParticipant,
+} from '../../../src/workflows/participant/participant.ts'
 import type { StepCall } from '../../../src/workflows/participant/step.ts'
 import { applied, apply, stores } from '../../messaging/inbox/stores.ts'
 
@@ -55,7 +60,7 @@ describe.each(stores)('on $name', ({ open }) => {
     const abort = new AbortController()
     failpoints.arm('participant.recorded', () => abort.abort(new Error('lost the race')), { times: 1 })
     let starts = 0
-    const participant = createParticipant(opened.store, { name: 'payment' })
+    const participant = createParticipant(opened.store, 'payment')
     const ended = participant.transaction(call('do'), async () => ++starts, { signal: abort.signal })
     await expect(ended).rejects.toThrow('lost the race')
     expect(await rows(opened.store)).toEqual([])
@@ -64,7 +69,7 @@ describe.each(stores)('on $name', ({ open }) => {
 
   it('rejects a step whose compensation arrived first (null compensation)', async () => {
     const { store } = opened
-    const p = createParticipant(store)
+    const p = createParticipant(store, 'default')
     expect(await step(p, call('compensate'))).toEqual({ kind: 'nothing', result: undefined })
     expect(await step(p, call('compensate'))).toMatchObject({ kind: 'repeated' })
     await expect(step(p, call('do'))).rejects.toMatchObject({
@@ -76,7 +81,7 @@ describe.each(stores)('on $name', ({ open }) => {
   })
 
   it('rejects a try that arrives after its cancel (hanging try)', async () => {
-    const p = createParticipant(opened.store)
+    const p = createParticipant(opened.store, 'default')
     await step(p, call('cancel'))
     await expect(step(p, call('try'))).rejects.toMatchObject({ code: 'STEP_COMPENSATED' })
     await expect(step(p, call('confirm'))).rejects.toMatchObject({ code: 'STEP_COMPENSATED' })
@@ -84,7 +89,7 @@ describe.each(stores)('on $name', ({ open }) => {
   })
 
   it('runs forty concurrent do and compensate calls without duplicates or deadlocks', async () => {
-    const p = createParticipant(opened.store)
+    const p = createParticipant(opened.store, 'default')
     const phases = ['do', 'compensate', 'do', 'compensate'] as const
     const ended = await Promise.allSettled(
       Array.from({ length: 40 }, (_, i) => step(p, call(phases[i % 4] as 'do', { step: `s${i >> 2}` }))),
@@ -100,7 +105,7 @@ describe.each(stores)('on $name', ({ open }) => {
 
   it('rethrows an error of the work, rolls back, and does not record the step as done', async () => {
     const { store } = opened
-    const p = createParticipant(store)
+    const p = createParticipant(store, 'default')
     const failing = (error: Error) =>
       p.transaction(call('do'), async (tx) => {
         await tx.execute(apply('order-1', 'half'))
@@ -124,7 +129,7 @@ describe.each(stores)('on $name', ({ open }) => {
   })
 
   it('returns the result of a duplicate that succeeds before the refusal is stored', async () => {
-    const p = createParticipant(opened.store)
+    const p = createParticipant(opened.store, 'default')
     const outcome = await p
       .transaction(
         call('do'),
@@ -150,7 +155,7 @@ describe.each(stores)('on $name', ({ open }) => {
   })
 
   it('does not store the refusal of a compensation', async () => {
-    const p = createParticipant(opened.store)
+    const p = createParticipant(opened.store, 'default')
     await step(p, call('do'))
     const refuse = p.transaction(call('compensate'), async () => {
       throw new HoldfastError('STEP_REFUSED', { reason: 'never' })
@@ -160,7 +165,7 @@ describe.each(stores)('on $name', ({ open }) => {
   })
 
   it('returns the stored result to duplicates and passes it to the compensation', async () => {
-    const p = createParticipant(opened.store)
+    const p = createParticipant(opened.store, 'default')
     const charge = () =>
       p.transaction(call('do'), async () => ({ id: 'pay-7', at: new Date(0), gone: undefined }))
     const stored = { id: 'pay-7', at: new Date(0) }
@@ -179,7 +184,7 @@ describe.each(stores)('on $name', ({ open }) => {
   })
 
   it('rejects an older epoch at every step of the saga, even for a duplicate', async () => {
-    const p = createParticipant(opened.store)
+    const p = createParticipant(opened.store, 'default')
     await step(p, call('do', { epoch: 3n }))
     for (const late of [
       call('do', { epoch: 2n }),
@@ -198,7 +203,7 @@ describe.each(stores)('on $name', ({ open }) => {
 
   it('rejects older epochs after advance, which does not record a step', async () => {
     const { store } = opened
-    const p = createParticipant(store)
+    const p = createParticipant(store, 'default')
     await step(p, call('do', { epoch: 1n }))
     const before = await rows(store)
     await store.transaction((tx) => p.advance(tx, call('compensate', { epoch: 2n })))
@@ -213,15 +218,15 @@ describe.each(stores)('on $name', ({ open }) => {
   })
 
   it('keeps participants in the same database independent', async () => {
-    await step(createParticipant(opened.store, { name: 'a' }), call('compensate', { epoch: 9n }))
-    expect(await step(createParticipant(opened.store, { name: 'b' }), call('do'))).toMatchObject({
+    await step(createParticipant(opened.store, 'a'), call('compensate', { epoch: 9n }))
+    expect(await step(createParticipant(opened.store, 'b'), call('do'))).toMatchObject({
       kind: 'done',
     })
   })
 
   it('commits or rolls back the step row with the transaction of the caller', async () => {
     const { store } = opened
-    const p = createParticipant(store)
+    const p = createParticipant(store, 'default')
     const inside = (fail: boolean) =>
       store.transaction(async (tx) => {
         const outcome = await p.run(tx, call('do'), () => tx.execute(apply('order-1', 'inside')))
@@ -237,7 +242,7 @@ describe.each(stores)('on $name', ({ open }) => {
 
   it('does not record the step if the caller catches an error of the work and commits', async () => {
     const { store } = opened
-    const p = createParticipant(store)
+    const p = createParticipant(store, 'default')
     await store.transaction(async (tx) => {
       await p.run(tx, call('do'), async () => Promise.reject(new Error('no'))).catch(() => {})
     })
@@ -246,7 +251,7 @@ describe.each(stores)('on $name', ({ open }) => {
 
   it('rolls back if the result cannot be stored', async () => {
     const { store } = opened
-    const p = createParticipant(store)
+    const p = createParticipant(store, 'default')
     const unreadable = { toJSON: () => JSON.parse('{') }
     for (const result of [unreadable, 'x'.repeat(1_000_001)]) {
       await expect(
@@ -260,7 +265,7 @@ describe.each(stores)('on $name', ({ open }) => {
   })
 
   it('accepts special characters in names and rejects invalid calls', async () => {
-    const p = createParticipant(opened.store)
+    const p = createParticipant(opened.store, 'default')
     const odd = call('do', { saga: `o'rder "1" ; -- \u6f22 \u{1f355}`, step: 'a/b\n' })
     expect(await step(p, odd)).toMatchObject({ kind: 'done' })
     expect(await step(p, odd)).toMatchObject({ kind: 'repeated' })
@@ -272,29 +277,29 @@ describe.each(stores)('on $name', ({ open }) => {
       { epoch: -1n },
       { phase: 'redo' as 'do' },
     ]) {
-      await expect(step(p, call('do', bad))).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+      expect(() => checkStepCall('sagaHandler', call('do', bad))).toThrow(/^sagaHandler: /)
     }
   })
 
   it('prunes a step only after retentionMs', async () => {
     const { store } = opened
-    const p = createParticipant(store, { retentionMs: 60_000 })
+    const p = createParticipant(store, 'default')
     await step(p, call('do'))
-    expect(await p.prune()).toBe(0)
+    expect(await pruneParticipant(store, 'default', { olderThanMs: 60_000 })).toBe(0)
     await store.execute(sql`update holdfast_idempotency_record set recorded_at_ms = recorded_at_ms - 61000`)
-    expect(await p.prune()).toBe(2)
+    expect(await pruneParticipant(store, 'default', { olderThanMs: 60_000 })).toBe(2)
     expect(await step(p, call('do'))).toMatchObject({ kind: 'done' })
   })
 
   it('keeps the gate row of an active saga when it prunes old steps', async () => {
     const { store } = opened
-    const p = createParticipant(store, { retentionMs: 86_400_000 })
+    const p = createParticipant(store, 'default')
     await step(p, call('do', { epoch: 5n }))
     await store.execute(
       sql`update holdfast_idempotency_record set recorded_at_ms = recorded_at_ms - 90000000`,
     )
     await step(p, call('do', { step: 'b', epoch: 5n }))
-    expect(await p.prune()).toBe(1)
+    expect(await pruneParticipant(store, 'default', { olderThanMs: 86_400_000 })).toBe(1)
     await expect(step(p, call('do', { step: 'c', epoch: 4n }))).rejects.toMatchObject({ code: 'STALE_EPOCH' })
   })
 })
@@ -303,7 +308,7 @@ describe('on postgres', () => {
   const opened = useStore((stores[1] as (typeof stores)[number]).open)
 
   it('makes a stale attempt wait for a newer attempt, then rejects it', async () => {
-    const p = createParticipant(opened.store)
+    const p = createParticipant(opened.store, 'default')
     let go = (): void => {}
     const successor = p.transaction(call('do', { epoch: 2n }), async (tx) => {
       await tx.execute(apply('order-1', 'successor'))
@@ -337,7 +342,7 @@ describe('on postgres', () => {
   })
 
   it.each(['repeatable-read', 'serializable'] as const)('runs duplicates once at %s', async (isolation) => {
-    const p = createParticipant(opened.store)
+    const p = createParticipant(opened.store, 'default')
     const copies = Array.from({ length: 6 }, () =>
       p.transaction(call('do'), (tx) => tx.execute(apply('order-1', 'once')), {
         isolation,

@@ -29,7 +29,7 @@ if (stopAt !== undefined) failpoints.arm(stopAt, 'stop', { times: 1 })
 const call = { saga: 'order-1', step, phase: 'do', epoch: lease.epoch } as const
 try {
   if (url === undefined) {
-    const { kind } = await createParticipant(store).transaction(
+    const { kind } = await createParticipant(store, 'default').transaction(
       call,
       (tx) => tx.execute(sql`insert into applied (message_id, note) values ('order-1', ${name})`),
       { retry: { maxAttempts: 1 } },

@@ -44,7 +44,7 @@ describe('the participant contract', () => {
 
   it('reports a participant that accepts a step after its compensation', async () => {
     const store = postgres(database.pool)
-    const participant = createParticipant(store, { name: 'forgetful' })
+    const participant = createParticipant(store, 'forgetful')
     // Simulate the bug by recording each compensation under a different saga.
     const forgetful = {
       ...participant,

@@ -12,7 +12,7 @@ const { at, stopAt } = JSON.parse(process.argv[2] as string) as { at: string; st
 const { store } = openStoreAt(at, { idle_in_transaction_session_timeout: 700 })
 if (stopAt !== undefined) failpoints.arm(stopAt, 'stop', { times: 1 })
 const step = toNodeHandler(
-  stepRoute(createParticipant(store), {
+  stepRoute(createParticipant(store, 'default'), {
     do: async (tx, input) => {
       const { note } = input as { note: string }
       await tx.execute(sql`insert into applied (message_id, note) values ('order-1', ${note})`)

@@ -55,7 +55,7 @@ describe('a saga runner that is suspended until another runner has taken over', 
       await using opened = await pgStore.open()
       const { store, at } = opened
       const serve = toNodeHandler(
-        stepRoute(createParticipant(store), {
+        stepRoute(createParticipant(store, 'default'), {
           do: async (tx, input) =>
             void (await tx.execute(apply('order-1', (input as { note: string }).note))),
         }),

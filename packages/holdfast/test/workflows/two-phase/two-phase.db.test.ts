@@ -275,7 +275,7 @@ describe('as a retried step', () => {
     await using world = await openWorld(place)
     await migrate(world.orders, [effectTables])
     await using twoPhase = world.coordinator()
-    const barrier = createParticipant(world.orders)
+    const barrier = createParticipant(world.orders, 'default')
     const attempt = (epoch: bigint) =>
       twoPhase.run([world.orders, world.payments], ([o, p]) =>
         barrier.run(o, { saga: 's', step: 'move', phase: 'do', epoch }, async () => {

@@ -1,9 +1,12 @@
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
+import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import { listSagas, type SagaInfo } from '../../../workflows/saga/admin/queries.ts'
 import { type SagaHandle, sagaHandle } from '../../../workflows/saga/handle.ts'
 import { isReply } from '../../../workflows/saga/message-step.ts'
+import type { SagaSummary } from '../model.ts'
+
+export type FoundSaga = Pick<SagaSummary, 'id' | 'name' | 'state'>
 
 /**
  * Returns the sagas in the order of `ids`. Does not read their journals, so it is cheap enough for polling.
@@ -13,10 +16,11 @@ export async function findSagas(
   store: Store,
   ids: readonly string[],
   names?: readonly string[],
-): Promise<SagaInfo[]> {
-  const found = new Map(
-    (await listSagas(store, { ids }, { limit: ids.length })).map((saga) => [saga.id, saga]),
+): Promise<FoundSaga[]> {
+  const rows = await store.read<FoundSaga>(
+    sql`select id, name, state from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
   )
+  const found = new Map(rows.map((saga) => [saga.id, saga]))
   return ids.map((sagaId) => {
     const saga = found.get(sagaId)
     if (saga === undefined || names?.includes(saga.name) === false)
@@ -31,6 +35,6 @@ export async function sendSignal(
   id: string,
   ...[name, payload, options]: Parameters<SagaHandle<unknown>['signal']>
 ): Promise<boolean> {
-  checkArguments('signal', !isReply(name) || 'the name must not begin with "reply:"')
+  checkArguments('signalSaga', !isReply(name) || 'the name must not begin with "reply:"')
   return sagaHandle(store, id).signal(name, payload, options)
 }

@@ -3,12 +3,13 @@
 import { createHash } from 'node:crypto'
 import { storeLocks } from '../../../concurrency/lock/store/store-engine.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
-import { checkArguments } from '../../../core/validation/arguments.ts'
+import { checkArguments, isName } from '../../../core/validation/arguments.ts'
 import { changeDeadLetters, matching } from '../../../messaging/dead-letters/dead-letters.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { OwnTransaction } from '../../../store/store.ts'
 import { forceCompensate, fork, retrySaga, skipStep } from '../../../workflows/saga/admin/operator-actions.ts'
 import { sagaHandle } from '../../../workflows/saga/handle.ts'
+import { SAGA_ID_LENGTH_MAX } from '../../../workflows/saga/journal/rows.ts'
 import { isDeletableSaga, removeSagas } from '../../../workflows/saga/runner/retention.ts'
 import type {
   ActionRequest,
@@ -175,9 +176,10 @@ function applyToSaga(tx: OwnTransaction, request: SagaRequest, id: string): Prom
   if (request.action === 'sagas.cancel') return sagaHandle(tx.store, id).cancel({ tx })
   if (request.action === 'sagas.fork') {
     const { from, newId = `${id}/fork-${Date.now().toString(36)}` } = request
+    checkArguments('sagas.fork', isName('newId', newId, SAGA_ID_LENGTH_MAX)) // the default can be too long
     return fork(storeIn(tx), id, { from, newId })
   }
-  if (request.action === 'sagas.skip') return skipStep(storeIn(tx), id, { result: request.result })
+  if (request.action === 'sagas.skip') return skipStep(storeIn(tx), id, request.result)
   return (request.action === 'sagas.retry' ? retrySaga : forceCompensate)(storeIn(tx), id)
 }
 

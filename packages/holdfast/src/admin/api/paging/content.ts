@@ -14,19 +14,16 @@ export const CONTENT_BYTES_MAX = 262_144
  */
 export const TOO_LARGE = '\u0001too large'
 
-/** Returns SQL that selects a column, or `TOO_LARGE` if its value exceeds `bytesMax`. */
-export function limited(column: string, bytesMax = CONTENT_BYTES_MAX): Sql {
+/** Returns SQL that selects a column, or `TOO_LARGE` if its value exceeds `maxBytes`. */
+export function limited(column: string, maxBytes = CONTENT_BYTES_MAX): Sql {
   const name = sql.raw(column)
-  return sql`case when octet_length(${name}) > ${bytesMax} then ${TOO_LARGE} else ${name} end as ${name}`
+  return sql`case when octet_length(${name}) > ${maxBytes} then ${TOO_LARGE} else ${name} end as ${name}`
 }
 
 /** Applies the size limit and `redact`. The studio must pass all application data through this function. */
-export function toContent(
-  { redact, maxContentBytes = CONTENT_BYTES_MAX }: BoundedReader,
-  text: string,
-  origin: ContentOrigin,
-): Content {
-  if (text === TOO_LARGE || text.length > maxContentBytes) return { text: null, withheld: 'too-large' }
+export function toContent({ redact, isExact }: BoundedReader, text: string, origin: ContentOrigin): Content {
+  if (text === TOO_LARGE || (!isExact && text.length > CONTENT_BYTES_MAX))
+    return { text: null, withheld: 'too-large' }
   if (redact === undefined) return { text, withheld: null }
   try {
     const value = redact(parseForRedact(text, origin), origin)

@@ -5,12 +5,12 @@
  * three steps:
  * 1. Find the distinct groups with a loose index scan, which costs one index lookup per group.
  * 2. Count up to 100 rows of each group.
- * 3. Count the larger groups again, up to 1,000 and then 10,000 rows, if that fits in `ROWS_BUDGET`.
+ * 3. Count the larger groups again, up to 1,000 and then `maxCount` rows, as far as `BUDGET` allows.
  * @see https://wiki.postgresql.org/wiki/Loose_indexscan
  */
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Count } from '../model.ts'
-import { allOf, type BoundedReader, COUNT_MAX, capped } from './reader.ts'
+import { allOf, type BoundedReader, capped } from './reader.ts'
 
 export interface Grouping<Column extends string> {
   readonly table: string
@@ -50,7 +50,8 @@ interface Counted<Column extends string> {
 const VALUES_MAX = 200
 const GROUPS_MAX = 1_000
 const SMALL_TABLE = 500
-const ROWS_BUDGET = 40_000
+/** One round of counting reads at most this many times `maxCount` rows. */
+const BUDGET = 4
 
 const counted = new WeakMap<BoundedReader, Map<object, unknown>>()
 
@@ -73,18 +74,19 @@ async function countGroupsUncached<Column extends string>(
   reader: BoundedReader,
   grouping: Grouping<Column>,
 ): Promise<Counted<Column>> {
-  if (reader.maxCount > COUNT_MAX || !hasIndex(reader, grouping))
-    return countFirst(reader, grouping, reader.maxCount)
-  const small = await countFirst(reader, grouping, SMALL_TABLE)
+  const { maxCount } = reader
+  if (reader.isExact || !hasIndex(reader, grouping)) return countFirst(reader, grouping, maxCount)
+  const small = await countFirst(reader, grouping, Math.min(SMALL_TABLE, maxCount))
   if (!small.hasMore) return small
   const { keys, hasMore } = await findKeys(reader, grouping)
-  let groups = await countEach(reader, grouping, keys, 100)
-  for (const max of [1_000, COUNT_MAX]) {
+  let groups = await countEach(reader, grouping, keys, Math.min(100, maxCount))
+  for (const max of [1_000, 10_000].filter((rows) => rows < maxCount).concat(maxCount)) {
     const large = groups.filter(({ count }) => count.isCapped).map(({ key }) => key)
-    if (large.length === 0 || large.length * max > ROWS_BUDGET) break
+    const limit = Math.min(max, Math.floor((BUDGET * maxCount) / large.length))
+    if (large.length === 0 || (limit < max && totalOf(reader, groups).value >= maxCount)) break
     groups = [
       ...groups.filter(({ count }) => !count.isCapped),
-      ...(await countEach(reader, grouping, large, max)),
+      ...(await countEach(reader, grouping, large, limit)),
     ]
   }
   return { groups, hasMore }

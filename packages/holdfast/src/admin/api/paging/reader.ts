@@ -4,7 +4,7 @@ import { replanned } from '../../../store/sql/replanned.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../store/store.ts'
 import type { Count, Redact } from '../model.ts'
-import type { AdminOptions } from '../options.ts'
+import type { ResolvedAdmin } from '../options.ts'
 
 export const COUNT_MAX = 10_000
 
@@ -15,16 +15,15 @@ export interface BoundedReader {
   /** The maximum number of rows that a count or a search reads. */
   readonly maxCount: number
   readonly redact: Redact | undefined
-  /** Larger payloads are withheld. Default 262,144. */
-  readonly maxContentBytes?: number
+  /** True if nothing is cut off or withheld because of its size. */
+  readonly isExact?: boolean
 }
 
 /** The `part` of a query that reads none of Holdfast's tables. */
 export const ANY_PART = '%'
 
-export interface Context extends AdminOptions {
+export interface Context extends ResolvedAdmin {
   readonly store: Store
-  readonly statementTimeoutMs: number
   /**
    * Runs `work` in a read-only transaction with a time limit. Returns null if the tables of `part` (such as
    * `outbox`) are not installed. With `ANY_PART`, the tables of one part are enough.
@@ -32,7 +31,7 @@ export interface Context extends AdminOptions {
   read<T>(part: string, work: (reader: BoundedReader) => Promise<T>): Promise<T | null>
 }
 
-export function createContext(store: Store, options: AdminOptions & { statementTimeoutMs: number }): Context {
+export function createContext(store: Store, options: ResolvedAdmin): Context {
   const { redact, statementTimeoutMs } = options
   const limits = {
     readOnly: true,
@@ -47,12 +46,9 @@ export function createContext(store: Store, options: AdminOptions & { statementT
       try {
         return await asOwnWork(() =>
           store.transaction(async (tx) => {
-            const [row] = await tx.query<{ now_ms: unknown }>(
-              sql`select ${store.dialect.nowMs} as now_ms${settings(store, statementTimeoutMs)} from ${store.table('revision')} where capability like ${part} limit 1`,
-            )
-            if (row === undefined) return null
-            isInstalled = true
-            return work({ store: storeIn(tx), nowMs: Number(row.now_ms), maxCount: COUNT_MAX, redact })
+            const reader = await readerIn(tx, part, statementTimeoutMs)
+            isInstalled = reader !== null
+            return reader && work({ ...reader, redact })
           }, limits),
         )
       } catch (error) {
@@ -61,6 +57,20 @@ export function createContext(store: Store, options: AdminOptions & { statementT
       }
     },
   }
+}
+
+/** Returns a reader that runs in `tx`, or null if the tables of `part` are not installed. */
+export async function readerIn(
+  tx: OwnTransaction,
+  part: string,
+  timeoutMs: number,
+): Promise<BoundedReader | null> {
+  const { store } = tx
+  const [row] = await tx.query<{ now_ms: unknown }>(
+    sql`select ${store.dialect.nowMs} as now_ms${settings(store, timeoutMs)} from ${store.table('revision')} where capability like ${part} limit 1`,
+  )
+  if (row === undefined) return null
+  return { store: storeIn(tx), nowMs: Number(row.now_ms), maxCount: COUNT_MAX, redact: undefined }
 }
 
 /**
@@ -88,13 +98,7 @@ export function storeIn(tx: OwnTransaction): Store {
 /** Returns a reader without a row limit or redaction. The command line uses it for exact counts. */
 export async function exactReader(store: Store): Promise<BoundedReader> {
   const [row] = await store.read<{ now_ms: unknown }>(sql`select ${store.dialect.nowMs} as now_ms`)
-  return {
-    store,
-    nowMs: Number(row?.now_ms),
-    maxCount: 2 ** 31 - 2,
-    redact: undefined,
-    maxContentBytes: 2 ** 31 - 2,
-  }
+  return { store, nowMs: Number(row?.now_ms), maxCount: 2 ** 31 - 2, redact: undefined, isExact: true }
 }
 
 export function capped(found: number, max: number): Count {

@@ -32,7 +32,7 @@ export async function listDeadLetters(
 
 export async function showDeadLetter(reader: BoundedReader, id: string): Promise<DeadLetterDetails | null> {
   const [row] = await reader.store.read<SummaryRow & MessageContent & { published_at_ms: unknown }>(
-    sql`select id, ${SUMMARY}, published_at_ms, ${limited('payload', reader.maxContentBytes)}, ${limited('headers')}
+    sql`select id, ${SUMMARY}, published_at_ms, ${limited('payload', reader.isExact ? reader.maxCount : undefined)}, ${limited('headers')}
       from ${reader.store.table('dead_letter')} where id = ${id}`,
   )
   if (row === undefined) return null

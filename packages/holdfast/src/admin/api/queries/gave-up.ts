@@ -5,7 +5,7 @@ import { toReason } from '../paging/content.ts'
 import { countGroups, type Grouping, isSame, keyRows, totalOf } from '../paging/groups.ts'
 import { allOf, type BoundedReader, type Context } from '../paging/reader.ts'
 
-const KINDS = {
+export const FAILURES = {
   'dead-letters': {
     part: 'dead-letter',
     error: sql`coalesce(error, reason)`,
@@ -33,7 +33,7 @@ const KINDS = {
 export async function readGaveUp({ read }: Pick<Context, 'read'>): Promise<Groups<FailureGroup> | null> {
   const found: Groups<FailureGroup>[] = []
   for (const kind of ['dead-letters', 'sagas'] as const) {
-    const groups = await read(KINDS[kind].part, (reader) => groupFailures(reader, kind))
+    const groups = await read(FAILURES[kind].part, (reader) => groupFailures(reader, kind))
     if (groups !== null) found.push(groups)
   }
   if (found.length === 0) return null
@@ -54,7 +54,7 @@ export async function groupFailures(
   kind: FailureGroup['kind'],
 ): Promise<Groups<FailureGroup>> {
   const { store } = reader
-  const { error, grouping }: { error: Sql; grouping: Grouping<string> } = KINDS[kind]
+  const { error, grouping }: { error: Sql; grouping: Grouping<string> } = FAILURES[kind]
   const { table, columns, partial, order } = grouping
   const [lead] = columns as [string]
   const { groups, hasMore } = await countGroups(reader, grouping)

@@ -5,10 +5,10 @@ import type { StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
 import { type CallRow, parseIdentity, STAGE, sagaIdentity } from '../../../workflows/saga/journal/rows.ts'
 import { IS_APPLICATION_SIGNAL, readReceived } from '../../../workflows/saga/journal/signals.ts'
 import type { ContentOrigin, SagaAction, SagaDetailsView, SagaSummary, TimelineEntry } from '../model.ts'
-import { limited, toContent, toErrorView, toReason } from '../paging/content.ts'
+import { CONTENT_BYTES_MAX, limited, toContent, toErrorView, toReason } from '../paging/content.ts'
 import { type BoundedReader, type Context, numberOrNull } from '../paging/reader.ts'
 import { type AwaitedReply, findSagaDeadLetters } from './saga-dead-letters.ts'
-import { summarizeSagas } from './sagas.ts'
+import { summarizeSagas } from './saga-summaries.ts'
 
 const CALLS_MAX = 500
 const SIGNALS_MAX = 100
@@ -27,7 +27,10 @@ interface Call
     >,
     Record<'due_at_ms' | 'began_at_ms' | 'settled_at_ms' | 'finished_at_ms', unknown> {}
 
-export async function readSagaDetails({ read }: Context, id: string): Promise<SagaDetailsView | null> {
+export async function readSagaDetails(
+  { read }: Pick<Context, 'read'>,
+  id: string,
+): Promise<SagaDetailsView | null> {
   const found = await read('saga', (reader) => readJournal(reader, id))
   if (found === null) return null
   const { awaitedReplies, ...details } = found
@@ -70,7 +73,7 @@ async function readJournal(
     input: content('input', row.input),
     output: content('output', row.output),
     timeline: calls
-      .slice(0, CALLS_MAX)
+      .slice(0, limitOf(reader, CALLS_MAX))
       .reverse()
       .map((call) => {
         const isStuck = call.position === stuck.position
@@ -93,7 +96,7 @@ async function readJournal(
               : content(call.kind === 'receive' ? 'signal' : 'result', call.result),
         }
       }),
-    hasEarlierCalls: calls.length > CALLS_MAX,
+    hasEarlierCalls: calls.length > limitOf(reader, CALLS_MAX),
     signals: (await readLastSignals(reader, id)).reverse().map((signal) => ({
       name: signal.name,
       sentAtMs: Number(signal.sent_at_ms),
@@ -134,28 +137,37 @@ function callStatus(
   return outcome ?? 'begun'
 }
 
-function readDetailsRows({ store }: BoundedReader, id: string): Promise<DetailsRow[]> {
+/** The command line reads whole journals and values. */
+function limitOf({ isExact, maxCount }: BoundedReader, limit: number): number {
+  return isExact ? maxCount : limit
+}
+
+function readDetailsRows(reader: BoundedReader, id: string): Promise<DetailsRow[]> {
+  const { store } = reader
+  const maxBytes = limitOf(reader, CONTENT_BYTES_MAX)
   const calls = sql`select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation`
   return store.read(
-    sql`select incarnation, reason, ${limited('input')}, ${limited('output')}, (${calls} and kind = 'compensate') as compensations,
+    sql`select incarnation, reason, ${limited('input', maxBytes)}, ${limited('output', maxBytes)}, (${calls} and kind = 'compensate') as compensations,
       (${calls} and kind in ('pivot', 'confirm') and outcome = 'done') as pivots from ${store.table('saga')} as s where id = ${id}`,
   )
 }
 
-function readLastCalls({ store }: BoundedReader, { incarnation }: DetailsRow): Promise<Call[]> {
+function readLastCalls(reader: BoundedReader, { incarnation }: DetailsRow): Promise<Call[]> {
+  const { store } = reader
   return store.read(
-    sql`select position, stage, kind, step, outcome, ${limited('result', RESULT_BYTES_MAX)}, error, attempts, caller,
+    sql`select position, stage, kind, step, outcome, ${limited('result', limitOf(reader, RESULT_BYTES_MAX))}, error, attempts, caller,
         due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
-      from ${store.table('saga_call')} where incarnation = ${incarnation} order by begin_order desc limit ${CALLS_MAX + 1}`,
+      from ${store.table('saga_call')} where incarnation = ${incarnation} order by begin_order desc limit ${limitOf(reader, CALLS_MAX) + 1}`,
   )
 }
 
 /** Reads a saga's newest signals. `+ 0` keeps the planner from scanning all signals in primary key order. */
-function readLastSignals({ store }: BoundedReader, id: string) {
+function readLastSignals(reader: BoundedReader, id: string) {
+  const { store } = reader
   return store.read<{ id: string; name: string; sent_at_ms: unknown; payload: string | null }>(
-    sql`select id, name, sent_at_ms, ${limited('payload', RESULT_BYTES_MAX)} from ${store.table('saga_signal')}
+    sql`select id, name, sent_at_ms, ${limited('payload', limitOf(reader, RESULT_BYTES_MAX))} from ${store.table('saga_signal')}
       where incarnation = (select incarnation from ${store.table('saga')} where id = ${id}) and ${IS_APPLICATION_SIGNAL}
-      order by number + 0 desc limit ${SIGNALS_MAX}`,
+      order by number + 0 desc limit ${limitOf(reader, SIGNALS_MAX)}`,
   )
 }
 

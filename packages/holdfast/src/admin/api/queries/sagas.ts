@@ -4,33 +4,13 @@
  */
 
 import { type Sql, sql } from '../../../store/sql/sql.ts'
-import {
-  failureOf,
-  filterSql,
-  type InfoRow,
-  type SagaFilter,
-  type SagaInfo,
-  selectSagas,
-  toInfo,
-  type WhyRow,
-  whyColumns,
-  whyOf,
-} from '../../../workflows/saga/admin/queries.ts'
 import { scopeOf } from '../../../workflows/saga/journal/rows.ts'
-import type {
-  Groups,
-  Page,
-  SagaGroup,
-  SagaSelection,
-  SagaStateName,
-  SagaSummary,
-  SagaWait,
-  Warning,
-} from '../model.ts'
-import { headlineSql, toReason } from '../paging/content.ts'
+import type { Groups, Page, SagaGroup, SagaSelection, SagaStateName, SagaSummary, Warning } from '../model.ts'
+import { headlineSql } from '../paging/content.ts'
 import { countGroups, findKeys, type Group, type Grouping, mergeGroups, totalOf } from '../paging/groups.ts'
 import { allOf, type BoundedReader, capped } from '../paging/reader.ts'
 import { type PageRequest, RANGES_MAX, readPage, type Scan } from '../paging/scan.ts'
+import { failureOf, parseStatus, readSummaries, summarizeSagas } from './saga-summaries.ts'
 import { withoutHolder } from './unattended.ts'
 
 type GroupColumn = 'status' | 'name'
@@ -114,58 +94,33 @@ export async function readSagaPage(
   }
 }
 
-/** Returns the sagas that exist, in the order of `ids`. */
-export async function summarizeSagas(reader: BoundedReader, ids: readonly string[]): Promise<SagaSummary[]> {
-  if (ids.length === 0) return []
-  const { store, nowMs } = reader
-  const rows = await store.read<InfoRow & WhyRow & { status: string; cause: string | null }>(
-    selectSagas(store, { ids }, [sql`status, cause`, whyColumns(store)]),
-  )
-  return rows
-    .sort((a, b) => ids.indexOf(a.id) - ids.indexOf(b.id))
-    .map((row) => {
-      const shown = (text: string | null) => (text?.startsWith('{') ? toReason(reader, text, row.name) : text)
-      const info = { ...toInfo(row), reason: shown(row.reason) }
-      const { id, name, state, startedAtMs, endedAtMs, dueAtMs, parentId, cancelRequested } = info
-      const { waitsFor } = parseStatus(row.status)
-      return {
-        id,
-        name,
-        state,
-        waitsFor: waitsFor === 'step' && row.failure !== null ? 'retry' : waitsFor,
-        why: whyOf(info, { ...row, failure: shown(row.failure) }, nowMs),
-        cause: row.cause,
-        startedAtMs,
-        endedAtMs,
-        dueAtMs,
-        parentId,
-        cancelRequested,
-      }
-    })
-}
-
-/** Lists sagas with all their fields, for the command line. Sorts all matches to put stuck sagas first. */
-export async function listWholeSagas(
-  { store, nowMs }: BoundedReader,
-  filter: SagaFilter,
+/** Lists sagas for the command line. Sorts all matches: first the stuck sagas, then the other unfinished ones. */
+export function listSagas(
+  reader: BoundedReader,
+  filter: SagaSelection,
   limit: number,
-): Promise<(SagaInfo & { readonly why: string })[]> {
-  const rows = await store.read<InfoRow & WhyRow>(selectSagas(store, filter, [whyColumns(store)], limit))
-  return rows.map((row) => {
-    const info = toInfo(row)
-    return { ...info, why: whyOf(info, row, nowMs) }
-  })
+): Promise<SagaSummary[]> {
+  const { olderThanMs } = filter
+  const isOld = olderThanMs !== undefined && sql`started_at_ms < ${Math.floor(reader.nowMs - olderThanMs)}`
+  return readSummaries(
+    reader,
+    sql`${allOf(isSelected(reader, filter), isOld)}
+      order by case when state = 'stuck' then 0 when ended_at_ms is null then 1 else 2 end, started_at_ms, id limit ${limit}`,
+  )
 }
 
 /** Returns the filter as an SQL condition on the table alias `s`. Ignores `olderThanMs` and `search`. */
 export function isSelected(
   { store }: Pick<BoundedReader, 'store'>,
-  { waitsFor, search: _, olderThanMs: __, ...fields }: SagaSelection,
+  { ids, name, state, cause, waitsFor }: SagaSelection,
   states?: readonly SagaStateName[],
 ): Sql {
   const status = sql`case when status like '%/step' and ${failureOf(store)} is not null then '/retry' else status end`
   return allOf(
-    filterSql(store, fields),
+    ids && store.dialect.isOneOf(sql`id`, 'text', ids),
+    name !== undefined && sql`name = ${name}`,
+    state && sql`state = ${state}`,
+    cause !== undefined && sql`cause = ${cause}`,
     waitsFor && sql`${status} like ${`%/${waitsFor}`}`,
     states && store.dialect.isOneOf(sql`state`, 'text', states),
   )
@@ -244,9 +199,4 @@ async function findRanges(
       ),
     )
   return hasMore || ranges.length > RANGES_MAX ? undefined : ranges
-}
-
-function parseStatus(status: string): Pick<SagaGroup, 'state' | 'waitsFor'> {
-  const [state, waitsFor = null] = status.split('/') as [SagaStateName, SagaWait?]
-  return { state, waitsFor }
 }

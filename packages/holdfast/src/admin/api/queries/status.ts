@@ -2,29 +2,17 @@
 
 import { type GroupStats, readGroupStats } from '../../../messaging/queue/stats.ts'
 import { type LeaseInfo, listLeases } from '../../../primitives/lease/list.ts'
-import { type Sql, sql } from '../../../store/sql/sql.ts'
+import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import { readInFlight, type SagasInFlight } from '../../../workflows/saga/admin/in-flight.ts'
-import type { BlockingSession, FailureGroup, WorkerView } from '../model.ts'
+import type { BlockingSession, FailureGroup, OutboxView, ParkedView, WorkerView } from '../model.ts'
 import { exactReader } from '../paging/reader.ts'
 import { listBlockers } from './database.ts'
-import { readOutboxes } from './delivery.ts'
+import { readOutboxes, readParkedGroups } from './delivery.ts'
 import { groupFailures } from './gave-up.ts'
+import { readInFlight, type SagasInFlight } from './sagas-in-flight.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 import { readUnattended, type Unattended } from './unattended.ts'
 import { readWorkers } from './workers.ts'
-
-interface OutboxStatus {
-  readonly name: string
-  /** The number of messages waiting to reach the broker. Excludes delayed messages. */
-  readonly backlog: number
-  /** The lag: the age of the oldest message in the backlog, on the store's clock. */
-  readonly oldestAgeMs: number
-  /** The number of messages in the backlog that the broker has refused. */
-  readonly failing: number
-  /** The number of delayed messages. */
-  readonly later: number
-}
 
 interface RetriedGroup {
   /** The consumer group, as `inbox/<group>`. */
@@ -34,21 +22,11 @@ interface RetriedGroup {
   readonly maxAttempts: number
 }
 
-/** Failed messages that wait in the inbox, and later messages with the same key. */
-interface ParkedMessages {
-  /** The consumer group, as `inbox/<group>`. */
-  readonly scope: string
-  readonly topic: string
-  readonly keys: number
-  readonly messages: number
-  readonly oldestAgeMs: number
-}
-
 export interface Status {
-  readonly outboxes: readonly OutboxStatus[]
+  readonly outboxes: readonly OutboxView[]
   readonly queueGroups: readonly GroupStats[]
   readonly retried: readonly RetriedGroup[]
-  readonly parked: readonly ParkedMessages[]
+  readonly parked: readonly ParkedView[]
   readonly leases: readonly LeaseInfo[]
   readonly gaveUp: readonly FailureGroup[]
   readonly blockers: readonly BlockingSession[]
@@ -78,10 +56,10 @@ export async function readStatus(store: Store): Promise<Status> {
   }
   const reader = await exactReader(store)
   const status: Status = {
-    outboxes: await part(() => readBacklogs(store)),
+    outboxes: await part(() => readOutboxes(reader)),
     queueGroups: await part(() => readGroupStats(store)),
     retried: await part(() => readRetried(store)),
-    parked: await part(() => readParkedCounts(store)),
+    parked: await part(() => readParkedGroups(reader)),
     leases: await part(() => listLeases(store)),
     gaveUp: [
       ...(await part(async () => [...(await groupFailures(reader, 'dead-letters')).groups])),
@@ -98,49 +76,13 @@ export async function readStatus(store: Store): Promise<Status> {
   return status
 }
 
-async function readBacklogs(store: Store): Promise<OutboxStatus[]> {
-  const outboxes = await readOutboxes(await exactReader(store))
-  return outboxes.map(({ name, ready, blocked, delayed, failing, oldestAgeMs }) => ({
-    name,
-    backlog: ready.value + blocked.value,
-    oldestAgeMs,
-    failing,
-    later: delayed.value,
-  }))
-}
-
 async function readRetried(store: Store): Promise<RetriedGroup[]> {
-  const rows = await read<{ scope: string; messages: unknown; attempts_max: unknown }>(
-    store,
-    sql`select scope, count(*) as messages, max(attempts) as attempts_max from ${store.table('inbox_attempt')} where attempts > 1 group by scope order by scope`,
+  const rows = await store.read<{ scope: string; messages: unknown; max_attempts: unknown }>(
+    sql`select scope, count(*) as messages, max(attempts) as max_attempts from ${store.table('inbox_attempt')} where attempts > 1 group by scope order by scope`,
   )
   return rows.map((row) => ({
     scope: row.scope,
     messages: Number(row.messages),
-    maxAttempts: Number(row.attempts_max),
+    maxAttempts: Number(row.max_attempts),
   }))
-}
-
-async function readParkedCounts(store: Store): Promise<ParkedMessages[]> {
-  const rows = await read<{
-    scope: string
-    topic: string
-    key_queues: unknown
-    messages: unknown
-    oldest: unknown
-  }>(
-    store,
-    sql`select scope, topic, count(distinct key_queue) as key_queues, count(*) as messages, ${store.dialect.nowMs} - min(parked_at_ms) as oldest from ${store.table('inbox_parked')} group by scope, topic order by scope, topic`,
-  )
-  return rows.map((row) => ({
-    scope: row.scope,
-    topic: row.topic,
-    keys: Number(row.key_queues),
-    messages: Number(row.messages),
-    oldestAgeMs: Math.max(0, Number(row.oldest)),
-  }))
-}
-
-function read<Row extends object>(store: Store, statement: Sql): Promise<Row[]> {
-  return store.transaction((tx) => tx.query<Row>(statement), { readOnly: true })
 }

@@ -1,25 +1,13 @@
-import * as v from 'valibot'
 import { type Logger, toLog } from '../../../core/diagnostics/log.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
-import { checkArguments } from '../../../core/validation/arguments.ts'
 import type { Stored } from '../../../core/validation/codec.ts'
 import { encodeResult } from '../../../core/validation/codec.ts'
-import {
-  count,
-  durationMs,
-  type EntriesOf,
-  functionOf,
-  log,
-  resolveOptions,
-  storedName,
-} from '../../../core/validation/option-schemas.ts'
 import { readBody } from '../../../core/validation/read-body.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
 import { applicationTx } from '../../../store/orm/application-tx.ts'
 import type { OwnTransaction } from '../../../store/store.ts'
-import { standardSchemaOption } from '../call-options.ts'
 import type { Participant, StepContext } from '../participant.ts'
-import { isForward, STEP_MAX, STEP_PHASES, type StepPhase } from '../step.ts'
+import { isForward, type StepPhase } from '../step.ts'
 import { answerOfError, invalidCall, readStepHeaders, STEP_HEADERS } from './wire.ts'
 
 /** Runs one phase of a step. The handler must make all its changes through `tx`. */
@@ -49,53 +37,27 @@ export interface HttpStep<Input = unknown, Tx = OwnTransaction, Result = unknown
   readonly maxPayloadBytes?: number
   /** The time limit for the transaction. Default 10,000. */
   readonly timeoutMs?: number
-  /** Logs the errors that cause 5xx responses. The responses do not reveal these errors to the caller. */
-  readonly log?: Logger
 }
-
-const Options = v.object({
-  step: v.optional(storedName(STEP_MAX)),
-  schema: v.optional(standardSchemaOption),
-  do: v.optional(functionOf()),
-  compensate: v.optional(functionOf()),
-  try: v.optional(functionOf()),
-  confirm: v.optional(functionOf()),
-  cancel: v.optional(functionOf()),
-  maxPayloadBytes: v.optional(count(1, 100_000_000)),
-  timeoutMs: v.optional(durationMs()),
-  log,
-} satisfies EntriesOf<HttpStep>)
 
 /**
  * Returns a route that reads the headers, runs the phase through the barrier, and responds. It never rejects.
- * @throws CONFIG_INVALID
+ * `log` receives the errors that cause 5xx responses, which do not reveal these errors to the caller.
  */
 export function stepRoute<Input, Tx = OwnTransaction, Result = unknown>(
   participant: Participant,
   given: HttpStep<Input, Tx, Result>,
+  log?: Logger,
 ): (request: Request) => Promise<Response> {
   const step = given as HttpStep
-  checkHttpStep(step)
   return async (request) => {
     try {
       const { kind, result = null } = await performRequest(participant, step, request)
       const body = `{"result":${encodeResult('the result', result, Number.POSITIVE_INFINITY)}}`
       return respond(200, body, kind === 'done' ? {} : { [STEP_HEADERS.repeated]: 'true' })
     } catch (error) {
-      return answerError(error, step.log)
+      return answerError(error, log)
     }
   }
-}
-
-function checkHttpStep(step: HttpStep): void {
-  resolveOptions('sagaStep', Options, step)
-  checkArguments(
-    'sagaStep',
-    STEP_PHASES.some((phase) => step[phase] !== undefined) || 'a step must define "do" or "try"',
-    step.compensate === undefined || step.do !== undefined || '"compensate" requires "do"',
-    (step.try === undefined) === (step.confirm === undefined) || 'define "try" and "confirm" together',
-    (step.try === undefined) === (step.cancel === undefined) || 'define "try" and "cancel" together',
-  )
 }
 
 /** Returns the HTTP response for an error. Logs the error if the status is 5xx. */

@@ -70,9 +70,9 @@ export function readStepHeaders(header: (name: string) => string | undefined): S
   }
 }
 
-function readName(header: (name: string) => string | undefined, name: string, lengthMax: number): string {
+function readName(header: (name: string) => string | undefined, name: string, maxLength: number): string {
   const text = decodeHeader(name, required(header, name))
-  if (text.length > lengthMax) throw invalidCall(`${name} has more than ${lengthMax} characters`)
+  if (text.length > maxLength) throw invalidCall(`${name} has more than ${maxLength} characters`)
   if (text.includes('\0') || !text.isWellFormed())
     throw invalidCall(`${name} contains a character that cannot be stored`)
   return text

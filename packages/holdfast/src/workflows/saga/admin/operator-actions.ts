@@ -1,9 +1,7 @@
 /** Operator commands for stuck and failed sagas. Each command is one transaction. */
 
-import * as v from 'valibot'
 import { parseError } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
-import { resolveOptions, storedName, text } from '../../../core/validation/option-schemas.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../store/store.ts'
 import type { CompensationCause } from '../execution/cancellation.ts'
@@ -14,7 +12,6 @@ import {
   childOf,
   newIncarnation,
   parseIdentity,
-  SAGA_ID_LENGTH_MAX,
   type SagaRow,
   STAGE,
   sagaIdentity,
@@ -24,9 +21,6 @@ import { IS_APPLICATION_SIGNAL } from '../journal/signals.ts'
 import { insertSagas } from '../journal/start-statements.ts'
 import { encodeSagaResult } from '../journal/value.ts'
 import { removeSagas } from '../runner/retention.ts'
-
-const SkipOptions = v.object({ result: v.optional(v.unknown()) })
-const ForkOptions = v.object({ from: text, newId: storedName(SAGA_ID_LENGTH_MAX) })
 
 interface Found extends SagaRow {
   readonly reason: string | null
@@ -96,8 +90,7 @@ async function removeChildren(tx: OwnTransaction, parent: SagaRow, calls: readon
 }
 
 /** Resumes a stuck saga as if the failed call had succeeded. */
-export function skipStep(store: Store, id: string, options: { result?: unknown } = {}): Promise<void> {
-  const { result } = resolveOptions('sagas.skipStep', SkipOptions, options)
+export function skipStep(store: Store, id: string, result: unknown): Promise<void> {
   return change(store, async (tx) => {
     const saga = await lockStuck(tx, id)
     const { position, phase } = JSON.parse(saga.reason ?? '{}') as Partial<StuckReason>
@@ -142,8 +135,11 @@ export function forceCompensate(store: Store, id: string): Promise<void> {
  * Copies an ended or stuck saga to a new saga, which continues at the call `from`. The new saga takes over
  * the effects of the earlier calls, so the original ends permanently. Calls that were compensated run again.
  */
-export function fork(store: Store, id: string, options: { from: string; newId: string }): Promise<void> {
-  const { from, newId } = resolveOptions('sagas.fork', ForkOptions, options)
+export function fork(
+  store: Store,
+  id: string,
+  { from, newId }: { from: string; newId: string },
+): Promise<void> {
   return change(store, async (tx) => {
     const saga = await lockSagaRow(tx, id)
     if (!saga.hasEnded && saga.state !== 'stuck')

@@ -17,6 +17,7 @@ import { wakeRunners } from '../local-runners.ts'
 import { newSaga } from '../start.ts'
 import {
   COMPENSATION_ATTEMPTS,
+  checkNames,
   compensateFirst,
   mayBegin,
   STEP_TIMEOUT_MS,
@@ -37,6 +38,7 @@ export function callChild(
   return branch.begin('child', name, async (call) => {
     const { run } = branch
     const { saga, owner } = definition?.[WORK] ?? {}
+    checkNames(`child "${name}"`, options, ['compensate', 'compensateRetry', 'compensateLater'])
     const { compensate = !branch.forward } = options
     checkArguments(
       `child "${name}"`,

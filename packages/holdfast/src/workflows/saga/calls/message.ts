@@ -9,7 +9,14 @@ import type { SagaRun } from '../execution/saga-run.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
 import { encodeSagaResult, hashValue } from '../journal/value.ts'
 import { type MessageExtras, stepMessage } from '../message-step.ts'
-import { COMPENSATION_POLICY, compensateFirst, mayBegin, STEP_TIMEOUT_MS, settledAs } from './perform.ts'
+import {
+  COMPENSATION_POLICY,
+  checkNames,
+  compensateFirst,
+  mayBegin,
+  STEP_TIMEOUT_MS,
+  settledAs,
+} from './perform.ts'
 import { nextSignal, received } from './wait.ts'
 
 /**
@@ -25,6 +32,7 @@ export function callMessage(
   options: MessageOptions<unknown, Schemas> = {},
 ): Promise<unknown> {
   return branch.begin('message', name, async (call) => {
+    checkNames(`message "${name}"`, options, ['reply', 'compensate'])
     const { reply, compensate } = options
     const reversal = compensate && { ...compensate, topic: compensate.topic ?? topic }
     checkArguments(

@@ -10,6 +10,9 @@ import { commonSpec, perform } from './perform.ts'
 
 type Phase = Pick<StepCall, 'phase' | 'applied'>
 
+const SHARED = ['url', 'input', 'schema', 'compensate']
+const NAMES = { http: [...SHARED, 'headers', 'fetch'], thrift: [...SHARED, 'token', 'tls'] }
+
 export function callHttp(branch: BranchPosition, name: string, http: HttpCall<unknown>): Promise<unknown> {
   return callParticipant(branch, 'http', name, http, sendHttp)
 }
@@ -31,7 +34,7 @@ function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>
 ): Promise<unknown> {
   return branch.begin(kind, name, async (call) =>
     perform(branch, call, {
-      ...commonSpec(name, options, encodeSagaResult(`input of step "${name}"`, options.input)),
+      ...commonSpec(name, options, encodeSagaResult(`input of step "${name}"`, options.input), NAMES[kind]),
       attempt: (context) => send(options, { phase: 'do' }, context),
       compensate: options.compensate
         ? async (context, _result, { outcome }) => {

@@ -13,6 +13,7 @@
 import * as v from 'valibot'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { errorJson } from '../../../core/error-record.ts'
+import { checkArguments, isObject } from '../../../core/validation/arguments.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { durationMs, flag, resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { takeAttempt } from '../attempts/late-attempts.ts'
@@ -76,12 +77,24 @@ const Options = v.object({
   timeoutMs: durationMs(),
 })
 
-/** Validates the common step options and converts them to fields of `StepSpec`. */
+const COMMON_NAMES = Object.keys(Options.entries)
+
+/** Refuses unknown options, because a misspelled `compensate` would silently keep the effect of a call. */
+export function checkNames(subject: string, options: object, known: readonly string[]): void {
+  checkArguments(subject, isObject('options', options))
+  for (const name of Object.keys(options))
+    checkArguments(subject, known.includes(name) || `unknown option "${name}" (known: ${known.join(', ')})`)
+}
+
+/** Validates the common step options and converts them to fields of `StepSpec`. `others` names the rest. */
 export function commonSpec(
   name: string,
-  { retry, compensateRetry, compensateLater = false, timeoutMs = STEP_TIMEOUT_MS }: CommonOptions,
+  options: CommonOptions,
   input: string | null,
+  others: readonly string[],
 ): Pick<StepSpec, 'hash' | 'doPolicy' | 'policy' | 'compensateLater' | 'timeoutMs' | 'lacksBarrier'> {
+  checkNames(`step "${name}"`, options, [...others, ...COMMON_NAMES])
+  const { retry, compensateRetry, compensateLater = false, timeoutMs = STEP_TIMEOUT_MS } = options
   if (
     retry !== undefined ||
     compensateRetry !== undefined ||

@@ -26,7 +26,9 @@ export function callPlainStep(
         problems: ['the work must be a function'],
       })
     return perform(branch, call, {
-      ...commonSpec(name, options, declared ? encodeSagaResult(`input of step "${name}"`, input) : null),
+      ...commonSpec(name, options, declared ? encodeSagaResult(`input of step "${name}"`, input) : null, [
+        'compensate',
+      ]),
       lacksBarrier: true,
       attempt: async (context) => work(declared ? { ...context, input } : (context as never)),
       compensate: wrapCompensation(options.compensate, input),

@@ -7,7 +7,7 @@ export function callTcc(branch: BranchPosition, name: string, phases: Tcc<unknow
   return branch.begin('tcc', name, async (call) => {
     branch.assertRoot('tcc', name)
     return perform(branch, call, {
-      ...commonSpec(name, phases, null),
+      ...commonSpec(name, phases, null, ['try', 'confirm', 'cancel']),
       lacksBarrier: true,
       attempt: async (context) => phases.try(context),
       compensate: wrapCompensation(phases.cancel as never, undefined),

@@ -2,6 +2,7 @@ import { checkArguments, isFunction } from '../../../core/validation/arguments.t
 import { INTERNALS } from '../../../core/validation/private-keys.ts'
 import { applicationTx } from '../../../store/orm/application-tx.ts'
 import type { OwnTransaction, Store } from '../../../store/store.ts'
+import { checkStepCall } from '../../participant/call-options.ts'
 import type { Participant } from '../../participant/participant.ts'
 import type { StepCall } from '../../participant/step.ts'
 import type { AttemptContext } from '../attempts/single-attempt.ts'
@@ -39,7 +40,7 @@ export function callTransaction(
       store !== undefined || 'on must be a result of holdfast(db)',
     )
     const work: TransactionFunction = async (tx, context) => given(applicationTx(tx), context)
-    const common = commonSpec(name, options, null)
+    const common = commonSpec(name, options, null, ['compensate', 'on'])
     const compensate =
       options.compensate === undefined
         ? undefined
@@ -101,8 +102,10 @@ async function throughBarrier(
   workFor: (result: unknown) => TransactionFunction,
 ): Promise<unknown> {
   const { caller: saga, step, epoch, signal } = context
+  const stepCall = { ...call, saga, step, epoch }
+  checkStepCall(`transaction "${step}"`, stepCall)
   const { result } = await barrier.transaction(
-    { ...call, saga, step, epoch },
+    stepCall,
     async (tx, { forward }) => {
       const value = await workFor(forward)(tx, context)
       return call.phase === 'do' ? value : undefined

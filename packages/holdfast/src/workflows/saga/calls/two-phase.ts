@@ -2,6 +2,7 @@ import { checkArguments, isFunction, isOneOf } from '../../../core/validation/ar
 import { INTERNALS } from '../../../core/validation/private-keys.ts'
 import type { OwnTransaction, Store } from '../../../store/store.ts'
 import { ISOLATION_LEVELS } from '../../../store/transaction/transaction-options.ts'
+import { checkStepCall } from '../../participant/call-options.ts'
 import type { Participant } from '../../participant/participant.ts'
 import type { TwoPhase } from '../../two-phase/two-phase.ts'
 import type { AttemptContext, AttemptPhase } from '../attempts/single-attempt.ts'
@@ -46,12 +47,14 @@ export function callTwoPhase(
       once: TwoPhaseFunction,
       applied = false,
     ): Promise<unknown> => {
+      const { caller: saga, step, epoch } = context
+      checkStepCall(`twoPhase "${name}"`, { saga, step, phase, epoch })
       const mayNotBeFirst = phase === 'compensate' || context.attempt > 1 || call.row !== undefined
       if (mayNotBeFirst) await takeOver(barrier, twoPhase, stores, phase, context)
       return decideOnce(barrier, twoPhase, stores, { phase, applied, context, isolation }, once)
     }
     return perform(branch, call, {
-      ...commonSpec(name, options, null),
+      ...commonSpec(name, options, null, ['compensate', 'isolation', 'only']),
       attempt: (context) => run('do', context, async (txs) => work(named(txs), context)),
       compensate:
         compensate &&

@@ -1,6 +1,5 @@
-import { pruneEffects } from '../../../primitives/idempotency/prune.ts'
 import type { Store } from '../../../store/store.ts'
-import { createParticipant, type Participant } from '../../participant/participant.ts'
+import { createParticipant, type Participant, pruneParticipant } from '../../participant/participant.ts'
 
 const NAME = 'saga'
 
@@ -18,14 +17,13 @@ export class Barriers {
   of(store: Store): Participant {
     let participant = this.#participants.get(store)
     if (participant === undefined) {
-      participant = createParticipant(store, { name: NAME })
+      participant = createParticipant(store, NAME)
       this.#participants.set(store, participant)
     }
     return participant
   }
 
   async prune(options: { readonly olderThanMs: number; readonly signal: AbortSignal }): Promise<void> {
-    for (const store of this.#participants.keys())
-      await pruneEffects(store, { scope: `participant/${NAME}`, ...options })
+    for (const store of this.#participants.keys()) await pruneParticipant(store, NAME, options)
   }
 }

@@ -104,7 +104,7 @@ export class BranchPosition {
     if (call.row !== undefined && !this.#matchesRow(call, call.row)) return never()
     if (call.row === undefined && run.calls.size >= CALLS_MAX && !this.#isEnding && !run.env.dry) {
       // Mark the saga as stuck instead of throwing, because a loop that catches the error would never end.
-      run.stuck(new HoldfastError('SAGA_TOO_LONG', { callsMax: CALLS_MAX }), undefined)
+      run.stuck(new HoldfastError('SAGA_TOO_LONG', { maxCalls: CALLS_MAX }), undefined)
       return never()
     }
     run.enter()

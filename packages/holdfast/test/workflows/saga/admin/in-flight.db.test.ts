@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest'
 import { openSqlite } from '../../../../../../test/support/sqlite.ts'
 import { until } from '../../../../../../test/support/wait.ts'
+import { readInFlight } from '../../../../src/admin/api/queries/sagas-in-flight.ts'
 import { judgeSagas, readSagaFacts } from '../../../../src/cli/doctor/sagas.ts'
 import { migrate } from '../../../../src/store/migrations/migration-runner.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import { sqlite } from '../../../../src/store/sqlite/sqlite-store.ts'
 import type { Store } from '../../../../src/store/store.ts'
-import { readInFlight } from '../../../../src/workflows/saga/admin/in-flight.ts'
 import { saga } from '../engine.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { startRunner } from '../stores.ts'
@@ -56,7 +56,7 @@ describe.each(stores)('readInFlight on $name', ({ open }) => {
     const found = await readInFlight(store)
     expect(found).toMatchObject({ inFlight: 1, stuck: 1, unheld: 0, overdue: 0 })
     expect(found.stuckSagas).toMatchObject([{ id: 's', name: 'stuck' }])
-    expect(found.stuckSagas[0]?.reason).toContain('the bank says no')
+    expect(found.stuckSagas[0]?.why).toContain('the bank says no')
     expect(found.stepMs?.p50).toBeGreaterThanOrEqual(0)
     expect(await levels(store)).toEqual(['warning sagas-stuck'])
 

@@ -41,7 +41,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     const shown = await cli('show', 'retry')
     expect(shown.out).toContain('Step "ship" failed: the gate is closed')
     expect(shown.out).toMatch(
-      /✓ {2}hold[\s\S]*▲ {2}pay \(pivot\) → 7[\s\S]*· {2}ship: started; .*; 2 failed attempts, the last: the gate is closed/,
+      /✓ {2}hold[\s\S]*▲ {2}pay \(pivot\) → 7[\s\S]*· {2}ship: started; 2 failed attempts, the last: .*the gate is closed/,
     )
     expect((await cli('list', '--state', 'stuck', '--json')).json().sagas.length).toBe(3)
     // If one id is invalid, the command fails before it changes any of the other sagas.
@@ -105,8 +105,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     await ask.start(store, undefined, { id: 'c' })
     expect((await cli('cancel', 'c')).code).toBe(0)
     await expect(ask.get(store, 'c').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
-    const stats = await sagaOperations(store).stats()
-    expect(stats).toMatchObject({ byState: { completed: 3, cancelled: 1 }, inFlight: 0, stuck: 0 })
+    expect((await cli('list')).out).toMatch(/^3 completed, 1 cancelled\n/)
   })
 
   it('checkUpgrade reports incompatible code, and deploying that code makes the saga stuck', async () => {

@@ -93,7 +93,7 @@ export function kitchen(
   { replies = 1, answer = (dish) => ({ number: dish.length }) }: KitchenOptions = {},
 ) {
   const outbox = createOutbox(store)
-  const participant = createParticipant(store, { name: 'kitchen' })
+  const participant = createParticipant(store, 'kitchen')
   const relay = outbox.relay({ broker })
   const consumer = createInbox(store).consumer({
     broker,

@@ -132,7 +132,7 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
       expect(await effectsOf(store, id)).toEqual(['after'])
     }
     await until(() => runner.stats().inMemory === 0)
-    expect(await sagaOperations(store).list({ ids: ['lost'] })).toEqual([])
+    expect(await sagaOperations(store).count({ ids: ['lost'] })).toBe(0)
     expect(await effectsOf(store, 'lost')).toEqual([])
   })
 

@@ -18,14 +18,14 @@ const TILES: readonly {
   meaning: string
   link?: string
   tone: Tone
-  usualMax?: number
+  maxUsual?: number
 }[] = [
   {
     figure: 'lagMs',
     title: 'Lag',
     meaning: 'Age of the oldest waiting message',
     tone: 'warn',
-    usualMax: 30_000,
+    maxUsual: 30_000,
   },
   {
     figure: 'deadLetters',
@@ -193,14 +193,14 @@ function Tiles({ now }: { now: Now }) {
     : figures.inDoubt
   return (
     <div class="tiles">
-      {TILES.map(({ figure, title, meaning, link, tone, usualMax = 0 }) => {
+      {TILES.map(({ figure, title, meaning, link, tone, maxUsual = 0 }) => {
         const count = { ...figures, inDoubt }[figure]
         const text = count && (figure === 'lagMs' ? duration(count.value) : amount(count))
         return (
           <a
             key={figure}
             href={links[figure] ?? link ?? href('now')}
-            class={`tile ${count && count.value > usualMax ? tone : 'plain'}`}
+            class={`tile ${count && count.value > maxUsual ? tone : 'plain'}`}
           >
             <h2>{title}</h2>
             <b>{text ?? '–'}</b>

@@ -1,9 +1,12 @@
 import { isPaused } from '../../../primitives/lease/pause.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import type { Store, TransactionBase } from '../../../store/store.ts'
-import { IS_IN_FLIGHT, IS_STUCK } from '../journal/tables.ts'
-import { readReason } from './queries.ts'
-import { readStepMs, type StepMs } from './step-durations.ts'
+import type { Store } from '../../../store/store.ts'
+import { IS_IN_FLIGHT, IS_STUCK } from '../../../workflows/saga/journal/tables.ts'
+import type { SagaSummary } from '../model.ts'
+import { countGroups, totalOf } from '../paging/groups.ts'
+import { type BoundedReader, exactReader } from '../paging/reader.ts'
+import { readSummaries } from './saga-summaries.ts'
+import { UNFINISHED } from './sagas.ts'
 
 export interface SagasInFlight {
   /** The number of sagas that are running, waiting or compensating. */
@@ -19,15 +22,10 @@ export interface SagasInFlight {
   readonly withoutWorker: readonly string[]
   /** The longest current wait for a runner to load a due saga. 0 if no saga is due. */
   readonly oldestDueMs: number
-  /** Step durations of recently ended sagas. Undefined if there are no such steps. */
-  readonly stepMs: StepMs | undefined
+  /** Percentiles of the step durations of recently ended sagas. Undefined if there are no such steps. */
+  readonly stepMs: { readonly p50: number; readonly p95: number } | undefined
   /** At most ten stuck sagas, oldest first. */
-  readonly stuckSagas: readonly {
-    readonly id: string
-    readonly name: string
-    readonly ageMs: number
-    readonly reason: string | null
-  }[]
+  readonly stuckSagas: readonly SagaSummary[]
 }
 
 const OVERDUE_MS = 60_000
@@ -35,24 +33,17 @@ const STUCK_SHOWN = 10
 
 /** Summarizes the unfinished sagas. Uses partial indexes, so the cost does not grow with finished sagas. */
 export async function readInFlight(store: Store): Promise<SagasInFlight> {
-  return store.transaction(
-    async (tx) => {
-      const { inFlight, unheld, overdue, withoutWorker, oldestAgeMs, oldestDueMs } = await countInFlight(tx)
-      const stuck = await readStuck(tx)
-      return {
-        inFlight,
-        stuck: stuck.count,
-        oldestAgeMs: Math.max(oldestAgeMs, ...stuck.shown.map((saga) => saga.ageMs)),
-        unheld,
-        overdue,
-        withoutWorker,
-        oldestDueMs,
-        stepMs: await readStepMs(tx),
-        stuckSagas: stuck.shown,
-      }
-    },
-    { readOnly: true },
-  )
+  const reader = await exactReader(store)
+  const { groups: moving } = await countGroups(reader, { ...UNFINISHED, partial: IS_IN_FLIGHT })
+  const { groups: stuck } = await countGroups(reader, { ...UNFINISHED, partial: IS_STUCK })
+  return {
+    inFlight: totalOf(reader, moving).value,
+    stuck: totalOf(reader, stuck).value,
+    oldestAgeMs: Math.max(0, ...[...moving, ...stuck].map(({ oldestAgeMs }) => oldestAgeMs)),
+    ...(await countLate(reader)),
+    stepMs: await readStepMs(reader),
+    stuckSagas: await readSummaries(reader, sql`${IS_STUCK} order by started_at_ms limit ${STUCK_SHOWN}`),
+  }
 }
 
 const ENDED_CHECKED = 10_000
@@ -68,27 +59,22 @@ export async function readUnsettled(store: Store): Promise<string[]> {
   return rows.map(({ id }) => id)
 }
 
-async function countInFlight(tx: Pick<TransactionBase, 'store' | 'query'>) {
-  const { table, dialect } = tx.store
-  const rows = await tx.query<
-    Record<'name' | 'in_flight' | 'oldest' | 'oldest_due' | 'unheld' | 'overdue', unknown>
-  >(
+async function countLate({ store }: BoundedReader) {
+  const { table, dialect } = store
+  const rows = await store.read<Record<'name' | 'oldest_due' | 'unheld' | 'overdue', unknown>>(
     // A woken saga has the `poll_at_ms` 0, so check `started_at_ms` too. Sagas with limits may wait for long.
-    sql`select f.name, count(*) as in_flight, max(f.now_ms - f.started_at_ms) as oldest,
-        max(case when f.poll_at_ms <= f.now_ms then f.now_ms - f.due_at_ms end) as oldest_due,
+    sql`select f.name, max(case when f.poll_at_ms <= f.now_ms then f.now_ms - f.due_at_ms end) as oldest_due,
         sum(case when f.is_held or f.is_paused then 0 else 1 end) as unheld,
         sum(case when f.is_held and f.poll_at_ms < f.now_ms - ${OVERDUE_MS} and f.started_at_ms < f.now_ms - ${OVERDUE_MS}
           then 1 else 0 end) as overdue
       from (select s.name, case when s.flow_key is null then s.poll_at_ms end as poll_at_ms, s.due_at_ms, s.started_at_ms, ${dialect.nowMs} as now_ms,
-          coalesce(l.until_ms, 0) > ${dialect.nowMs} as is_held, ${isPaused(tx.store, sql`'saga/' || s.name`)} as is_paused
+          coalesce(l.until_ms, 0) > ${dialect.nowMs} as is_held, ${isPaused(store, sql`'saga/' || s.name`)} as is_paused
         from ${table('saga')} as s left join ${table('lease')} as l on l.name = s.partition_name and l.scope like 'saga/%'
         where ${IS_IN_FLIGHT}) as f group by f.name order by f.name`,
   )
   const all = (column: keyof (typeof rows)[number]) => rows.map((row) => Number(row[column] ?? 0))
   const sum = (values: readonly number[]) => values.reduce((a, b) => a + b, 0)
   return {
-    inFlight: sum(all('in_flight')),
-    oldestAgeMs: Math.max(0, ...all('oldest')),
     oldestDueMs: Math.max(0, ...all('oldest_due')),
     unheld: sum(all('unheld')),
     overdue: sum(all('overdue')),
@@ -98,22 +84,18 @@ async function countInFlight(tx: Pick<TransactionBase, 'store' | 'query'>) {
   }
 }
 
-async function readStuck(tx: Pick<TransactionBase, 'store' | 'query'>) {
-  const { table, dialect } = tx.store
-  const [row] = await tx.query<{ n: unknown }>(
-    sql`select count(*) as n from ${table('saga')} where ${IS_STUCK}`,
+/** Measures step durations, including retries. Samples up to 1,000 steps of the last 300 ended sagas. */
+async function readStepMs({ store }: BoundedReader): Promise<SagasInFlight['stepMs']> {
+  const { table } = store
+  const rows = await store.read<{ ms: unknown }>(
+    sql`select c.settled_at_ms - c.began_at_ms as ms
+      from (select incarnation from ${table('saga')} where ended_at_ms is not null order by ended_at_ms desc limit 300) as s
+      join ${table('saga_call')} as c on c.incarnation = s.incarnation and c.outcome = 'done'
+        and c.kind in ('step', 'transaction', 'two-phase', 'http', 'thrift', 'tcc', 'pivot') limit 1000`,
   )
-  const rows = await tx.query<{ id: string; name: string; age_ms: unknown; reason: string | null }>(
-    sql`select id, name, ${dialect.nowMs} - started_at_ms as age_ms, reason from ${table('saga')}
-      where ${IS_STUCK} order by started_at_ms limit ${STUCK_SHOWN}`,
-  )
-  return {
-    count: Number(row?.n ?? 0),
-    shown: rows.map(({ id, name, age_ms, reason }) => ({
-      id,
-      name,
-      ageMs: Math.max(0, Number(age_ms)),
-      reason: readReason(reason),
-    })),
-  }
+  // Runners estimate the store's clock, so a short step can seem to end before it began.
+  const ms = rows.map((row) => Math.max(0, Number(row.ms))).sort((a, b) => a - b)
+  if (ms.length === 0) return undefined
+  const at = (quantile: number): number => ms[Math.floor(ms.length * quantile)] as number
+  return { p50: at(0.5), p95: at(0.95) }
 }

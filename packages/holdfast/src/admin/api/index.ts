@@ -1,2 +1,0 @@
-export { adminOf } from './admin.ts'
-export type * from './model.ts'

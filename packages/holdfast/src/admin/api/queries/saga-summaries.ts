@@ -1,0 +1,101 @@
+/** Reads the state of sagas, and explains it. All lists and views of sagas are built on these summaries. */
+
+import { plural } from '../../../core/text/plural.ts'
+import { isPaused } from '../../../primitives/lease/pause.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import { STAGE } from '../../../workflows/saga/journal/rows.ts'
+import { isCancelRequested } from '../../../workflows/saga/journal/signals.ts'
+import type { SagaGroup, SagaStateName, SagaSummary, SagaWait } from '../model.ts'
+import { toReason } from '../paging/content.ts'
+import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
+
+interface SummaryRow
+  extends Record<'id' | 'name' | 'status' | 'partition_name', string>,
+    Record<'parent_id' | 'reason' | 'cause' | 'runner' | 'failure', string | null>,
+    Record<'due_at_ms' | 'held_epoch' | 'started_at_ms' | 'ended_at_ms', unknown>,
+    Record<'is_queued' | 'is_cancelled' | 'is_paused' | 'compensated', unknown> {
+  readonly state: SagaStateName
+}
+
+/** Returns the sagas that exist, in the order of `ids`. */
+export async function summarizeSagas(reader: BoundedReader, ids: readonly string[]): Promise<SagaSummary[]> {
+  if (ids.length === 0) return []
+  const sagas = await readSummaries(reader, reader.store.dialect.isOneOf(sql`id`, 'text', ids))
+  return sagas.sort((a, b) => ids.indexOf(a.id) - ids.indexOf(b.id))
+}
+
+/** `selection` is a condition on the saga table, whose alias is `s`. It can end with ORDER BY and LIMIT. */
+export async function readSummaries(reader: BoundedReader, selection: Sql): Promise<SagaSummary[]> {
+  const { store, nowMs } = reader
+  const rows = await store.read<SummaryRow>(
+    sql`select id, name, state, status, partition_name, parent_id, reason, cause, due_at_ms, held_epoch, started_at_ms, ended_at_ms,
+        case when flow_key is not null and poll_at_ms <= ${store.dialect.nowMs} then 1 else 0 end as is_queued,
+        case when ${isCancelRequested(store)} then 1 else 0 end as is_cancelled,
+        case when ${isPaused(store, sql`'saga/' || s.name`)} then 1 else 0 end as is_paused,
+        (select l.owner from ${store.table('lease')} as l where l.scope = 'saga/' || s.name and l.name = s.partition_name
+          and l.until_ms > ${store.dialect.nowMs}) as runner,
+        (select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.stage = ${STAGE.compensated}) as compensated,
+        ${failureOf(store)} as failure
+      from ${store.table('saga')} as s where ${selection}`,
+  )
+  return rows.map((row) => {
+    // The column `reason` holds either plain text or an error as JSON.
+    const shown = (text: string | null) => (text?.startsWith('{') ? toReason(reader, text, row.name) : text)
+    const { waitsFor } = parseStatus(row.status)
+    const dueAtMs = row.held_epoch === null && row.ended_at_ms === null ? numberOrNull(row.due_at_ms) : null
+    const why = explain({ ...row, reason: shown(row.reason), failure: shown(row.failure) }, dueAtMs, nowMs)
+    return {
+      id: row.id,
+      name: row.name,
+      state: row.state,
+      waitsFor: waitsFor === 'step' && row.failure !== null ? 'retry' : waitsFor,
+      why: why.replace(/^./, (first) => first.toUpperCase()),
+      cause: row.cause,
+      startedAtMs: Number(row.started_at_ms),
+      endedAtMs: numberOrNull(row.ended_at_ms),
+      dueAtMs,
+      parentId: row.parent_id,
+      cancelRequested: Number(row.is_cancelled) === 1,
+    }
+  })
+}
+
+export function parseStatus(status: string): Pick<SagaGroup, 'state' | 'waitsFor'> {
+  const [state, waitsFor = null] = status.split('/') as [SagaStateName, SagaWait?]
+  return { state, waitsFor }
+}
+
+/**
+ * Returns a subquery for the error that caused the saga's current retry. Its value is null if no call is
+ * being retried. The outer query must give the saga table the alias `s`.
+ */
+export function failureOf(store: Store): Sql {
+  return sql`(select c.error from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.attempts > 0
+    and c.stage < ${STAGE.compensated} and c.error is not null limit 1)`
+}
+
+/** Returns one sentence that explains the saga's state to an operator. */
+function explain(row: SummaryRow, dueAtMs: number | null, nowMs: number): string {
+  const { name, state, reason, runner, failure } = row
+  const recorded = reason ?? 'no reason is recorded'
+  switch (state) {
+    case 'completed':
+      return reason === null ? 'it has completed' : `it has completed; ${reason}`
+    case 'failed':
+    case 'cancelled':
+      return `it ended as ${state}, with ${plural(Number(row.compensated), 'compensated call')}: ${recorded}`
+    case 'stuck':
+      return recorded
+  }
+  if (Number(row.is_paused) === 1) return `an operator has paused the sagas named "${name}"`
+  if (runner === null)
+    return `no runner holds its partition ${row.partition_name}; start a runner that knows the saga "${name}"`
+  if (failure !== null) return `a call has failed and is retried: ${failure}`
+  if (row.held_epoch !== null) return `the runner ${runner} has it in memory`
+  if (Number(row.is_queued) === 1) return 'it waits for a free slot under its concurrency or rate limit'
+  if (dueAtMs === null && reason !== null) return `it waits for ${reason}`
+  if (dueAtMs !== null && dueAtMs > nowMs)
+    return `it waits until ${new Date(dueAtMs).toISOString()}${reason === null ? '' : `: ${reason}`}`
+  return `it is due, and the runner ${runner} has not loaded it yet`
+}
