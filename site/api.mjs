@@ -35,7 +35,7 @@ const FIRST = [
 const rankOf = ({ name }) => (FIRST.includes(name) ? FIRST.indexOf(name) : FIRST.length)
 /** The public functions omit these fields of the private types, and set them themselves. */
 const SET_BY_HOLDFAST =
-  /^(Relay|SagaRunner|Recovery|LeasedInstance)Options\.(autostart|signal|owner|log|broker|sagas|recurring)$|\.attemptOf$/
+  /^(Relay|Recovery|LeasedInstance)Options\.(autostart|signal|owner|log|broker)$|\.attemptOf$/
 
 /** Writes the pages to `folder`. Returns the entry points, the address of each name, and the gaps in the comments. */
 export async function writeApi(folder) {

@@ -12,6 +12,11 @@ import { INTERNALS } from '../../core/validation/private-keys.ts'
 import type { Store } from '../../store/store.ts'
 import type { Redact } from './model.ts'
 
+/** A result of `holdfast(db)`, as far as an operator needs it. */
+export interface AdminDatabase {
+  readonly [INTERNALS]: { readonly store: Store }
+}
+
 export interface AdminOptions {
   /**
    * Removes secrets from application data and error messages before they are shown or searched. Default:
@@ -26,9 +31,7 @@ export interface AdminOptions {
   /**
    * The participants of two-phase commits, as passed to `createTwoPhase`. Recovery needs them. Default: none.
    */
-  readonly participants?:
-    | Readonly<Record<string, { readonly [INTERNALS]: { readonly store: Store } }>>
-    | undefined
+  readonly participants?: Readonly<Record<string, AdminDatabase>> | undefined
   /** The time limit for each read on PostgreSQL. Default 2,000. */
   readonly statementTimeoutMs?: number | undefined
 }

@@ -198,7 +198,7 @@ function readFilter(invocation: Invocation): DeadLetterViewFilter {
     ...(cause !== undefined && { cause }),
     ...(olderThan !== undefined && { olderThanMs: parseAge('older-than', olderThan) }),
   }
-  parseQuery<DeadLetterViewFilter>(DEAD_LETTERS, { filter })
+  parseQuery<DeadLetterViewFilter>('dead-letters', DEAD_LETTERS, { filter })
   return filter
 }
 

@@ -217,6 +217,9 @@ it('refuses bad definitions, starts and calls', async () => {
   const foreign = other.hf.saga('foreign', async () => {})
   const calls: [string, (s: SagaContext) => Promise<unknown>][] = [
     ['on must be', (s) => s.transaction('a', () => {}, { on: {} as never })],
+    ['unknown option "compensat"', (s) => s.step('a', () => {}, { compensat() {} } as never)],
+    ['unknown option "compensate"', (s) => s.pivot('a', () => {}, { compensate() {} } as never)],
+    ['unknown option "undo"', (s) => s.child('a', foreign, undefined, { undo: true } as never)],
     ['same hf', (s) => s.child('a', foreign, undefined)],
     ['result of hf.saga', (s) => s.child('a', orders as never, undefined)],
     ['result of hf.topic', (s) => s.message('a', 'orders' as never, 'placed', 1)],

@@ -268,7 +268,8 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     const file = folder.file('sagas.mjs')
     writeFileSync(
       file,
-      `export const one = { name: 'm', code: async (s) => { await s.step('b', () => 1) }, start() {} }\n`,
+      `const saga = { name: 'm', code: (s) => s.step('b', () => 1) }
+       export const one = { [Symbol.for('holdfast.work')]: { saga } }`,
     )
     const m = saga('m', async (s) => {
       await s.step('a', () => 1)

@@ -1,73 +1,95 @@
-/** Kills runners and checks that their sagas in flight are recovered. */
+/** Kills workers and checks that their sagas in flight are recovered. Uses only the public API. */
 
 import { describe, expect, it } from 'vitest'
-import { startFixture } from '../../../../../../test/support/process.ts'
 import { until } from '../../../../../../test/support/wait.ts'
-import { testMessage } from '../../../../src/api/testing/index.ts'
-import { sql } from '../../../../src/store/sql/sql.ts'
-import { deliverReply, MESSAGE_HEADERS } from '../../../../src/workflows/saga/message-step.ts'
-import { sagaOperations } from '../admin/operations.ts'
-import { effectsOf, type OpenedStore, startRunner, stores } from '../stores.ts'
-import { askSaga, tripSaga } from '../trip.ts'
+import { freshTrips } from './trip-world.ts'
 
-const PROCESS = new URL('./step-process.ts', import.meta.url)
+const SETUPS = [
+  { name: 'sqlite', kind: 'sqlite', isKysely: false },
+  { name: 'postgres', kind: 'postgres', isKysely: false },
+  { name: 'postgres through Kysely', kind: 'postgres', isKysely: true },
+] as const
 
-function launch(services: object) {
-  return startFixture<{ ready?: boolean }>(PROCESS, { args: [JSON.stringify({ ttlMs: 600, ...services })] })
-}
+/** The failpoints at which the worker is killed, each with a description. */
+const KILL_POINTS = [
+  ['saga.step.after=kill@10', 'after a step has committed'],
+  ['participant.worked=kill@10', 'before the commit of a step on another database'],
+  ['saga.compensated=kill@5', 'after a compensation has committed'],
+] as const
 
-async function openServices(open: () => Promise<OpenedStore>) {
-  const opened = await open()
-  const second = await opened.second()
-  return {
-    own: opened.store,
-    other: second.store,
-    at: { own: opened.at, other: second.at },
-    [Symbol.asyncDispose]: () => opened[Symbol.asyncDispose](),
-  }
-}
+describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
+  it.each(KILL_POINTS)(
+    'is replaced by two workers, which apply each effect once, if it dies at %s (%s)',
+    async (failpoint) => {
+      await using world = await freshTrips(kind, { isKysely })
+      const { hf, trip, admin } = world
+      const trips = Array.from({ length: 30 }, (_, i) => ({ id: `trip ${i}`, fails: i % 3 === 0 }))
+      await hf.transaction(async (tx) => {
+        for (const { id, fails } of trips) await trip.start(tx, { fails }, { id })
+      })
+      expect(await world.launch({ failpoint }).exited).toMatchObject({ signal: 'SIGKILL' })
+      expect((await admin.sagas({ filter: { waitsFor: 'step' } }))?.items.length).toBeGreaterThan(0)
+      await Promise.all([world.startWorker(trip), world.startWorker(trip)])
+      for (const { id, fails } of trips) {
+        const ended = await trip
+          .get(id)
+          .result()
+          .catch((error: { code: string }) => error.code)
+        expect(ended, id).toBe(fails ? 'SAGA_FAILED' : 'arrived')
+        expect(await world.effectsOf(id), id).toEqual(
+          ['own', 'other'].map((step) => (fails ? [`compensate ${step}`, step] : [step])),
+        )
+        const calls = (await admin.saga(id))?.timeline.filter(({ step }) => step !== '')
+        const status = fails ? 'compensated' : 'done'
+        expect(calls, id).toMatchObject([
+          { step: 'own', status },
+          { step: 'other', status },
+          { step: 'last', status: 'done' },
+        ])
+      }
+    },
+  )
 
-describe.each(stores)('a killed runner on $name', ({ open }) => {
-  it('is replaced by two concurrent runners, which finish its sagas and apply each effect once', async () => {
-    await using services = await openServices(open)
-    const { own, other } = services
-    const trip = tripSaga(services)
-    const ids = Array.from({ length: 30 }, (_, i) => `trip ${i}`)
-    for (const id of ids) await trip.start(own, {}, { id })
-    const killed = launch({ ...services.at, failpoint: 'participant.worked=kill@10' })
+  it.each([
+    ['in memory', 60_000, 'saga.events=kill'],
+    ['parked', 0, 'saga.claimed=kill@2'],
+  ])('leaves a reply that it has read to the next worker (saga %s)', async (_, parkDelayMs, failpoint) => {
+    await using world = await freshTrips(kind, { isKysely })
+    const { hf, ask, admin } = world
+    const handle = await ask.start(hf, undefined, { id: 'q' })
+    // The process is killed after it reads the reply but before it delivers the reply to the saga.
+    // The lease is long, because an expired lease would reload the saga and hit the failpoint too early.
+    const killed = world.launch({ parkDelayMs, ttlMs: 2_000, failpoint })
+    await until(async () => (await admin.saga('q'))?.timeline.length === 1, {
+      what: 'the question to be sent',
+    })
+    if (parkDelayMs === 0)
+      await until(async () => (await admin.saga('q'))?.waitsFor === 'reply', {
+        what: 'the saga to be parked',
+      })
+    await world.startWorker(world.answers, world.replies)
     expect(await killed.exited).toMatchObject({ signal: 'SIGKILL' })
-    const [row] = await own.query<{ n: unknown }>(
-      sql`select count(*) as n from ${own.table('saga')} where held_epoch is not null and ended_at_ms is null`,
-    )
-    expect(Number(row?.n)).toBeGreaterThan(0)
-    await using _one = await startRunner(own, [trip])
-    await using _two = await startRunner(own, [trip])
-    expect(await Promise.all(ids.map((id) => trip.get(own, id).result()))).toEqual(ids.map(() => 'arrived'))
-    for (const id of ids) {
-      expect([await effectsOf(own, id), await effectsOf(other, id)], id).toEqual([['own'], ['other']])
-      const { entries } = await sagaOperations(own).get(id)
-      const steps = entries.filter((entry) => entry.outcome === 'done').map((entry) => entry.step)
-      expect(steps, id).toEqual(['own', 'other', 'last'])
-    }
+    expect(await handle.state()).toBe('running')
+    await world.startWorker(ask)
+    expect(await handle.result()).toBe(42)
+    expect(await world.effectsOf('q')).toEqual([['asked'], []])
+    await hf.worker([]).drain()
+    expect(
+      (await admin.events({ key: 'key' }))?.items.filter(({ topic }) => topic === 'questions'),
+    ).toHaveLength(1)
   })
 })
 
-const [sqlite, postgres] = stores as [(typeof stores)[number], (typeof stores)[number]]
-
-it('a saga that crashes every runner becomes stuck, and the other sagas complete', async () => {
-  await using services = await openServices(sqlite.open)
-  const { own } = services
-  const trip = tripSaga(services)
-  await trip.start(own, { poison: true }, { id: 'poison' })
+it('a saga that crashes every worker becomes stuck, and the other sagas complete', async () => {
+  await using world = await freshTrips('sqlite')
+  const { hf, trip, admin } = world
+  const poison = await trip.start(hf, { poison: true }, { id: 'poison' })
   const ids = Array.from({ length: 10 }, (_, i) => `trip ${i}`)
-  for (const id of ids) await trip.start(own, {}, { id })
-  const operations = sagaOperations(own)
+  for (const id of ids) await trip.start(hf, {}, { id })
   let deaths = 0
   for (;;) {
-    const child = launch({ ...services.at, ttlMs: 1_000 })
-    const stuck = until(async () => (await operations.get('poison')).state === 'stuck', {
-      intervalMs: 20,
-    })
+    const child = world.launch({ ttlMs: 1_000 })
+    const stuck = until(async () => (await poison.state()) === 'stuck', { intervalMs: 20 })
     const end = await Promise.race([child.exited, stuck.then(() => undefined)])
     stuck.catch(() => {})
     if (end === undefined) break
@@ -75,61 +97,24 @@ it('a saga that crashes every runner becomes stuck, and the other sagas complete
     deaths += 1
     expect(deaths).toBeLessThan(10)
   }
-  // On a loaded machine, a runner may also lose its lease.
+  // On a loaded machine, a worker may also lose its lease.
   expect(deaths).toBeGreaterThan(2)
   expect(deaths).toBeLessThanOrEqual(6)
-  expect((await operations.get('poison')).reason).toMatch(/died, or lost its lease, 6 times in a row/)
-  for (const id of ids) expect(await trip.get(own, id).result()).toBe('arrived')
-  expect(await effectsOf(own, 'poison')).toEqual(['own'])
+  expect((await admin.saga('poison'))?.why).toMatch(/died, or lost its lease, 6 times in a row/)
+  for (const id of ids) expect(await trip.get(id).result()).toBe('arrived')
+  expect(await world.effectsOf('poison')).toEqual([['own'], []])
 })
 
-it('a recurring saga runs once per tick over two processes', async () => {
-  await using services = await openServices(postgres.open)
-  for (const child of [launch({ ...services.at, ticks: true }), launch({ ...services.at, ticks: true })])
+it('a schedule runs once per tick over two processes', async () => {
+  await using world = await freshTrips('postgres')
+  for (const child of [world.launch({ ticks: true }), world.launch({ ticks: true })])
     await child.line((line) => line.ready === true)
   const ticks = await until(
     async () => {
-      const found = await effectsOf(services.own, 'tick')
+      const [found] = await world.effectsOf('tick')
       return found.length >= 2 ? found : undefined
     },
     { what: 'two ticks' },
   )
   expect(new Set(ticks).size).toBe(ticks.length)
-})
-
-describe.each(stores)('a reply on $name', ({ open }) => {
-  it.each([
-    ['in memory', 60_000, 'saga.events=kill'],
-    ['parked', 0, 'saga.claimed=kill@2'],
-  ])(
-    'reaches the next runner if the first runner crashes after reading it (saga %s)',
-    async (_, parkDelayMs, failpoint) => {
-      await using services = await openServices(open)
-      const { own } = services
-      const ask = askSaga(services)
-      const handle = await ask.start(own, undefined, { id: 'q' })
-      // The process is killed after it reads the reply but before it delivers the reply to the saga.
-      // The lease is long, because an expired lease would reload the saga and hit the failpoint too early.
-      const killed = launch({ ...services.at, parkDelayMs, ttlMs: 2_000, failpoint })
-      const sent = sql`select message_id from ${own.table('outbox')}`
-      await until(async () => (await own.query(sent)).length === 1, {
-        what: 'the question to be sent',
-      })
-      if (parkDelayMs === 0) {
-        const parked = sql`select id from ${own.table('saga')} where held_epoch is null`
-        await until(async () => (await own.query(parked)).length === 1, {
-          what: 'the saga to be parked',
-        })
-      }
-      const headers = { [MESSAGE_HEADERS.saga]: 'q', [MESSAGE_HEADERS.step]: 'ask' }
-      const isDelivered = await own.transaction((tx) =>
-        deliverReply(tx, { ...testMessage({ headers }), payload: { type: 'reply', data: 42 } }),
-      )
-      expect(isDelivered).toBe(true)
-      expect(await killed.exited).toMatchObject({ signal: 'SIGKILL' })
-      await using _successor = await startRunner(own, [ask])
-      expect(await handle.result()).toBe(42)
-      expect(await own.query(sent)).toHaveLength(1)
-    },
-  )
 })

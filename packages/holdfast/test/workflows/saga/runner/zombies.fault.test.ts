@@ -5,18 +5,14 @@
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../../test/support/postgres.ts'
-import { startFixture } from '../../../../../../test/support/process.ts'
 import { isStopped } from '../../../../../../test/support/process-killer.ts'
+import { storeKinds } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { postgres } from '../../../../src/store/postgres/postgres-store.ts'
-import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { prepareAccounts, readAccount, serveAccounts } from '../../participant/account-step.ts'
 import type { Service } from '../../participant/listen.ts'
-import { effectsOf, startRunner, stores } from '../stores.ts'
-import { tripSaga } from '../trip.ts'
-
-const PROCESS = new URL('./step-process.ts', import.meta.url)
+import { freshTrips } from './trip-world.ts'
 
 let database: FreshPool
 let accounts: Store
@@ -32,12 +28,6 @@ afterAll(async () => {
   await database.drop()
 })
 
-interface Line {
-  readonly ready?: boolean
-  readonly lost?: string
-  readonly code?: string
-}
-
 /** The failpoints at which the zombie is paused, each with a description. */
 const PAUSE_POINTS = [
   ['saga.journal.before@3', 'before the last journal write'],
@@ -48,7 +38,7 @@ const PAUSE_POINTS = [
   ['trip.send', 'before an HTTP request'],
 ] as const
 
-describe.each(stores)('a zombie on $name', ({ name, open }) => {
+describe.each(storeKinds)('a zombie on %s', (name) => {
   const holdsTheFile = (pausePoint: string) => name === 'sqlite' && /participant/.test(pausePoint)
 
   // A paused SQLite writer keeps the file locked, so no other runner could take over.
@@ -60,43 +50,23 @@ describe.each(stores)('a zombie on $name', ({ name, open }) => {
   )
 
   async function runZombie(pausePoint: string, how: 'finished' | 'undid'): Promise<void> {
-    await using opened = await open()
-    const { store: own, at } = opened
-    const second = await opened.second()
-    const services = { own, other: second.store, url: `${service.url}/step` }
-    const trip = tripSaga(services)
+    await using world = await freshTrips(name, { url: `${service.url}/step` })
+    const { hf, trip, admin } = world
     const id = `${name} ${pausePoint} ${how}`
-    await trip.start(own, {}, { id })
+    await trip.start(hf, {}, { id })
     const [point, hit] = pausePoint.split('@')
-    const zombie = startFixture<Line>(PROCESS, {
-      args: [
-        JSON.stringify({
-          own: at,
-          other: second.at,
-          url: services.url,
-          failpoint: `${point}=stop@${hit ?? 1}`,
-          ttlMs: 2_000,
-        }),
-      ],
-    })
+    const zombie = world.launch({ failpoint: `${point}=stop@${hit ?? 1}`, ttlMs: 2_000 })
     await until(() => isStopped(zombie.pid), { intervalMs: 20, what: 'the zombie to stop' })
-    const handle = trip.get(own, id)
+    const handle = trip.get(id)
     if (how === 'undid') await handle.cancel()
-    await using _successor = await startRunner(own, [trip], { ttlMs: 5_000 })
+    await world.startWorker(trip)
     const ended = await handle.result().catch((error: { code: string }) => error.code)
     expect(ended).toBe(how === 'undid' ? 'SAGA_CANCELLED' : 'arrived')
-    const snapshot = async () => ({
-      own: await effectsOf(own, id),
-      other: await effectsOf(second.store, id),
-      account: await readAccount(accounts, id),
-      saga: await own.query(
-        sql`select state, output, reason, held_epoch from ${own.table('saga')} where id = ${id}`,
-      ),
-      journal: await own.query(
-        sql`select position, stage, outcome, result from ${own.table('saga_call')}
-          where incarnation = (select incarnation from ${own.table('saga')} where id = ${id}) order by begin_order`,
-      ),
-    })
+    const snapshot = async () => {
+      const [own, other] = await world.effectsOf(id)
+      const saga = { ...(await admin.saga(id)), nowMs: 0 }
+      return { own, other, account: await readAccount(accounts, id), saga }
+    }
     const before = await snapshot()
     if (how === 'undid') {
       expect(before.account).toMatchObject({ balance: 0 })
