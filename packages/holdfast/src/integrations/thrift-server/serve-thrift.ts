@@ -1,7 +1,7 @@
+import { findSagas } from '../../admin/api/actions/named-sagas.ts'
 import { sagasIn } from '../../api/admin.ts'
 import { createIdGenerator } from '../../api/ids.ts'
 import { type AnyHoldfast, internalsOf } from '../../api/internals.ts'
-import { findSagas } from '../../admin/api/actions/named-sagas.ts'
 import { storeLocks } from '../../concurrency/lock/store/store-engine.ts'
 import { orAbort } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'

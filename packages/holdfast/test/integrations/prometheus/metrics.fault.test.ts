@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest'
-import { locksOn } from '../../../../../test/support/on-store.ts'
+import { hfOn, locksOn } from '../../../../../test/support/on-store.ts'
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
@@ -9,7 +9,6 @@ import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
 import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import { outboxTables } from '../../../src/messaging/outbox/tables.ts'
 import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
-import { asHoldfast } from '../../admin/on-store.ts'
 import { saga, sagaRunner } from '../../workflows/saga/engine.ts'
 
 const FRESH = { refreshIntervalMs: 0, timeoutMs: 120_000 }
@@ -24,7 +23,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
   it('reports messages, sagas and locks', async () => {
     await using db = await freshStore(kind)
     const { store } = db
-    using metrics = createMetrics(asHoldfast(store), FRESH)
+    using metrics = createMetrics(hfOn(store), FRESH)
     const read = async () => parse(await metrics())
     const outbox = createOutbox(store)
     for (const payload of ['good', 'bad'])
@@ -76,7 +75,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
 
   it('limits series, escapes labels, and skips tables that do not exist', async () => {
     await using db = await freshStore(kind, { tables: [outboxTables] })
-    using metrics = createMetrics(asHoldfast(db.store), { ...FRESH, maxSeries: 1 })
+    using metrics = createMetrics(hfOn(db.store), { ...FRESH, maxSeries: 1 })
     for (const name of ['a"\\\n', 'b', 'c']) {
       await db.store.transaction((tx) =>
         createOutbox(db.store, { name }).publish(tx, { topic: 't', payload: 1 }),
@@ -92,7 +91,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
 
   it('reports a stuck saga even if running sagas reach maxRows and another query fails', async () => {
     await using db = await freshStore(kind)
-    using metrics = createMetrics(asHoldfast(db.store), { ...FRESH, maxRows: 2 })
+    using metrics = createMetrics(hfOn(db.store), { ...FRESH, maxRows: 2 })
     for (const id of 'abcd') await saga('s', async () => {}).start(db.store, undefined, { id })
     await db.store.execute("update holdfast_saga set state = 'stuck' where id = 'd'")
     await db.store.execute('drop table holdfast_outbox')
@@ -107,7 +106,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
 
 it('reads the store once for several scrapes', async () => {
   await using db = await freshStore('sqlite', { tables: [] })
-  using metrics = createMetrics(asHoldfast(db.store), { refreshIntervalMs: 600_000 })
+  using metrics = createMetrics(hfOn(db.store), { refreshIntervalMs: 600_000 })
   const transaction = vi.spyOn(db.store, 'transaction')
   await Promise.all([metrics(), metrics()])
   await metrics()
@@ -121,7 +120,7 @@ it('returns counters but no stale gauges while the database is unresponsive or d
   url.host = `${proxy.host}:${proxy.port}`
   await using behind = openStoreAt(url.href)
   const warn = vi.fn()
-  using metrics = createMetrics(asHoldfast(behind.store), {
+  using metrics = createMetrics(hfOn(behind.store), {
     refreshIntervalMs: 0,
     timeoutMs: 1_000,
     log: { ...silentLog, warn },
