@@ -8,8 +8,9 @@ const built = (path) => import(pathToFileURL(join(root, 'packages/holdfast/dist'
 const { allTables } = await built('admin/tables/index.js')
 const { planMigration, printMigrations } = await built('store/migrations/migration-runner.js')
 const { revokeDefaultGrants } = await built('store/migrations/private-schema.js')
-const { postgres } = await built('store/postgres/postgres-store.js')
-const { sqlite } = await built('store/sqlite/sqlite-store.js')
+const { createStore } = await built('store/create-store.js')
+const { PostgresEngine } = await built('store/postgres/postgres-engine.js')
+const { SqliteEngine } = await built('store/sqlite/sqlite-engine.js')
 
 /** `capabilities` has a list of statements for each revision. Python replaces the schema's name. */
 function describe(store) {
@@ -32,8 +33,8 @@ const never = () => {
   throw new Error('this store only generates SQL')
 }
 const tables = {
-  postgres: describe(postgres({ connect: never }, { schema: '@schema@' })),
-  sqlite: describe(sqlite({ open: never })),
+  postgres: describe(createStore(new PostgresEngine({ connect: never }), { schema: '@schema@' })),
+  sqlite: describe(createStore(new SqliteEngine({ open: never }))),
 }
 const file = join(root, 'clients/python/src/holdfast_client/tables.json')
 const text = `${JSON.stringify(tables, null, 2)}\n`

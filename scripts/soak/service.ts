@@ -9,11 +9,9 @@ import { holdfast } from 'holdfast'
 import { natsBroker } from 'holdfast/nats'
 import * as v from 'valibot'
 import type { Broker, PublishResult } from '../../packages/holdfast/src/messaging/broker/broker.ts'
-import { createInbox } from '../../packages/holdfast/src/messaging/inbox/inbox.ts'
-import { createOutbox } from '../../packages/holdfast/src/messaging/outbox/outbox.ts'
-import { storeQueue } from '../../packages/holdfast/src/messaging/queue/store-queue.ts'
 import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
 import type { OwnTransaction } from '../../packages/holdfast/src/store/store.ts'
+import { createOutbox, startConsumer, storeQueue } from '../../test/support/message-engines.ts'
 import { openStoreAt } from '../../test/support/store-at.ts'
 import { BROKERS, type BrokerName, GROUPS, type Group, type JournalLine, type Places } from './routes.ts'
 
@@ -75,7 +73,7 @@ async function consumer(): Promise<void> {
       )
       return hf.worker([own], { ttlMs: TTL_MS, queue: POLL }).start()
     }
-    return createInbox(stores[store]).consumer({
+    return startConsumer(stores[store], {
       broker: brokers[broker],
       topic: TOPIC,
       group: name,

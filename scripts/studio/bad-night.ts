@@ -12,13 +12,12 @@ import { failpoints } from '../../packages/holdfast/src/api/testing/index.ts'
 import { HoldfastError } from '../../packages/holdfast/src/core/errors/errors.ts'
 import { checkSchema } from '../../packages/holdfast/src/core/validation/standard-schema.ts'
 import { holdfast } from '../../packages/holdfast/src/integrations/libraries/drizzle.ts'
-import { createInbox } from '../../packages/holdfast/src/messaging/inbox/inbox.ts'
-import { createOutbox } from '../../packages/holdfast/src/messaging/outbox/outbox.ts'
 import { defineCollection } from '../../packages/holdfast/src/replication/replica/collection.ts'
 import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../packages/holdfast/src/store/store.ts'
 import { install } from '../../packages/holdfast/test/integrations/libraries/install.ts'
 import { saga, sagaRunner } from '../../packages/holdfast/test/workflows/saga/engine.ts'
+import { createOutbox, startConsumer } from '../../test/support/message-engines.ts'
 
 import { hfOn, locksOn, startReplication, twoPhaseOn } from '../../test/support/on-store.ts'
 
@@ -96,7 +95,7 @@ async function placeOrders({ store, place }: Shop) {
 /** Publishes totals as strings, which the mailer's schema rejects. Also fills an outbox that has no relay. */
 async function sendReceipts({ store, outbox, broker }: Shop, orderIds: string[], atStop: AtStop) {
   const Receipt = z.object({ orderId: z.string(), totalCents: z.number() })
-  const mailer = createInbox(store).consumer({
+  const mailer = startConsumer(store, {
     broker,
     topic: 'receipts',
     group: 'mailer',

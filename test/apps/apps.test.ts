@@ -5,11 +5,11 @@
 
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
 import { listLeases } from '../../packages/holdfast/src/primitives/lease/list.ts'
-import { postgres } from '../../packages/holdfast/src/store/postgres/postgres-store.ts'
 import { APPS, folderOf, install, npm, pack } from '../../scripts/apps/install.ts'
 import { tempFolder } from '../support/files.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'
 import { rabbitmqServer } from '../support/servers.ts'
+import { postgres } from '../support/store-engines.ts'
 import { until } from '../support/wait.ts'
 import { addTriggers, closeGate, REFUSED_SEATS, type Service, startService } from './driver.ts'
 

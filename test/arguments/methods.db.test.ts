@@ -3,6 +3,7 @@
  * HoldfastError with the outcome `not-applied` before it does any work. Add a row for each new method.
  */
 
+import { databaseBroker } from 'holdfast'
 import { afterAll, describe, expect, it } from 'vitest'
 import { failpoints, faultyBroker, memoryBroker } from '../../packages/holdfast/src/api/testing/index.ts'
 import { feistel } from '../../packages/holdfast/src/id/feistel.ts'
@@ -10,9 +11,6 @@ import { defineIdType } from '../../packages/holdfast/src/id/id-type.ts'
 import { memoryCounter } from '../../packages/holdfast/src/id/memory-counter.ts'
 import { multiplicative } from '../../packages/holdfast/src/id/multiplicative.ts'
 import { directBroker } from '../../packages/holdfast/src/messaging/broker/direct/direct-broker.ts'
-import { createInbox } from '../../packages/holdfast/src/messaging/inbox/inbox.ts'
-import { createOutbox } from '../../packages/holdfast/src/messaging/outbox/outbox.ts'
-import { storeQueue } from '../../packages/holdfast/src/messaging/queue/store-queue.ts'
 import {
   createHybridClock,
   gCounter,
@@ -41,16 +39,12 @@ const opened = await freshStore('sqlite')
 const { store } = opened
 afterAll(() => opened[Symbol.asyncDispose]())
 
-/** A stub transaction that belongs to the real store. */
-const OWN_TX = must({ ...tx, store })
-const INSIDE = new Exempt('internal: the public type does not include this method')
 const ELEMENT = must('e', 'a number', 'a text', 'null', 'an empty object', 'a bare object', 'an array')
 
 const TX = must(tx)
 const FN = must(() => {}, 'a function')
 const TEXT = must('select 1', 'a text')
 const STOP = options()
-const MESSAGE = { id: 'i', topic: 't', key: null, payload: '{}', headers: {}, publishedAtMs: 0 }
 const BROKER_CALLS = new Exempt(
   'relays and consumers call it with validated arguments; the broker contract suite covers it',
 )
@@ -192,8 +186,8 @@ const SUBJECTS: readonly Subject[] = [
   },
   { name: 'direct broker', open: () => directBroker({ handle: () => {} }), rows: BROKER_ROWS },
   {
-    name: 'store queue',
-    open: () => storeQueue(store),
+    name: 'database broker',
+    open: () => databaseBroker(hf),
     rows: {
       ...BROKER_ROWS,
       subscribe: [required({ topic: 't', group: 'g', partition: 0, prefetch: 1 }), FN],
@@ -213,41 +207,6 @@ const SUBJECTS: readonly Subject[] = [
     name: 'faulty broker',
     open: () => faultyBroker(broker, {}),
     rows: { ...BROKER_ROWS, prepareGroup: BROKER_CALLS },
-  },
-  {
-    name: 'outbox',
-    open: () => createOutbox(store),
-    rows: {
-      publish: [OWN_TX, must({ topic: 't', payload: 1 })],
-      check: [must(store), must({ topic: 't', payload: 1 })],
-      publishFrom: INSIDE,
-      relay: [required({ broker, autostart: false })],
-      stats: NOTHING,
-    },
-  },
-  {
-    name: 'relay',
-    open: () => createOutbox(store).relay({ broker: memoryBroker(), autostart: false }),
-    rows: { stats: NOTHING, health: NOTHING, start: NOTHING, stop: [STOP] },
-  },
-  {
-    name: 'inbox',
-    open: () => createInbox(store),
-    rows: {
-      handle: [TX, must(MESSAGE), FN, options()],
-      consumer: [required({ broker, topic: 't', group: 'g', handler: () => {} })],
-    },
-  },
-  {
-    name: 'consumer',
-    open: () =>
-      createInbox(store).consumer({
-        broker: memoryBroker(),
-        topic: 't',
-        group: 'g',
-        handler: async () => {},
-      }),
-    rows: { ...BACKGROUND, stats: NOTHING },
   },
   ...[feistel('public'), multiplicative('public')].map((permutation) => ({
     name: permutation.name,

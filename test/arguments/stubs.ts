@@ -1,7 +1,8 @@
 /** Stubs that throw when they are used. A call with invalid arguments must fail before it reaches them. */
 
-import { assembleHoldfast } from '../../packages/holdfast/src/api/holdfast.ts'
+import { assembleHoldfast, HoldfastOptions } from '../../packages/holdfast/src/api/holdfast.ts'
 import { INTERNALS } from '../../packages/holdfast/src/api/internals.ts'
+import { defaultsOf } from '../../packages/holdfast/src/core/validation/option-schemas.ts'
 import { sqliteDialect } from '../../packages/holdfast/src/store/sqlite/sqlite-dialect.ts'
 import type { Transaction } from '../../packages/holdfast/src/store/store.ts'
 
@@ -19,7 +20,7 @@ export const hf = assembleHoldfast<Transaction>(
     adoptSync: () => ({ runSync: reached }),
     close: async () => {},
   } as never,
-  {},
+  defaultsOf(HoldfastOptions),
 )
 
 export const { store } = hf[INTERNALS]

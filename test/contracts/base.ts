@@ -1,7 +1,7 @@
 /** The contract that leases, idempotency records and fences must satisfy on every store. */
 
 import { fenceTables } from '../../packages/holdfast/src/primitives/fence/tables.ts'
-import { effectTables } from '../../packages/holdfast/src/primitives/idempotency/tables.ts'
+import { idempotencyTables } from '../../packages/holdfast/src/primitives/idempotency/tables.ts'
 import { leaseTables } from '../../packages/holdfast/src/primitives/lease/tables.ts'
 import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import { describeFence } from './base/fence.ts'
@@ -18,7 +18,7 @@ export function describeBaseContract(kit: TestKit, name: string, open: () => Pro
     let opened: BaseUnderTest
     kit.beforeEach(async () => {
       opened = await open()
-      await migrate(opened.store, [leaseTables, effectTables, fenceTables])
+      await migrate(opened.store, [leaseTables, idempotencyTables, fenceTables])
     })
     kit.afterEach(() => opened.close())
     const fixture: BaseUnderTest = {

@@ -1,13 +1,14 @@
 /** Runs the demo as a child process, and checks its results and its cleanup. */
+
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import pg from 'pg'
 import { describe, expect, inject, it, onTestFinished } from 'vitest'
 import { startHoldfast } from '../../examples/food-delivery/holdfast/start.ts'
 import { createTables } from '../../examples/food-delivery/shared/schema.ts'
-import { storeQueue } from '../../packages/holdfast/src/messaging/queue/store-queue.ts'
 import { queueTables } from '../../packages/holdfast/src/messaging/queue/tables.ts'
 import { tempFolder } from '../support/files.ts'
+import { storeQueue } from '../support/message-engines.ts'
 import { freshDatabase } from '../support/postgres.ts'
 import { freshStore } from '../support/stores.ts'
 import { until } from '../support/wait.ts'

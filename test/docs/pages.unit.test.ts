@@ -6,7 +6,7 @@ import { expect, it } from 'vitest'
 import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
 import { failpointNames } from '../../packages/holdfast/src/core/diagnostics/failpoint-names.ts'
 import { printMigrations } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
-import { postgres } from '../../packages/holdfast/src/store/postgres/postgres-store.ts'
+import { postgres } from '../support/store-engines.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const page = (name: string): string => readFileSync(join(root, 'docs', name), 'utf8')

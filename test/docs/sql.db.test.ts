@@ -7,18 +7,16 @@ import { sql } from 'holdfast'
 import pg from 'pg'
 import { expect, it } from 'vitest'
 import { allTables, migrate } from '../../packages/holdfast/src/admin/tables/index.ts'
-import { createInbox } from '../../packages/holdfast/src/messaging/inbox/inbox.ts'
 import { EncodedPayload } from '../../packages/holdfast/src/messaging/outbox/message.ts'
-import { createOutbox } from '../../packages/holdfast/src/messaging/outbox/outbox.ts'
-import { storeQueue } from '../../packages/holdfast/src/messaging/queue/store-queue.ts'
 import { acquireLease } from '../../packages/holdfast/src/primitives/lease/acquire.ts'
-import { postgres } from '../../packages/holdfast/src/store/postgres/postgres-store.ts'
 import { holdfast } from '../../packages/holdfast/test/cli/run.ts'
 import { deadLetters } from '../../packages/holdfast/test/messaging/dead-letters/dead-letters.ts'
 import { tempFolder } from '../support/files.ts'
+import { createOutbox, startConsumer, storeQueue } from '../support/message-engines.ts'
 import { twoPhaseOn } from '../support/on-store.ts'
 import { freshDatabase, freshPool } from '../support/postgres.ts'
 import { openSqlite } from '../support/sqlite.ts'
+import { postgres } from '../support/store-engines.ts'
 import { until } from '../support/wait.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
@@ -60,7 +58,7 @@ it('the grants in rights.md are enough for everything except migrate', async () 
     })
     const got: unknown[] = []
     await using relay = outbox.relay({ broker: queue })
-    await using consumer = createInbox(store).consumer({
+    await using consumer = startConsumer(store, {
       broker: queue,
       topic: 't',
       group: 'g',

@@ -11,17 +11,16 @@ import * as v from 'valibot'
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
 import { HoldfastError, isHoldfastError } from '../../packages/holdfast/src/core/errors/errors.ts'
-import { holdfast } from '../../packages/holdfast/src/index.ts'
-import { createInbox } from '../../packages/holdfast/src/messaging/inbox/inbox.ts'
+import { holdfast, type OwnTransaction } from '../../packages/holdfast/src/index.ts'
 import { EncodedPayload } from '../../packages/holdfast/src/messaging/outbox/message.ts'
-import { createOutbox } from '../../packages/holdfast/src/messaging/outbox/outbox.ts'
 import { fence } from '../../packages/holdfast/src/primitives/fence/fence.ts'
 import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
-import { postgres } from '../../packages/holdfast/src/store/postgres/postgres-store.ts'
 import type { Store, Transaction } from '../../packages/holdfast/src/store/store.ts'
 import { createParticipant } from '../../packages/holdfast/src/workflows/participant/participant.ts'
 import { STEP_PHASES } from '../../packages/holdfast/src/workflows/participant/step.ts'
+import { createOutbox } from '../support/message-engines.ts'
 import { freshPool } from '../support/postgres.ts'
+import { postgres } from '../support/store-engines.ts'
 import { storeKinds } from '../support/stores.ts'
 import { python } from './python.ts'
 import { freshStoreForPython } from './store.ts'
@@ -117,7 +116,12 @@ describe.each(storeKinds)('on %s', (kind) => {
     [{ headers: { a: 'x'.repeat(16_377) } }, 'PAYLOAD_INVALID'],
   ])('refuses the invalid message %#', async (fields, code) => {
     const message = { topic: 't', key: 'k', payload: 1, ...fields }
-    await expect(createOutbox(store).check(store, message)).rejects.toMatchObject({ code })
+    const { topic, key, payload, ...options } = message
+    const hf = holdfast(url)
+    onTestFinished(() => hf.close())
+    const publish = (tx: OwnTransaction) =>
+      hf.topic(topic, { events: { e: v.unknown() }, key: () => key }).publish(tx, 'e', payload, options)
+    await expect(hf.transaction(publish)).rejects.toMatchObject({ code })
     await expect(
       peer.commit('publish(db, type="e", data=m.pop("payload"), **m)', { m: message }),
     ).rejects.toMatchObject({ code })
@@ -125,9 +129,14 @@ describe.each(storeKinds)('on %s', (kind) => {
 
   it('drops a message that Python has handled', async () => {
     expect(await peer.commit('handle(db, Event("t", "e", 1, "é"), str, consumer="default")')).toBe(true)
-    const message = { id: 'é', topic: 't', key: null, payload: '1', headers: {}, publishedAtMs: 0 }
-    const handled = await store.transaction((tx) => createInbox(store).handle(tx, message, async () => {}))
-    expect(handled.kind).toBe('duplicate')
+    const hf = holdfast(url, kind === 'postgres' ? { schema: store.schema ?? 'public' } : {})
+    onTestFinished(() => hf.close())
+    const handled: string[] = []
+    const consumer = hf
+      .topic('t', { events: { e: v.number() }, key: () => 'k' })
+      .consumer('default', { e: (_tx, _data, { id }) => handled.push(id) })
+    for (const id of ['é', 'new']) await consumer.handle({ id, value: '{"type":"e","data":1}' })
+    expect(handled).toEqual(['new'])
   })
 
   it('shares fences', async () => {

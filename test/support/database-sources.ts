@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import pg from 'pg'
 import { allTables, migrate } from '../../packages/holdfast/src/admin/tables/index.ts'
-import { postgres } from '../../packages/holdfast/src/store/postgres/postgres-store.ts'
+import { postgres } from './store-engines.ts'
 
 /** The initial contents of a test database. 'all tables' is the result of `migrate(store, allTables)`. */
 export type Contents = 'empty' | 'all tables'

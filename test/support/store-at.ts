@@ -1,8 +1,7 @@
 import pg from 'pg'
-import { postgres } from '../../packages/holdfast/src/store/postgres/postgres-store.ts'
-import { sqlite } from '../../packages/holdfast/src/store/sqlite/sqlite-store.ts'
 import type { Store } from '../../packages/holdfast/src/store/store.ts'
 import { openSqlite } from './sqlite.ts'
+import { postgres, sqlite } from './store-engines.ts'
 
 export interface StoreAt extends AsyncDisposable {
   readonly store: Store

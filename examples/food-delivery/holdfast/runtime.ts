@@ -1,4 +1,4 @@
-import type { Broker, OwnTransaction } from 'holdfast'
+import { type Broker, type OwnTransaction, sql } from 'holdfast'
 import { failpoints, internalsOf } from '../fault-hooks.ts'
 import type { DatabaseAddress } from '../shared/database.ts'
 import { type Hf, openHoldfast } from '../shared/open-holdfast.ts'
@@ -53,8 +53,12 @@ export async function startRuntime(
     routes,
     handlers,
     async inFlight() {
-      const { backlog, later } = await internalsOf('demo', hf).outbox.stats()
-      return backlog + later + ((await inFlight?.()) ?? 0)
+      const { store } = internalsOf('demo', hf)
+      const count = (table: string) => sql`(select count(*) from ${store.table(table)})`
+      const [unsent] = await store.read(
+        sql`select ${count('outbox')} + ${count('outbox_parked')} + ${count('outbox_later')} as count`,
+      )
+      return Number(unsent?.count) + ((await inFlight?.()) ?? 0)
     },
     async stop() {
       await stop?.()

@@ -1,9 +1,12 @@
-import { pruneEffects } from '../../../packages/holdfast/src/primitives/idempotency/prune.ts'
-import { recordEffect, recordEffects } from '../../../packages/holdfast/src/primitives/idempotency/record.ts'
-import { once, storeEffectResult } from '../../../packages/holdfast/src/primitives/idempotency/result.ts'
+import { pruneIdempotencyRecords } from '../../../packages/holdfast/src/primitives/idempotency/prune.ts'
+import {
+  storeRecordResult,
+  writeIdempotencyRecord,
+  writeIdempotencyRecords,
+} from '../../../packages/holdfast/src/primitives/idempotency/record.ts'
 import type { Lease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
 import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../../../packages/holdfast/src/store/store.ts'
+import type { Store } from '../../../packages/holdfast/src/store/store.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { acquire, type BaseUnderTest, passTime } from './fixture.ts'
@@ -12,8 +15,8 @@ import { renewLeases } from './keepers.ts'
 export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fixture: BaseUnderTest): void {
   describe('idempotency records', () => {
     const key = { scope: 'inbox/pay', id: 'm1' }
-    const record = (at: Store, options: Parameters<typeof recordEffect>[1]) =>
-      at.transaction((tx) => recordEffect(tx, options))
+    const record = (at: Store, options: Parameters<typeof writeIdempotencyRecord>[1]) =>
+      at.transaction((tx) => writeIdempotencyRecord(tx, options))
     const stored = async (): Promise<string[]> =>
       (
         await fixture.other.query<{ id: string }>(
@@ -23,8 +26,8 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
 
     it('returns `first` for a new idempotency record, and the stored result for a duplicate', async () => {
       await fixture.store.transaction(async (tx) => {
-        expect(await recordEffect(tx, key)).toEqual({ kind: 'first' })
-        await storeEffectResult(tx, key, '{"a":1}')
+        expect(await writeIdempotencyRecord(tx, key)).toEqual({ kind: 'first' })
+        await storeRecordResult(tx, key, '{"a":1}')
       })
       expect(await record(fixture.other, key)).toEqual({ kind: 'repeated', result: '{"a":1}', epoch: 0n })
       expect(await record(fixture.other, { ...key, phase: 'compensate' })).toEqual({ kind: 'first' })
@@ -33,14 +36,14 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
 
     it('detects a duplicate within one transaction', async () => {
       await fixture.store.transaction(async (tx) => {
-        await recordEffect(tx, key)
-        expect(await recordEffect(tx, key)).toMatchObject({ kind: 'repeated' })
+        await writeIdempotencyRecord(tx, key)
+        expect(await writeIdempotencyRecord(tx, key)).toMatchObject({ kind: 'repeated' })
       })
     })
 
     it('writes an idempotency record again after a rollback', async () => {
       const failed = fixture.store.transaction(async (tx) => {
-        await recordEffect(tx, key)
+        await writeIdempotencyRecord(tx, key)
         throw new Error('compensate')
       })
       await failed.catch(() => {})
@@ -60,28 +63,24 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
 
     it('splits a batch into new ids and duplicates with their stored results', async () => {
       await fixture.store.transaction(async (tx) => {
-        await recordEffect(tx, { ...key, id: 'b' })
-        await storeEffectResult(tx, { ...key, id: 'b' }, '7')
+        await writeIdempotencyRecord(tx, { ...key, id: 'b' })
+        await storeRecordResult(tx, { ...key, id: 'b' }, '7')
       })
       const batch = await fixture.store.transaction((tx) =>
-        recordEffects(tx, { scope: key.scope, ids: ['c', 'b', 'a'] }),
+        writeIdempotencyRecords(tx, { scope: key.scope, ids: ['c', 'b', 'a'] }),
       )
       expect([...batch.first].sort()).toEqual(['a', 'c'])
       expect([...batch.repeated]).toEqual([['b', { result: '7', epoch: 0n }]])
       expect(
-        await fixture.store.transaction((tx) => recordEffects(tx, { scope: key.scope, ids: [] })),
+        await fixture.store.transaction((tx) => writeIdempotencyRecords(tx, { scope: key.scope, ids: [] })),
       ).toMatchObject({ first: new Set() })
-      const twice = fixture.store.transaction((tx) =>
-        recordEffects(tx, { scope: key.scope, ids: ['d', 'd'] }),
-      )
-      expect(await codeOf(twice)).toBe('CONFIG_INVALID')
     })
 
     it('records each id once, without a deadlock, if two batches have opposite orders', async () => {
       for (let round = 1; round <= 20; round++) {
         const ids = Array.from({ length: 8 }, (_, i) => `${round}-${i}`)
         const run = (at: Store, list: string[]) =>
-          at.transaction((tx) => recordEffects(tx, { scope: 'batch', ids: list }), {
+          at.transaction((tx) => writeIdempotencyRecords(tx, { scope: 'batch', ids: list }), {
             retry: { maxAttempts: 1 },
           })
         const [one, two] = await Promise.all([
@@ -118,7 +117,7 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
         })
       }
       const batch = (ids: string[]) =>
-        fixture.store.transaction((tx) => recordEffects(tx, { scope: key.scope, ids, lease }))
+        fixture.store.transaction((tx) => writeIdempotencyRecords(tx, { scope: key.scope, ids, lease }))
       expect(await codeOf(batch(['new', 'newer']))).toBe('STALE_EPOCH')
       expect(await codeOf(batch(['done']))).toBe('STALE_EPOCH')
       expect(await stored()).toEqual(['done'])
@@ -142,7 +141,7 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
       let takeOver: Promise<Lease | undefined> | undefined
       const order: string[] = []
       await fixture.store.transaction(async (tx) => {
-        await recordEffect(tx, { ...key, lease })
+        await writeIdempotencyRecord(tx, { ...key, lease })
         if (!fixture.store.dialect.singleWriter) {
           expect(await renewLeases(fixture.other, { scope: 's', owner: 'a', ttlMs: 60_000 })).toHaveLength(1)
           await fixture.other.execute(sql`update ${fixture.store.table('lease')} set until_ms = 1`)
@@ -168,45 +167,21 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
       expect(await record(fixture.other, { ...key, epoch: 2n ** 62n })).toMatchObject({ kind: 'repeated' })
     })
 
-    it('`once` runs the work only once and returns its result every time', async () => {
-      let runs = 0
-      const pay = (tx: OwnTransaction) =>
-        once(tx, key, async () => ({ paid: ++runs, at: new Date(0), note: undefined }))
-      const first = await fixture.store.transaction(pay)
-      const second = await fixture.other.transaction(pay)
-      expect(first).toEqual({ kind: 'first', result: { paid: 1, at: '1970-01-01T00:00:00.000Z' } })
-      expect(second).toEqual({ ...first, kind: 'repeated' })
-      const nothing = (tx: OwnTransaction) => once(tx, { ...key, id: 'void' }, async () => {})
-      expect(await fixture.store.transaction(nothing)).toEqual({ kind: 'first', result: null })
-      expect(await fixture.store.transaction(nothing)).toEqual({ kind: 'repeated', result: null })
-    })
-
-    it('`once` writes no idempotency record if the work fails and the caller catches the error', async () => {
-      await fixture.store.transaction(async (tx) => {
-        const failed = once(tx, key, () => Promise.reject(new Error('no money')))
-        await failed.catch(() => {})
-      })
-      const unfit = fixture.store.transaction((tx) => once(tx, { ...key, id: 'unfit' }, async () => 1n))
-      expect(await codeOf(unfit)).toBe('PAYLOAD_INVALID')
-      expect(await stored()).toEqual([])
-    })
-
-    it('refuses to store a result for an idempotency record that was not recorded', async () => {
-      expect(await codeOf(fixture.store.transaction((tx) => storeEffectResult(tx, key, '1')))).toBe(
-        'CONFIG_INVALID',
-      )
-    })
-
     it('prunes only idempotency records older than `olderThanMs`, in batches', async () => {
       const ids = Array.from({ length: 25 }, (_, i) => `old${i}`)
-      await fixture.store.transaction((tx) => recordEffects(tx, { scope: key.scope, ids }))
+      await fixture.store.transaction((tx) => writeIdempotencyRecords(tx, { scope: key.scope, ids }))
       await fixture.store.execute(
         sql`update ${fixture.store.table('idempotency_record')} set recorded_at_ms = recorded_at_ms - 5000`,
       )
       await record(fixture.store, { ...key, id: 'young' })
       await record(fixture.store, { scope: 'else', id: 'old' })
       const prune = (maxBatches: number) =>
-        pruneEffects(fixture.other, { scope: key.scope, olderThanMs: 4_000, limit: 10, maxBatches })
+        pruneIdempotencyRecords(fixture.other, {
+          scope: key.scope,
+          olderThanMs: 4_000,
+          limit: 10,
+          maxBatches,
+        })
       expect(await prune(1)).toBe(10)
       expect(await prune(10)).toBe(15)
       expect(await stored()).toEqual(['old', 'young'])

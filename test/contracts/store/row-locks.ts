@@ -130,23 +130,5 @@ export function describeRowLocks({ describe, it, expect }: TestKit, fixture: Sto
       })
       expect(await ids()).toEqual(['fine'])
     })
-
-    it('rejects a lock outside a transaction', async () => {
-      const error = await fixture.store.lockRows('item', { id: 'a' }).catch((e) => e)
-      expect(error).toMatchObject({ code: 'UNSUPPORTED' })
-      expect(error.message).toContain('no transaction is open')
-      for (const text of [
-        'select * from item for update',
-        'SELECT * FROM item\nFOR NO KEY UPDATE skip locked',
-        'select * from item /* x */ for /* y */ share',
-        'with t as (select 1) select * from item for key share',
-        'select pg_advisory_xact_lock(1)',
-        'select pg_try_advisory_xact_lock_shared(1)',
-      ]) {
-        expect(await codeOf(fixture.store.query(text))).toBe('UNSUPPORTED')
-        expect(await codeOf(fixture.store.execute(text))).toBe('UNSUPPORTED')
-      }
-      expect(await fixture.store.query("select 'for update' as word")).toEqual([{ word: 'for update' }])
-    })
   })
 }

@@ -9,24 +9,23 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import { type Alteration, AlteredPool } from '../../../../test/support/altered-pool.ts'
 import { locksOn } from '../../../../test/support/on-store.ts'
 import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
-import { internalsOf } from '../../../holdfast/src/api/internals.ts'
+import { postgres } from '../../../../test/support/store-engines.ts'
 import { testMessage } from '../../../holdfast/src/api/testing/index.ts'
 import { storeLocks } from '../../../holdfast/src/concurrency/lock/store/store-engine.ts'
 import { lockTables } from '../../../holdfast/src/concurrency/lock/store/tables.ts'
 import { readVersioned, updateVersioned } from '../../../holdfast/src/concurrency/optimistic/version.ts'
 import { holdfast as onPg } from '../../../holdfast/src/integrations/libraries/pg.ts'
-import { createInbox } from '../../../holdfast/src/messaging/inbox/inbox.ts'
+import { handleMessage } from '../../../holdfast/src/messaging/inbox/handle.ts'
 import { moveDue } from '../../../holdfast/src/messaging/outbox/relay/due-work.ts'
 import { park, storeRetry } from '../../../holdfast/src/messaging/outbox/relay/parking.ts'
 import type { ReadyRow } from '../../../holdfast/src/messaging/outbox/relay/relay-statements.ts'
 import { outboxTables } from '../../../holdfast/src/messaging/outbox/tables.ts'
 import { fence } from '../../../holdfast/src/primitives/fence/fence.ts'
 import { fenceTables } from '../../../holdfast/src/primitives/fence/tables.ts'
-import { effectTables } from '../../../holdfast/src/primitives/idempotency/tables.ts'
+import { idempotencyTables } from '../../../holdfast/src/primitives/idempotency/tables.ts'
 import { acquireAll, acquireLease } from '../../../holdfast/src/primitives/lease/acquire.ts'
 import { leaseTables } from '../../../holdfast/src/primitives/lease/tables.ts'
 import { migrate } from '../../../holdfast/src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../holdfast/src/store/postgres/postgres-store.ts'
 import { type Sql, sql } from '../../../holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../../holdfast/src/store/store.ts'
 import { AHEAD } from '../../../holdfast/test/concurrency/lock/stored-lock.ts'
@@ -43,7 +42,7 @@ let altered: AlteredPool
 beforeAll(async () => {
   db = await freshPool()
   altered = new AlteredPool(db.pool)
-  await migrate(postgres(db.pool), [leaseTables, effectTables, fenceTables, lockTables, outboxTables])
+  await migrate(postgres(db.pool), [leaseTables, idempotencyTables, fenceTables, lockTables, outboxTables])
   await db.pool.query(`
     create table account (id text primary key, balance int not null, version bigint not null);
     create table keyless (like holdfast_idempotency_record);
@@ -138,11 +137,12 @@ const guarantees: Record<string, Guarantee> = {
   },
   'a message that is delivered twice is handled once': {
     tasks: (store) => {
-      const inbox = createInbox(store)
       const message = testMessage({ id: 'm1', topic: 'paid', payload: {} })
       const pay = sql`insert into payment (message) values (${'m1'})`
       const handle = async () => {
-        await store.transaction((tx) => inbox.handle(tx, message, () => tx.execute(pay), { group: 'ledger' }))
+        await store.transaction((tx) =>
+          handleMessage(tx, message, () => tx.execute(pay), { group: 'ledger', maxPayloadBytes: 100 }),
+        )
       }
       return { first: handle, second: handle }
     },
@@ -295,11 +295,11 @@ it('treats a failed statement with a pipelined BEGIN as refused, not as blocked'
 })
 
 it('does not time out a COMMIT that waits for an unawaited publish', async () => {
-  const { outbox } = internalsOf('test', onPg(db.pool, { schema: 'public' }))
+  const topic = onPg(db.pool, { schema: 'public' }).topic('t', { events: { e: v.number() }, key: () => 'k' })
   async function publish(): Promise<void> {
     const client = await db.pool.connect()
     await client.query('begin')
-    void outbox.publish(client, { id: 'm', topic: 't', key: 'k', payload: 1 })
+    void topic.publish(client, 'e', 1, { id: 'm' })
     await client.query('commit').finally(() => client.release())
   }
   const invariant = hasOneRow("select from holdfast_outbox where topic = 't' having count(*) = 2")

@@ -1,8 +1,29 @@
-import { checkArguments, isObject } from '../core/validation/arguments.ts'
-import { type StoreQueue, type StoreQueueOptions, storeQueue } from '../messaging/queue/store-queue.ts'
+import * as v from 'valibot'
+import type { Logger } from '../core/diagnostics/log.ts'
+import {
+  type EntriesOf,
+  ownLog,
+  resolveOptions,
+  storedName,
+  withEntries,
+} from '../core/validation/option-schemas.ts'
+import { createQueue, type StoreQueue, StoreQueueOptions } from '../messaging/queue/store-queue.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
 
-export type DatabaseBrokerOptions = StoreQueueOptions
+export interface DatabaseBrokerOptions extends StoreQueueOptions {
+  /**
+   * Set this to make the queue reject a relay after another relay has taken over. The value names the
+   * outbox's store, such as `orders`, and each store needs a different name. Default: none.
+   */
+  readonly source?: string | undefined
+  /** Receives warnings and errors. Default: the logger of the queue's `holdfast()`. */
+  readonly log?: Logger | undefined
+}
+
+const Options = withEntries(StoreQueueOptions, {
+  source: v.optional(storedName(100)),
+  log: ownLog,
+} satisfies EntriesOf<Omit<DatabaseBrokerOptions, keyof StoreQueueOptions>>)
 
 /**
  * Returns a broker that keeps events in the queue of another database. Services with separate databases can
@@ -19,6 +40,11 @@ export type DatabaseBrokerOptions = StoreQueueOptions
  */
 export function databaseBroker(other: AnyHoldfast, options: DatabaseBrokerOptions = {}): StoreQueue {
   const { store, log } = internalsOf('databaseBroker', other)
-  checkArguments('databaseBroker', isObject('options', options))
-  return storeQueue(store, { log, ...options })
+  const resolved = resolveOptions('databaseBroker', Options, options)
+  const { setMover: _, ...queue } = createQueue(store, {
+    ...resolved,
+    use: 'broker',
+    log: resolved.log ?? log,
+  })
+  return queue
 }

@@ -4,13 +4,12 @@ import { CONTEXT_HEADER, restoreContext } from '../core/context/carrier.ts'
 import { checkArguments, isObject } from '../core/validation/arguments.ts'
 import { fromWire } from '../messaging/broker/envelope.ts'
 import { type RawHeader, toBytes } from '../messaging/broker/record.ts'
-import type { ResolvedConsumer } from '../messaging/inbox/consumer-options.ts'
+import type { ConsumerDefinition } from '../messaging/inbox/consumer-options.ts'
 import { handleMessage } from '../messaging/inbox/handle.ts'
 import { type ReceivedMessage, toStorableMessage } from '../messaging/inbox/received-message.ts'
 import { traceHandling } from '../messaging/inbox/trace-handling.ts'
 import { refuseNesting } from '../store/orm/application-tx.ts'
 import type { Store } from '../store/store.ts'
-import { runSteps } from '../store/transaction/steps.ts'
 
 /** A record as your own client has received it. */
 export interface ClientRecord {
@@ -27,7 +26,7 @@ export interface ClientRecord {
 
 export async function handleRecord(
   store: Store,
-  consumer: Omit<ResolvedConsumer, 'broker'>,
+  consumer: ConsumerDefinition,
   record: ClientRecord,
 ): Promise<void> {
   const { topic, group, handler, batchHandler, handlerTimeoutMs: timeoutMs, isolation } = consumer
@@ -64,7 +63,7 @@ export async function handleRecord(
         const context = { signal: tx.signal, attempt: 1 }
         const work = (received: ReceivedMessage) =>
           handler === undefined ? batchHandler?.(tx, [received], context) : handler(tx, received, context)
-        return Promise.resolve(runSteps(handleMessage(tx, message, work, consumer)))
+        return handleMessage(tx, message, work, consumer)
       },
       { timeoutMs, isolation, application: true },
     )

@@ -4,7 +4,7 @@ import * as v from 'valibot'
 import { allTables } from '../admin/tables/index.ts'
 import type { ContextCarrier } from '../core/context/carrier.ts'
 import type { Logger } from '../core/diagnostics/log.ts'
-import { checkArguments, isFunction, isObject, isOptions } from '../core/validation/arguments.ts'
+import { checkArguments, isFunction, isObject } from '../core/validation/arguments.ts'
 import type { Stored } from '../core/validation/codec.ts'
 import {
   type EntriesOf,
@@ -16,16 +16,17 @@ import {
   valueThat,
 } from '../core/validation/option-schemas.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
-import { createOutbox } from '../messaging/outbox/outbox.ts'
+import { DEFAULT_OUTBOX, Outbox } from '../messaging/outbox/outbox.ts'
 import { createStore } from '../store/create-store.ts'
 import type { Engine } from '../store/engine/engine.ts'
 import { migrate } from '../store/migrations/migration-runner.ts'
 import { DEFAULT_SCHEMA } from '../store/migrations/private-schema.ts'
 import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
 import type { TransactionOptions } from '../store/store.ts'
+import { transactionEntries } from '../store/transaction/transaction-options.ts'
 import type { SagaContext } from '../workflows/saga/definition.ts'
 import { type AnyHoldfast, INTERNALS, type Internals, type WorkDefinition } from './internals.ts'
-import { OnceOptions, type OnceRequest, type OnceSettings, runOnce } from './once.ts'
+import { OnceOptions, type OnceRequest, type OnceSettings, once } from './once.ts'
 import {
   type CronOptions,
   type CronWork,
@@ -197,7 +198,13 @@ export interface Holdfast<Tx> extends AnyHoldfast {
 /** The type of `tx`, for functions that take it as a parameter: `(tx: TxOf<typeof hf>) => …`. */
 export type TxOf<H> = H extends Holdfast<infer Tx> ? Tx : never
 
-const Options = v.object({
+const TransactionSchema = v.object({
+  ...transactionEntries,
+  readOnly: v.optional(flag),
+} satisfies EntriesOf<HoldfastTransactionOptions>)
+
+/** Each `holdfast` function extends this schema with its own options. */
+export const HoldfastOptions = v.object({
   schema: v.optional(storedName(63)),
   once: v.optional(OnceOptions, {}),
   broker: v.optional(
@@ -225,24 +232,23 @@ const Options = v.object({
 /** `onClose` ends the connections that the caller opened for this object. */
 export function assembleHoldfast<Tx>(
   engine: Engine,
-  given: HoldfastOptions,
+  options: v.InferOutput<typeof HoldfastOptions>,
   onClose?: () => Promise<void>,
 ): Holdfast<Tx> {
-  const options = resolveOptions('holdfast', Options, given)
-  const log = options.log
+  const { log } = options
   const hasSchemas = engine.dialect.name === 'postgres'
   const { schema = hasSchemas ? DEFAULT_SCHEMA : undefined } = options
   checkArguments('holdfast', schema === undefined || hasSchemas || 'the option schema needs PostgreSQL')
   const store = createStore(engine, { schema, context: options.context })
   const internals: Internals = {
     store,
-    outbox: createOutbox(store, { log }),
+    outbox: new Outbox(store, DEFAULT_OUTBOX, log),
     log,
     openBroker: options.broker,
     brokers: new Map(
       Object.entries(options.brokers).map(([name, openBroker]) => [
         name,
-        { outbox: createOutbox(store, { name, log }), openBroker },
+        { outbox: new Outbox(store, name, log), openBroker },
       ]),
     ),
     onceRetentionMs: options.once.retentionMs,
@@ -254,15 +260,17 @@ export function assembleHoldfast<Tx>(
     topic: (name, definition) => defineTopic(internals, name, definition),
     saga: (name, code, given) => defineSaga(internals, name, code, given),
     cron: (name, schedule, work, given) => defineCron(internals, name, schedule, work, given),
-    async transaction(work, given = {}) {
-      checkArguments('transaction', isFunction('the work', work), isOptions('options', given, 'application'))
-      refuseNesting('transaction', store)
-      return store.transaction(async (open) => work(applicationTx<Tx>(open)), { ...given, application: true })
+    async transaction(work, given) {
+      checkArguments('hf.transaction', isFunction('the work', work))
+      const settings =
+        given === undefined ? undefined : resolveOptions('hf.transaction', TransactionSchema, given)
+      refuseNesting('hf.transaction', store)
+      return store.transaction(async (open) => work(applicationTx<Tx>(open)), {
+        ...settings,
+        application: true,
+      })
     },
-    async once(request, work, given = {}) {
-      checkArguments('once', isOptions('options', given, 'application'))
-      return (await runOnce(internals, request, work, { ...given, ifRunning: 'wait' })).result as never
-    },
+    once: (request, work, given) => once(internals, request, work, given) as never,
     worker: (definitions, given) => createWorker(internals, definitions, given),
     async migrate() {
       await migrate(store, allTables)

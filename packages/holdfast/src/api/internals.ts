@@ -4,8 +4,7 @@ import type { Log } from '../core/diagnostics/log.ts'
 import { checkArguments, show } from '../core/validation/arguments.ts'
 import { INTERNALS, WORK } from '../core/validation/private-keys.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
-import type { ConsumerBase } from '../messaging/inbox/consumer-options.ts'
-import type { ConsumerWork } from '../messaging/inbox/inbox.ts'
+import type { ConsumerDefinition } from '../messaging/inbox/consumer-options.ts'
 import type { Outbox } from '../messaging/outbox/outbox.ts'
 import type { Background } from '../primitives/worker/background.ts'
 import type { Store } from '../store/store.ts'
@@ -42,14 +41,9 @@ export interface AnyHoldfast {
   readonly [INTERNALS]: Internals
 }
 
-export interface DefinedConsumer {
-  readonly topic: string
-  readonly group: string
-  readonly from: 'earliest' | 'latest'
-  readonly maxPayloadBytes: number
+export interface DefinedConsumer extends ConsumerDefinition {
   /** The topic's own broker, if it names one. */
   readonly transport?: Transport | undefined
-  readonly options: Omit<ConsumerBase, 'broker'> & ConsumerWork
 }
 
 /** The work that one definition adds to a worker. */

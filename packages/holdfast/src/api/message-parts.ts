@@ -7,10 +7,11 @@ import type { Log } from '../core/diagnostics/log.ts'
 import { isPermanent } from '../core/errors/errors.ts'
 import { orAbort } from '../core/time/abort.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
-import type { Consumer } from '../messaging/inbox/consumer.ts'
-import { createInbox } from '../messaging/inbox/inbox.ts'
+import { type Consumer, createConsumer } from '../messaging/inbox/consumer.ts'
+import type { ResolvedConsumer } from '../messaging/inbox/consumer-options.ts'
 import { repartition } from '../messaging/inbox/parked-rows.ts'
-import type { RelayOptions } from '../messaging/outbox/relay/relay-options.ts'
+import { createRelay } from '../messaging/outbox/relay/relay.ts'
+import type { ResolvedRelayOptions } from '../messaging/outbox/relay/relay-options.ts'
 import { createMover } from '../messaging/queue/mover.ts'
 import {
   hasRelay,
@@ -36,10 +37,11 @@ interface MessagePartsOptions {
   readonly log: Log
   readonly queue: WorkerQueue
   readonly consumers: readonly DefinedConsumer[]
-  readonly relay: Omit<RelayOptions, 'broker'>
-  readonly retentionMs: number
-  /** Adds the worker's own options to those of a consumer. */
-  tune(options: DefinedConsumer['options']): DefinedConsumer['options']
+  readonly relay: Omit<ResolvedRelayOptions, 'broker' | 'log'>
+  /** The worker's own options, which each consumer receives. */
+  readonly shared: Pick<ResolvedConsumer, 'ttlMs' | 'retentionMs'> & {
+    readonly owner: string | undefined
+  } & Partial<Pick<ResolvedConsumer, 'deadLetterPollIntervalMs'>>
   /** Starts a part, and adds it to the worker under this name. Without a part, removes the name. */
   setPart(name: string, part?: Background): void
 }
@@ -88,7 +90,7 @@ export class MessageParts {
     const broker = (await orAbort(brokerOf(owner, transport), life.stopping)) as Broker
     await orAbort(prepareGroups(broker, consumers), life.stopping)
     await this.#use(life, `relay:${outbox.name}`, broker, () =>
-      outbox.relay({ ...relay, broker, log, autostart: false }),
+      createRelay(owner.store, outbox.name, { ...relay, broker, log }),
     )
     for (const consumer of consumers) await this.#consume(life, consumer, broker)
     life.started()
@@ -111,7 +113,7 @@ export class MessageParts {
     await this.#use(life, 'relay', target, (via) =>
       via === queue
         ? createMover(store, queue, { ...relay, outbox: outbox.name, log })
-        : outbox.relay({ ...relay, broker: via, log, autostart: false }),
+        : createRelay(store, outbox.name, { ...relay, broker: via, log }),
     )
     let isSettled = target !== undefined
     for (const consumer of consumers) {
@@ -125,15 +127,14 @@ export class MessageParts {
   }
 
   #consume(life: Life, consumer: DefinedConsumer, via: Broker | undefined): Promise<void> {
-    const { owner, log, queue, retentionMs, tune } = this.#options
+    const { owner, log, queue, shared } = this.#options
     const { store } = owner
     return this.#use(life, partNameOf(consumer), via, async (broker) => {
       const hasMoved = broker === queue || (await hasUsedQueue(store, consumer))
       await orAbort(repartition(store, consumer, { broker, hasMoved }), life.stopping)
       // A group that continues on the broker must not skip what was relayed while it finished the queue.
       const from = hasMoved && broker !== queue ? 'earliest' : consumer.from
-      const inbox = createInbox(store, { retentionMs, maxPayloadBytes: consumer.maxPayloadBytes })
-      return inbox.consumer({ ...tune(consumer.options), from, broker, log, autostart: false })
+      return createConsumer(store, { ...consumer, ...shared, from, broker, log })
     })
   }
 

@@ -2,17 +2,17 @@
 import { createHash } from 'node:crypto'
 import * as v from 'valibot'
 import { HoldfastError } from '../core/errors/errors.ts'
-import { checkArguments, isFunction } from '../core/validation/arguments.ts'
+import { type Check, checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
 import { decodeResult, encodeCompared, encodeResult } from '../core/validation/codec.ts'
 import { canonicalJson } from '../core/validation/json.ts'
 import { ageMs, type EntriesOf, resolveOptions, storedName } from '../core/validation/option-schemas.ts'
-import { pruneEffects } from '../primitives/idempotency/prune.ts'
-import { recordEffect } from '../primitives/idempotency/record.ts'
-import { IDEMPOTENCY_RECORD_KEY_MAX, recordKeyEntries } from '../primitives/idempotency/record-key.ts'
-import { storeEffectResult } from '../primitives/idempotency/result.ts'
+import { pruneIdempotencyRecords } from '../primitives/idempotency/prune.ts'
+import { storeRecordResult, writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
+import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
 import { sql } from '../store/sql/sql.ts'
 import type { OwnTransaction, TransactionOptions } from '../store/store.ts'
+import { transactionEntries } from '../store/transaction/transaction-options.ts'
 import type { Internals } from './internals.ts'
 
 export interface OnceRequest {
@@ -40,11 +40,39 @@ export const OnceOptions = v.object({ retentionMs: v.optional(ageMs, 7 * 86_400_
 
 const RequestSchema = v.object({
   key: storedName(IDEMPOTENCY_RECORD_KEY_MAX.id),
-  scope: recordKeyEntries.phase,
+  scope: v.optional(v.unknown()),
   input: v.optional(v.unknown()),
 } satisfies EntriesOf<OnceRequest>)
 
 export type OnceSettings = Pick<TransactionOptions, 'isolation' | 'timeoutMs' | 'retry' | 'signal'>
+
+const Settings = v.object(transactionEntries satisfies EntriesOf<OnceSettings>)
+
+/** Implements `hf.once`. */
+export async function once<Tx, T>(
+  owner: Internals,
+  request: OnceRequest,
+  work: (tx: Tx) => T | PromiseLike<T>,
+  given: OnceSettings | undefined,
+): Promise<T> {
+  resolveOptions('hf.once', RequestSchema, request)
+  checkArguments(
+    'hf.once',
+    isFunction('the work', work),
+    // A missing user id must not select the scope that all callers share.
+    !('scope' in request) ||
+      ((request.scope ?? '') === ''
+        ? 'scope is undefined or empty; omit it to share keys among all callers'
+        : isScope('scope', request.scope)),
+  )
+  const settings = resolveOptions('hf.once', Settings, given)
+  refuseNesting('hf.once', owner.store)
+  return (await runOnce(owner, request, work, { ...settings, ifRunning: 'wait' })).result
+}
+
+export function isScope(name: string, scope: unknown): Check {
+  return isName(name, scope, IDEMPOTENCY_RECORD_KEY_MAX.phase)
+}
 
 /** The stored text is the hash of the input, a space, and the encoded result. */
 const HASH_LENGTH = 43
@@ -63,27 +91,18 @@ export async function runOnce<Tx, T>(
   work: (tx: Tx) => T | PromiseLike<T>,
   { ifRunning, ...settings }: OnceSettings & { readonly ifRunning: 'wait' | 'refuse' },
 ): Promise<{ readonly result: T; readonly isReplay: boolean }> {
-  const { key, scope = '', input } = resolveOptions('once', RequestSchema, request)
-  checkArguments(
-    'once',
-    isFunction('the work', work),
-    // A missing user id must not select the scope that all callers share.
-    !('scope' in request) ||
-      scope !== '' ||
-      'scope is undefined or empty; omit it to share keys among all callers',
-  )
-  refuseNesting('once', store)
+  const { key, scope = '', input } = request
   const hash = hashOf(input)
   const record = { scope: RECORD_SCOPE, id: key, phase: scope }
   const { stored, isReplay } = await store.transaction(
     async (tx) => {
       if (ifRunning === 'refuse' && (await isRunning(tx, key, scope)))
         throw new HoldfastError('IDEMPOTENCY_KEY_IN_USE', undefined)
-      const recorded = await recordEffect(tx, record)
+      const recorded = await writeIdempotencyRecord(tx, record)
       if (recorded.kind === 'repeated') return { stored: recorded.result ?? '', isReplay: true }
       const result = await work(applicationTx<Tx>(tx))
       const stored = `${hash} ${encodeResult('result of once', result, MAX_RESULT_BYTES) ?? ''}`
-      await storeEffectResult(tx, record, stored)
+      await storeRecordResult(tx, record, stored)
       return { stored, isReplay: false }
     },
     { ...settings, application: true },
@@ -94,7 +113,11 @@ export async function runOnce<Tx, T>(
 
 /** Deletes the keys that are older than the retention time. Workers call this function. */
 export async function pruneOnce({ store, onceRetentionMs }: Internals, signal?: AbortSignal): Promise<void> {
-  await pruneEffects(store, { scope: RECORD_SCOPE, olderThanMs: onceRetentionMs, ...(signal && { signal }) })
+  await pruneIdempotencyRecords(store, {
+    scope: RECORD_SCOPE,
+    olderThanMs: onceRetentionMs,
+    ...(signal && { signal }),
+  })
 }
 
 function hashOf(input: unknown): string {

@@ -1,17 +1,21 @@
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
+import * as v from 'valibot'
 import { HoldfastError } from '../core/errors/errors.ts'
-import { checkArguments, isCount, isObject } from '../core/validation/arguments.ts'
-import { engineOf } from '../store/orm/engine-of.ts'
-import { poolOfStore } from '../store/pool-of.ts'
+import { checkArguments } from '../core/validation/arguments.ts'
+import {
+  count,
+  durationMs,
+  type EntriesOf,
+  oneOf,
+  resolveOptions,
+} from '../core/validation/option-schemas.ts'
 import type { PgPoolLike } from '../store/postgres/postgres-client.ts'
-import { postgres } from '../store/postgres/postgres-store.ts'
+import { PostgresEngine } from '../store/postgres/postgres-engine.ts'
 import type { SqliteDatabaseLike } from '../store/sqlite/sqlite-client.ts'
-import type { SqliteOptions } from '../store/sqlite/sqlite-store.ts'
-import { sqlite } from '../store/sqlite/sqlite-store.ts'
+import { SqliteEngine, type SqliteOptions } from '../store/sqlite/sqlite-engine.ts'
 import type { OwnTransaction } from '../store/store.ts'
-import { assembleHoldfast, type Holdfast, type HoldfastOptions } from './holdfast.ts'
-import { INTERNALS } from './internals.ts'
+import { assembleHoldfast, type Holdfast, HoldfastOptions } from './holdfast.ts'
 
 export interface UrlOptions extends HoldfastOptions, Pick<SqliteOptions, 'synchronous' | 'busyTimeoutMs'> {
   /** PostgreSQL only. The size of the pool. Default 10. */
@@ -39,33 +43,26 @@ export function holdfast(
 ): Holdfast<OwnTransaction> {
   const [url, options = {}] = given.length === 0 ? ['sqlite:holdfast.db'] : given
   // The message never repeats the address, which may contain a password.
-  checkArguments('holdfast', isAddress(url), isObject('options', options))
-  const { maxConnections = 10, synchronous, busyTimeoutMs, ...rest } = options
-  checkArguments('holdfast', isCount('maxConnections', maxConnections, 1, 10_000))
+  checkArguments('holdfast', isAddress(url))
+  const { maxConnections, synchronous, busyTimeoutMs, ...rest } = resolveOptions('holdfast', Options, options)
   if (url?.startsWith('sqlite:')) {
     const Database = loadSqliteDriver()
-    return assembleHoldfast(
-      engineOf(
-        sqlite({
-          open: () => new Database(url.slice('sqlite:'.length)),
-          ...(synchronous && { synchronous }),
-          ...(busyTimeoutMs !== undefined && { busyTimeoutMs }),
-        }),
-      ),
-      rest,
-    )
+    const open = () => new Database(url.slice('sqlite:'.length))
+    return assembleHoldfast(new SqliteEngine({ open, synchronous, busyTimeoutMs }), rest)
   }
   const { Pool } = load<{ Pool: new (options: object) => OwnPool }>('pg', 'PostgreSQL needs the package pg')
   const pool = new Pool({ connectionString: url, max: maxConnections, allowExitOnIdle: true })
   pool.on?.('error', () => {}) // the pool discards an idle connection that breaks
-  const hf = assembleHoldfast<OwnTransaction>(
-    engineOf(postgres(pool, { prepare: options.prepare })),
-    rest,
-    async () => (pool.ending ? undefined : pool.end()),
-  )
-  poolOfStore.set(hf[INTERNALS].store, pool)
-  return hf
+  const endPool = async () => (pool.ending ? undefined : pool.end())
+  return assembleHoldfast(new PostgresEngine(pool, rest.prepare), rest, endPool)
 }
+
+const Options = v.object({
+  ...HoldfastOptions.entries,
+  maxConnections: v.optional(count(1, 10_000), 10),
+  synchronous: v.optional(oneOf('full', 'normal')),
+  busyTimeoutMs: v.optional(durationMs()),
+} satisfies EntriesOf<UrlOptions>)
 
 interface OwnPool extends PgPoolLike {
   readonly ending: boolean

@@ -190,7 +190,7 @@ export function createReplica<Tx, const C extends Collections>(
     confirmed: (change, given) => waitForMembers(store, settings, change, given),
     answer: (question) => servePull(store, settings, question),
     staleness: () => readStaleness(store, settings),
-    status: () => collectReplicaStatus(store, { id, members, outbox: local.outbox }),
+    status: () => collectReplicaStatus(store, local.options),
     conflicts: (filter) => listConflicts(store, filter),
     conflict: (conflictId) => showConflict(store, conflictId),
 

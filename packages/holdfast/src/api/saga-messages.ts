@@ -2,8 +2,9 @@
 
 import { isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
-import type { Broker } from '../messaging/broker/broker.ts'
-import { resolveConsumerOptions } from '../messaging/inbox/consumer-options.ts'
+import { defaultsOf } from '../core/validation/option-schemas.ts'
+import { ConsumerOptions } from '../messaging/inbox/consumer-options.ts'
+import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { callIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction } from '../store/store.ts'
 import { checkStepCall } from '../workflows/participant/call-options.ts'
@@ -122,20 +123,18 @@ export function replyToSaga<Tx>(
  */
 export function defineSagaReplies(hf: AnyHoldfast, topic: string): WorkDefinition & ReplyTopic {
   const owner = internalsOf('defineSagaReplies', hf)
-  checkArguments('defineSagaReplies', isName('the topic', topic))
-  const group = 'sagas'
-  const options: DefinedConsumer['options'] = {
+  checkArguments('defineSagaReplies', isName('the topic', topic, IDEMPOTENCY_RECORD_KEY_MAX.phase))
+  const consumer: DefinedConsumer = {
+    ...defaultsOf(ConsumerOptions),
     topic,
-    group,
+    group: 'sagas',
     onFailure: 'skip',
     handler: async (tx, message) => void (await deliverReply(tx, message)),
+    maxBatchSize: 1,
+    maxPayloadBytes: 1_048_576,
   }
-  const { from } = resolveConsumerOptions({ ...options, broker: { subscribe() {} } as unknown as Broker })
   return {
-    [WORK]: {
-      owner,
-      consumer: { topic, group, from, maxPayloadBytes: 1_048_576, options },
-    },
+    [WORK]: { owner, consumer },
     [INTERNALS]: { replyTopic: topic },
   }
 }

@@ -7,29 +7,31 @@ import * as v from 'valibot'
 import { checkArguments, isFunction, isName, isObject, isSchema } from '../core/validation/arguments.ts'
 import {
   count,
+  durationMs,
   type EntriesOf,
   flag,
   functionOf,
   oneOf,
   resolveOptions,
   storedName,
+  TEN_YEARS_MS,
   valueThat,
 } from '../core/validation/option-schemas.ts'
 import type { SchemaInput, SchemaOutput, StandardSchemaV1 } from '../core/validation/standard-schema.ts'
-import type { Broker } from '../messaging/broker/broker.ts'
 import { applicationHeaders, isReservedHeader } from '../messaging/broker/record.ts'
 import {
   type BatchHandler,
-  type ConsumerBase,
+  ConsumerOptions,
+  fitsWithTopic,
   type Handler,
   type HandlerContext,
-  resolveConsumerOptions,
 } from '../messaging/inbox/consumer-options.ts'
 import { idempotencyRecordOf } from '../messaging/inbox/handle.ts'
 import { type ReceivedMessage, storableName } from '../messaging/inbox/received-message.ts'
-import { recordEffect } from '../primitives/idempotency/record.ts'
+import { writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { applicationTx } from '../store/orm/application-tx.ts'
+import { stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps } from '../store/transaction/steps.ts'
 import type { CommandTopic } from '../workflows/saga/definition.ts'
@@ -109,18 +111,7 @@ export type EventHandlers<Tx, E extends Events> = {
   readonly [Type in keyof E]?: (tx: Tx, data: SchemaOutput<E[Type]>, context: EventContext) => unknown
 }
 
-const TUNING = [
-  'retry',
-  'onFailure',
-  'concurrency',
-  'prefetch',
-  'handlerTimeoutMs',
-  'isolation',
-  'deadLetterPollIntervalMs',
-  'from',
-] as const
-
-export interface TopicConsumerOptions extends Pick<ConsumerBase, (typeof TUNING)[number]> {
+export interface TopicConsumerOptions extends ConsumerOptions {
   /** Set it to false if you call `handle`. A worker then only deletes the consumer's old records. Default true. */
   readonly subscribe?: boolean | undefined
 }
@@ -218,12 +209,20 @@ const Definition = v.object({
 } satisfies EntriesOf<TopicDefinition<Events>>)
 
 const consumerEntries = {
-  ...Object.fromEntries(TUNING.map((name) => [name, v.optional(v.unknown())])), // `resolveConsumerOptions` checks them
+  ...ConsumerOptions.entries,
   subscribe: v.optional(flag, true),
-}
-const ConsumerOptions = v.object(consumerEntries)
+} satisfies EntriesOf<TopicConsumerOptions>
+const SingleOptions = v.object(consumerEntries)
 const BatchOptions = v.object({ ...consumerEntries, maxBatchSize: v.optional(count(1, 10_000), 100) })
-const PUBLISH_OPTIONS = ['id', 'delayMs', 'headers']
+
+const Publish = v.object({
+  id: v.optional(storedName()),
+  // The delay may exceed the limit of `setTimeout`, because the due time is stored in the database.
+  delayMs: v.optional(durationMs({ min: 0, max: TEN_YEARS_MS })),
+  headers: v.optional(
+    valueThat<Record<string, string>>('an object of strings', (value) => isObject('headers', value) === true),
+  ),
+} satisfies EntriesOf<PublishOptions>)
 
 /** @throws CONFIG_INVALID with all problems */
 export function defineTopic<Tx, E extends Events>(
@@ -260,24 +259,38 @@ export function defineTopic<Tx, E extends Events>(
     // The inbox has recorded the id of the record. `decode` may have found the producer's id inside it.
     if (event.id !== message.id) {
       const record = idempotencyRecordOf(group, { topic, id: storableName(event.id) })
-      if ((await recordEffect(tx, record)).kind === 'repeated') return undefined
+      if ((await writeIdempotencyRecord(tx, record)).kind === 'repeated') return undefined
     }
     const { key, publishedAtMs } = message
     return { ...event, key: key ?? '', headers: applicationHeaders(message), publishedAtMs }
   }
 
   function define(
+    subject: string,
     group: string,
-    { subscribe, ...work }: { subscribe: boolean } & Record<string, unknown>,
+    {
+      subscribe,
+      ...work
+    }: v.InferOutput<typeof BatchOptions> & Pick<DefinedConsumer, 'handler' | 'batchHandler'>,
   ): TopicConsumer {
-    checkArguments('topic.consumer', isName('name', group, 150))
-    const options = { ...work, topic, group, isRaw: decode !== undefined } as DefinedConsumer['options']
-    const checked = resolveConsumerOptions({ ...options, broker: { subscribe() {} } as unknown as Broker })
-    const consumer = { topic, group, from: checked.from, maxPayloadBytes, transport, options }
+    checkArguments(subject, isName('name', group, 150))
+    checkArguments(subject, fitsWithTopic(group, topic))
+    const consumer = { ...work, topic, group, isRaw: decode !== undefined, maxPayloadBytes, transport }
     return {
       [WORK]: subscribe ? { owner, consumer } : { owner, unsubscribed: consumer },
-      handle: (record) => handleRecord(owner.store, { ...checked, maxPayloadBytes }, record),
+      handle: (record) => handleRecord(owner.store, consumer, record),
     }
+  }
+
+  const publishCall = { subject: 'topic.publish', store: owner.store, queues: true }
+
+  function* publish(tx: Transaction, type: string, data: unknown, options: PublishOptions | undefined) {
+    const message = yield* format.toMessage(
+      type,
+      data,
+      options === undefined ? undefined : resolvePublishOptions(options),
+    )
+    return yield* outbox.publishSteps(tx, message)
   }
 
   return {
@@ -289,10 +302,7 @@ export function defineTopic<Tx, E extends Events>(
     name: topic,
 
     publish: (tx, type, data, options) =>
-      outbox.publishFrom(tx as AnyTransaction, 'topic.publish', () => {
-        if (options !== undefined) checkPublishOptions(options)
-        return format.toMessage(type, data, options as Parameters<typeof format.toMessage>[2])
-      }),
+      stepsIn(tx as AnyTransaction, publishCall, (open) => publish(open, type, data, options)),
 
     consumer(name, given, options) {
       checkArguments('topic.consumer', isObject('handlers', given))
@@ -306,41 +316,37 @@ export function defineTopic<Tx, E extends Events>(
           format.declares(type) === true ? isFunction(`handlers.${type}`, handler) : format.declares(type),
         ),
       )
-      const tuning = resolveOptions('topic.consumer', ConsumerOptions, options)
-      const handler: Handler<unknown> = async (open, message, context) => {
+      const tuning = resolveOptions('topic.consumer', SingleOptions, options)
+      const handler: Handler = async (open, message, context) => {
         const event = await toEvent(open, name, message, (type) => handlers.has(type))
         if (event === undefined) return
         const { type, data, ...info } = event
         await handlers.get(type)?.(applicationTx<Tx>(open), data, { ...info, ...context })
       }
-      return define(name, { ...tuning, handler })
+      return define('topic.consumer', name, { ...tuning, handler, maxBatchSize: 1 })
     },
 
     batchConsumer(name, handler, options) {
       checkArguments('topic.batchConsumer', isFunction('the handler', handler))
-      const { maxBatchSize, ...tuning } = resolveOptions('topic.batchConsumer', BatchOptions, options)
-      const batchHandler: BatchHandler<unknown> = async (open, messages, context) => {
+      const tuning = resolveOptions('topic.batchConsumer', BatchOptions, options)
+      const batchHandler: BatchHandler = async (open, messages, context) => {
         const received = []
         for (const message of messages) received.push(await toEvent(open, name, message, () => true))
         const events = received.filter((event) => event !== undefined)
         if (events.length > 0) await handler(applicationTx<Tx>(open), events as ReceivedEvent<E>[], context)
       }
-      return define(name, { ...tuning, batchHandler, batch: { maxSize: maxBatchSize } })
+      return define('topic.batchConsumer', name, { ...tuning, batchHandler })
     },
   }
 }
 
-/** Checks only the names. The outbox checks the values. */
-function checkPublishOptions(options: PublishOptions): void {
-  checkArguments('topic.publish', isObject('options', options))
+function resolvePublishOptions(given: PublishOptions): PublishOptions {
+  const options = resolveOptions('topic.publish', Publish, given)
   checkArguments(
     'topic.publish',
-    ...Object.keys(options).map(
-      (name) =>
-        PUBLISH_OPTIONS.includes(name) || `unknown option "${name}" (known: ${PUBLISH_OPTIONS.join(', ')})`,
-    ),
     ...Object.keys(options.headers ?? {}).map(
       (name) => !isReservedHeader(name) || `the header ${name} is reserved`,
     ),
   )
+  return options
 }

@@ -1,23 +1,19 @@
 import * as v from 'valibot'
-import { checkArguments, isObject } from '../core/validation/arguments.ts'
 import {
   abortSignal,
   durationMs,
   type EntriesOf,
   resolveOptions,
   storedName,
-  valueThat,
+  TEN_YEARS_MS,
 } from '../core/validation/option-schemas.ts'
-import { inboxEntries } from '../messaging/inbox/inbox.ts'
-import { type RelayOptions, resolveRelayOptions } from '../messaging/outbox/relay/relay-options.ts'
-import { type StoreQueueOptions, storeQueue } from '../messaging/queue/store-queue.ts'
+import { RelayOptions } from '../messaging/outbox/relay/relay-options.ts'
+import { StoreQueueOptions } from '../messaging/queue/store-queue.ts'
 import { leaseTtlMs } from '../primitives/lease/acquire.ts'
 import { OWNER_LABEL_MAX } from '../primitives/lease/owner.ts'
 import { type SagaRunnerOptions, SagaRunnerSchema } from '../workflows/saga/runner/runner-options.ts'
 import { stepRetentionMs } from './barriers.ts'
-import type { DefinedWork, Internals } from './internals.ts'
-
-type SetByWorker = 'broker' | 'autostart' | 'log' | 'signal' | 'owner' | 'sagas' | 'recurring' | 'source'
+import type { DefinedWork } from './internals.ts'
 
 export interface WorkerOptions {
   /** The worker's label in `holdfast status`. It need not be unique. Default: host and process id. */
@@ -31,9 +27,9 @@ export interface WorkerOptions {
    * Tunes the relay, which sends committed events to the broker. The queue in the database needs none.
    * Default: see `RelayOptions`.
    */
-  readonly relay?: Omit<RelayOptions, SetByWorker> | undefined
+  readonly relay?: RelayOptions | undefined
   /** Tunes the queue in the database, for example its `retentionMs`. Default: see `StoreQueueOptions`. */
-  readonly queue?: Omit<StoreQueueOptions, SetByWorker> | undefined
+  readonly queue?: StoreQueueOptions | undefined
   /**
    * `retentionMs` is how long consumers remember handled events. A duplicate that arrives later is handled
    * again. Default: 7 days.
@@ -64,14 +60,15 @@ export interface WorkerDrainOptions {
   readonly signal?: AbortSignal | undefined
 }
 
-const tuning = <T>() => v.optional(valueThat<T>('an object', (value) => isObject('options', value) === true))
-
 const Options = v.object({
   owner: v.optional(storedName(OWNER_LABEL_MAX)),
   ttlMs: v.optional(leaseTtlMs),
-  relay: tuning<WorkerOptions['relay']>(),
-  queue: tuning<WorkerOptions['queue']>(),
-  inbox: v.optional(v.object({ retentionMs: inboxEntries.retentionMs }), {}),
+  relay: v.optional(RelayOptions, {}),
+  queue: v.optional(StoreQueueOptions, {}),
+  inbox: v.optional(
+    v.object({ retentionMs: v.optional(durationMs({ max: TEN_YEARS_MS }), 604_800_000) }),
+    {},
+  ),
   participants: v.optional(v.object({ retentionMs: stepRetentionMs }), {}),
   sagas: v.optional(SagaRunnerSchema, {}),
 } satisfies EntriesOf<WorkerOptions>)
@@ -82,32 +79,17 @@ export const DrainOptions = v.object({
   signal: v.optional(abortSignal),
 } satisfies EntriesOf<WorkerDrainOptions>)
 
-const SET_BY_WORKER = ['broker', 'autostart', 'log', 'signal', 'owner', 'sagas', 'recurring', 'source']
-
-/** Checks the options of each part now, although the parts are created only by `start`. */
-export function resolveWorkerOptions(
-  { store }: Internals,
-  all: readonly DefinedWork[],
-  given?: WorkerOptions,
-) {
-  const { owner, ttlMs, inbox, participants, ...parts } = resolveOptions('hf.worker', Options, given)
-  checkArguments(
-    'hf.worker',
-    ...Object.entries(parts).flatMap(([part, options = {}]) =>
-      SET_BY_WORKER.map((name) => !(name in options) || `unknown option "${part}.${name}"`),
-    ),
-  )
-  const relay = { owner, ttlMs, ...parts.relay }
-  resolveRelayOptions({ ...relay, broker: storeQueue(store, parts.queue) })
+/** @throws CONFIG_INVALID with all problems */
+export function resolveWorkerOptions(all: readonly DefinedWork[], given?: WorkerOptions) {
+  const options = resolveOptions('hf.worker', Options, given)
   const sagas = {
-    owner,
-    ...parts.sagas,
-    ttlMs: parts.sagas.ttlMs ?? ttlMs,
+    ...options.sagas,
+    owner: options.owner,
+    ttlMs: options.sagas.ttlMs ?? options.ttlMs,
     sagas: [...new Set(all.flatMap(({ saga }) => saga ?? []))],
     recurring: all.flatMap(({ recurring }) => recurring ?? []),
   }
-  const sagaRetentionMs = sagas.sagas.length > 0 && sagas.retentionMs
-  return { owner, ttlMs, inbox, participants, relay, queue: parts.queue, sagas, sagaRetentionMs }
+  return { ...options, sagas, sagaRetentionMs: sagas.sagas.length > 0 && sagas.retentionMs }
 }
 
 export type ResolvedWorkerOptions = ReturnType<typeof resolveWorkerOptions>

@@ -4,6 +4,8 @@ import { withInfoAsDebug } from '../core/diagnostics/log.ts'
 import { isHoldfastError, isPermanent } from '../core/errors/errors.ts'
 import { anySignal, orAbort, throwIfAborted } from '../core/time/abort.ts'
 import { pruneInbox } from '../messaging/inbox/consumer.ts'
+import { CONSUMER_TTL_MS } from '../messaging/inbox/consumer-options.ts'
+import { RELAY_TTL_MS } from '../messaging/outbox/relay/relay-options.ts'
 import { createQueue, type WorkerQueue } from '../messaging/queue/store-queue.ts'
 import { queueTables } from '../messaging/queue/tables.ts'
 import { type Background, background } from '../primitives/worker/background.ts'
@@ -54,20 +56,20 @@ export class WorkerRun {
     this.#owner = owner
     this.#all = all
     this.#options = options
-    this.#queue = createQueue(
-      store,
-      { ...options.queue, ...quick, log },
-      { isClaimed: true, isListening: !isDrain },
-    )
-    const shared = { owner: options.owner, ttlMs: options.ttlMs }
+    this.#queue = createQueue(store, { ...options.queue, ...quick, use: isDrain ? 'drain' : 'worker', log })
+    const { owner: label, ttlMs, relay } = options
     this.#messages = new MessageParts({
       owner,
       log,
       queue: this.#queue,
-      relay: { ...options.relay, ...quick },
-      retentionMs: options.inbox.retentionMs,
+      relay: { ...relay, ...quick, owner: label, ttlMs: relay.ttlMs ?? ttlMs ?? RELAY_TTL_MS },
+      shared: {
+        ...options.inbox,
+        owner: label,
+        ttlMs: ttlMs ?? CONSUMER_TTL_MS,
+        ...pick({ deadLetterPollIntervalMs: 50 }),
+      },
       consumers: all.flatMap(({ consumer }) => consumer ?? []),
-      tune: (own) => ({ ...own, ...shared, ...pick({ deadLetterPollIntervalMs: 50 }) }),
       setPart: (name, part) => this.#setPart(name, part),
     })
     const others = new Map<string, Background>()

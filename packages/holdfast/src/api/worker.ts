@@ -69,7 +69,7 @@ export function createWorker(
   given?: WorkerOptions,
 ): Worker {
   const all = checkDefinitions(owner, definitions)
-  const options = resolveWorkerOptions(owner, all, given)
+  const options = resolveWorkerOptions(all, given)
   const createdAt = new Date(owner.store.clock.now())
   let run: WorkerRun | undefined
   /** Serializes drains, so that one drain does not stop the run of another. */

@@ -2,7 +2,7 @@ import type { TableSet } from '../store/migrations/migration-runner.ts'
 import { compileSql, sql } from '../store/sql/sql.ts'
 import type { Store } from '../store/store.ts'
 
-/** Returns the names of all tables in a table set, without the configured prefix. Runs no SQL. */
+/** Returns the names of all tables in a table set, without the prefix. Runs no SQL. */
 export function tableNamesOf({ migrations }: TableSet, dialect: 'sqlite' | 'postgres'): string[] {
   const names = new Set<string>()
   for (const { statements } of migrations) {
@@ -15,7 +15,7 @@ export function tableNamesOf({ migrations }: TableSet, dialect: 'sqlite' | 'post
   return [...names]
 }
 
-/** Checks which of the tables do not exist, and returns their names with the configured prefix. */
+/** Checks which of the tables do not exist, and returns their names with the prefix. */
 export async function missingTables(store: Store, names: readonly string[]): Promise<string[]> {
   if (store.dialect.name === 'sqlite') {
     const rows = await store.read<{ name: string }>("select name from sqlite_master where type = 'table'")

@@ -4,11 +4,12 @@ import { parseEnv } from 'node:util'
 import { readDatabase } from '../admin/api/queries/database.ts'
 import { allTables } from '../admin/tables/index.ts'
 import { isHoldfastError } from '../core/errors/errors.ts'
+import { createStore } from '../store/create-store.ts'
 import { DEFAULT_SCHEMA } from '../store/migrations/private-schema.ts'
 import type { PgPoolLike } from '../store/postgres/postgres-client.ts'
-import { postgres } from '../store/postgres/postgres-store.ts'
+import { PostgresEngine } from '../store/postgres/postgres-engine.ts'
 import { sql } from '../store/sql/sql.ts'
-import { sqlite } from '../store/sqlite/sqlite-store.ts'
+import { SqliteEngine } from '../store/sqlite/sqlite-engine.ts'
 import type { Store } from '../store/store.ts'
 import { CliError, usageError } from './cli-error.ts'
 import { EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from './command.ts'
@@ -160,9 +161,13 @@ export async function withUnconnectedStore<T>(invocation: Invocation, use: (stor
     throw new Error('this store only generates SQL and cannot connect')
   }
   if (storeAddress(withApplicationAddress(invocation)).kind === 'postgres')
-    return use(postgres({ connect: never }, { schema: givenSchema(invocation) ?? DEFAULT_SCHEMA }))
+    return use(
+      createStore(new PostgresEngine({ connect: never }), {
+        schema: givenSchema(invocation) ?? DEFAULT_SCHEMA,
+      }),
+    )
   refuseSchema(invocation)
-  return use(sqlite({ open: never }))
+  return use(createStore(new SqliteEngine({ open: never })))
 }
 
 /** Parses --store or HOLDFAST_STORE. The errors for an invalid address never contain the password. */
@@ -205,7 +210,7 @@ async function openSqlite(
   }
   if (existsSync(path) && !statSync(path).isFile()) throw usageError(`${path} is not a file`)
   const open = await loadSqlite()
-  const store = sqlite({ open: () => open(path) })
+  const store = createStore(new SqliteEngine({ open: () => open(path) }))
   return { kind: 'sqlite', store, path, label: `sqlite:${path}` }
 }
 
@@ -223,7 +228,7 @@ async function openPostgres(
     application_name: 'holdfast-cli',
   })
   // Prepared statements can fail behind a pooling proxy, and gain little in a short command.
-  const storeIn = (schema: string): Store => postgres(pool, { prepare: false, schema })
+  const storeIn = (schema: string): Store => createStore(new PostgresEngine(pool, false), { schema })
   const given = givenSchema(invocation)
   const schema =
     given ??

@@ -63,7 +63,6 @@ export async function findDroppedTables(
   revisions: readonly Revision[],
 ): Promise<DroppedTables[]> {
   const { name: dialect } = store.dialect
-  if (dialect === 'mysql') return []
   // Tables of a newer revision may have other names.
   const migrated = new Set(revisions.filter((r) => r.state === 'current').map((r) => r.capability))
   const parts = sets

@@ -40,7 +40,7 @@ export interface TransactionOptions {
   readonly application?: boolean | undefined
 }
 
-/** Runs transactions on one database. Create a store with `postgres(pool)` or `sqlite({ open })`. */
+/** Runs transactions on one database. `createStore` builds it from an engine. */
 export interface Store extends AsyncDisposable {
   readonly dialect: Dialect
   readonly clock: Clock
@@ -48,7 +48,7 @@ export interface Store extends AsyncDisposable {
   readonly schema: string | undefined
   /** Carries the application's async context with messages and sagas. */
   readonly context?: ContextCarrier | undefined
-  /** Returns the quoted name of one of Holdfast's tables, with the configured schema and prefix. */
+  /** Returns the quoted name of one of Holdfast's tables, with its schema and prefix. */
   table(name: string): Sql
   /** Returns the prefixed name without quotes or schema, for naming indexes and constraints. */
   tableName(name: string): string
@@ -88,18 +88,9 @@ export interface Store extends AsyncDisposable {
   /** Does the same as `autocommit`, but returns the number of changed rows. */
   autocommitExecute(statement: Sql, options?: Parameters<Store['autocommit']>[1]): Promise<number>
 
-  /**
-   * Runs one statement in its own transaction.
-   * @throws UNSUPPORTED if the statement only locks (`select … for update`): the lock would end immediately
-   */
+  /** Runs one statement in its own transaction. */
   query<R extends object = Row>(statement: Sql | string, values?: readonly SqlValue[]): Promise<R[]>
   execute(statement: Sql | string, values?: readonly SqlValue[]): Promise<number>
-
-  /**
-   * Always rejects, because a row lock needs an open transaction. Use `tx.lockRows` instead.
-   * @throws UNSUPPORTED
-   */
-  lockRows(...lock: Parameters<TransactionBase['lockRows']>): Promise<never>
 
   /** Prepared transactions for two-phase commit. Undefined on SQLite, which does not support them. */
   readonly prepared: PreparedTransactions | undefined

@@ -1,12 +1,12 @@
 /** Names and payloads are untrusted input, so every command must escape them. */
 
 import { expect, it } from 'vitest'
+import { createOutbox } from '../../../../test/support/message-engines.ts'
 import { locksOn } from '../../../../test/support/on-store.ts'
 import { freshStore } from '../../../../test/support/stores.ts'
 import type { Command } from '../../src/cli/command.ts'
 import { runCli } from '../../src/cli/run-cli.ts'
 import { putDeadLetter } from '../../src/messaging/dead-letters/insert-dead-letter.ts'
-import { createOutbox } from '../../src/messaging/outbox/outbox.ts'
 import { fence } from '../../src/primitives/fence/fence.ts'
 import { acquireLease } from '../../src/primitives/lease/acquire.ts'
 import { saga } from '../workflows/saga/engine.ts'

@@ -1,11 +1,9 @@
 /** `status` and `doctor` must report all waiting work that no process handles. */
 
 import { describe, expect, it } from 'vitest'
+import { createOutbox, startConsumer, storeQueue } from '../../../../test/support/message-engines.ts'
 import { freshStore, type StoreKind, storeKinds } from '../../../../test/support/stores.ts'
 import { until } from '../../../../test/support/wait.ts'
-import { createInbox } from '../../src/messaging/inbox/inbox.ts'
-import { createOutbox } from '../../src/messaging/outbox/outbox.ts'
-import { storeQueue } from '../../src/messaging/queue/store-queue.ts'
 import { deadLetters } from '../messaging/dead-letters/dead-letters.ts'
 import { holdfast } from './run.ts'
 
@@ -32,7 +30,7 @@ describe.each(storeKinds)('unattended work on %s', (kind: StoreKind) => {
         store.transaction((tx) => outbox.publish(tx, { topic, key: 'k', payload: 1 }))
       const broker = storeQueue(store)
       const consume = (handler: () => Promise<void>) =>
-        createInbox(store).consumer({
+        startConsumer(store, {
           broker,
           topic: 'orders.placed',
           group: 'billing',

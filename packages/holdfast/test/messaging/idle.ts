@@ -1,7 +1,6 @@
+import type { TestOutbox, TestRelayOptions } from '../../../../test/support/message-engines.ts'
 import { until } from '../../../../test/support/wait.ts'
 import type { Consumer } from '../../src/messaging/inbox/consumer.ts'
-import type { Outbox } from '../../src/messaging/outbox/outbox.ts'
-import type { RelayOptions } from '../../src/messaging/outbox/relay/relay-options.ts'
 import type { RelayStats } from '../../src/messaging/outbox/relay/stats.ts'
 import { sql } from '../../src/store/sql/sql.ts'
 import type { Store } from '../../src/store/store.ts'
@@ -22,8 +21,8 @@ export async function untilIdle(consumer: Consumer, { idleMs = 300 } = {}): Prom
 /** Runs a relay until the outbox is empty and no retry is due within `soonMs`. Returns its totals. */
 export async function relayAll(
   store: Store,
-  outbox: Outbox,
-  options: RelayOptions,
+  outbox: TestOutbox,
+  options: TestRelayOptions,
   soonMs = 1_000,
 ): Promise<RelayStats> {
   const { table, dialect } = store

@@ -2,7 +2,7 @@
 
 import { expect, it } from 'vitest'
 import { freshStore } from '../../../../test/support/stores.ts'
-import { recordEffect } from '../../src/primitives/idempotency/record.ts'
+import { writeIdempotencyRecord } from '../../src/primitives/idempotency/record.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../../src/primitives/idempotency/record-key.ts'
 
 /** Reserved words of MariaDB 12, MySQL 9 and PostgreSQL 18 that could name a column. */
@@ -48,10 +48,10 @@ it('accepts effect keys up to 768 characters, which are 3,072 bytes, and refuses
     phase: 'p'.repeat(IDEMPOTENCY_RECORD_KEY_MAX.phase),
   }
   expect((key.scope + key.id + key.phase).length * 4).toBeLessThanOrEqual(3_072)
-  expect(await store.transaction((tx) => recordEffect(tx, key))).toEqual({ kind: 'first' })
+  expect(await store.transaction((tx) => writeIdempotencyRecord(tx, key))).toEqual({ kind: 'first' })
   for (const part of ['scope', 'id', 'phase'] as const) {
     const longer = { ...key, [part]: `${key[part]}x` }
-    await expect(store.transaction((tx) => recordEffect(tx, longer))).rejects.toMatchObject({
+    await expect(store.transaction((tx) => writeIdempotencyRecord(tx, longer))).rejects.toMatchObject({
       code: 'CONFIG_INVALID',
     })
   }

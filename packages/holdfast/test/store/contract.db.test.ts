@@ -4,8 +4,7 @@ import { describeStoreContract } from '../../../../test/contracts/store.ts'
 import { tempFolder } from '../../../../test/support/files.ts'
 import { freshPool } from '../../../../test/support/postgres.ts'
 import { openSqlite, sqliteDrivers } from '../../../../test/support/sqlite.ts'
-import { postgres } from '../../src/store/postgres/postgres-store.ts'
-import { sqlite } from '../../src/store/sqlite/sqlite-store.ts'
+import { postgres, sqlite } from '../../../../test/support/store-engines.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

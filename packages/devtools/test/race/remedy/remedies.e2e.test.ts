@@ -3,7 +3,7 @@
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
-import { postgres } from '../../../../holdfast/src/store/postgres/postgres-store.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { sql } from '../../../../holdfast/src/store/sql/sql.ts'
 import {
   defineRace,

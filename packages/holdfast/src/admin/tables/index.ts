@@ -17,7 +17,7 @@ import { inboxTables } from '../../messaging/inbox/tables.ts'
 import { outboxTables } from '../../messaging/outbox/tables.ts'
 import { queueTables } from '../../messaging/queue/tables.ts'
 import { fenceTables } from '../../primitives/fence/tables.ts'
-import { effectTables } from '../../primitives/idempotency/tables.ts'
+import { idempotencyTables } from '../../primitives/idempotency/tables.ts'
 import { leaseTables } from '../../primitives/lease/tables.ts'
 import { replicaTables } from '../../replication/replica/tables.ts'
 import { auditTables } from '../../store/migrations/audit-tables.ts'
@@ -28,7 +28,7 @@ import { twoPhaseTables } from '../../workflows/two-phase/tables.ts'
 /** All of Holdfast's tables, in creation order. `hf.migrate` creates them. */
 export const allTables: readonly TableSet[] = [
   leaseTables,
-  effectTables,
+  idempotencyTables,
   fenceTables,
   outboxTables,
   deadLetterTables,

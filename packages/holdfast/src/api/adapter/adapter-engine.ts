@@ -10,6 +10,7 @@
 import type { Log } from '../../core/diagnostics/log.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
+import { createStore } from '../../store/create-store.ts'
 import type {
   BeginOptions,
   Engine,
@@ -20,13 +21,10 @@ import type {
   Statements,
   SyncMembership,
 } from '../../store/engine/engine.ts'
-import { engineOf } from '../../store/orm/engine-of.ts'
-import { poolOfStore } from '../../store/pool-of.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
-import { postgres } from '../../store/postgres/postgres-store.ts'
+import { PostgresEngine } from '../../store/postgres/postgres-engine.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
-import { sqlite } from '../../store/sqlite/sqlite-store.ts'
-import type { Store } from '../../store/store.ts'
+import { SqliteEngine } from '../../store/sqlite/sqlite-engine.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import type { AdapterOptions, BuiltInAdapter } from './adapter.ts'
 import { LibrarySession } from './library-session.ts'
@@ -54,7 +52,6 @@ export class AdapterEngine<Tx> implements Engine {
   readonly #base: Engine
   readonly #onlyConnection: PrioritySemaphore | undefined
   readonly #lend: BuiltInAdapter<Tx>['lend']
-  #store: Store | undefined
   #direct: Direct | undefined
   #isClosed = false
 
@@ -69,9 +66,10 @@ export class AdapterEngine<Tx> implements Engine {
     const never = (): never => {
       throw new TypeError('this engine has no connections')
     }
-    this.#base = engineOf(
-      database === 'sqlite' ? sqlite({ open: open ?? never }) : postgres({ connect: never }),
-    )
+    this.#base =
+      database === 'sqlite'
+        ? new SqliteEngine({ open: open ?? never })
+        : new PostgresEngine({ connect: never })
     this.#direct = open && { engine: this.#base }
     this.#onlyConnection = database === 'postgres' ? undefined : new PrioritySemaphore(1)
     // PGlite runs in this process, so there is no other process to notify.
@@ -92,12 +90,11 @@ export class AdapterEngine<Tx> implements Engine {
           ? session.enter(scope as OwnScope, work)
           : this.#enterLent(scope as OwnScope, work),
     }
+    this.#findDirect()
   }
 
-  /** Tells the store's other users, such as the consumers, about the pool. */
-  attach(store: Store): void {
-    this.#store = store
-    this.#findDirect()
+  get pool(): PgPoolLike | undefined {
+    return this.#direct?.pool
   }
 
   begin(options: BeginOptions): Session | Promise<Session> {
@@ -171,10 +168,9 @@ export class AdapterEngine<Tx> implements Engine {
   #findDirect(): Direct | undefined {
     const pool = this.#poolOf?.()
     if (pool === undefined || pool === this.#direct?.pool) return this.#direct
-    const store = postgres(pool, { prepare: this.#options.prepare })
+    const engine = new PostgresEngine(pool, this.#options.prepare)
     const permits = new PrioritySemaphore(Math.max(1, (pool.options?.max ?? 10) - 1))
-    if (this.#store !== undefined) poolOfStore.set(this.#store, pool)
-    this.#direct = { engine: engineOf(store), pool, server: new ServerLink(store), permits }
+    this.#direct = { engine, pool, server: new ServerLink(createStore(engine)), permits }
     return this.#direct
   }
 }

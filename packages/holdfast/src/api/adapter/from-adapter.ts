@@ -1,9 +1,15 @@
-import { toLog } from '../../core/diagnostics/log.ts'
-import { checkArguments, hasMethods, isFunction, isObject } from '../../core/validation/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
+import {
+  type EntriesOf,
+  functionOf,
+  resolveOptions,
+  valueThat,
+} from '../../core/validation/option-schemas.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
 import { CommitGate } from '../../store/orm/gate.ts'
 import type { DetectedTransaction } from '../../store/orm/link.ts'
-import { assembleHoldfast, type Holdfast } from '../holdfast.ts'
+import { assembleHoldfast, type Holdfast, HoldfastOptions } from '../holdfast.ts'
 import type { Adapter, AdapterOptions, BuiltInAdapter } from './adapter.ts'
 import { AdapterEngine } from './adapter-engine.ts'
 import { sendThrough } from './library-session.ts'
@@ -56,26 +62,33 @@ export function fromAdapter<Tx>(adapter: Adapter<Tx>, options?: AdapterOptions<N
       revoke: (tx) => adapter.revoke?.(tx),
     },
     options,
+    'fromAdapter',
   )
 }
 
+const Options = v.object({
+  ...HoldfastOptions.entries,
+  pool: v.optional(valueThat('a pg.Pool', isPool)),
+  transaction: v.optional(functionOf()),
+} satisfies EntriesOf<AdapterOptions<unknown>>)
+
 /** Implements `holdfast(db, options)` for every library. */
-export function connect<Tx>(adapter: BuiltInAdapter<Tx>, given: AdapterOptions<Tx> = {}): Holdfast<Tx> {
-  checkArguments('holdfast', isObject('options', given))
-  const { pool, transaction, ...options } = given
+export function connect<Tx>(
+  adapter: BuiltInAdapter<Tx>,
+  given?: AdapterOptions<Tx>,
+  subject = 'holdfast',
+): Holdfast<Tx> {
+  const { pool, transaction, ...options } = resolveOptions(subject, Options, given)
   checkArguments(
-    'holdfast',
+    subject,
     pool === undefined || adapter.database === 'postgres' || 'the option pool needs a PostgreSQL server',
-    pool === undefined || isPool(pool) || 'the option pool must be a pg.Pool',
-    transaction === undefined || isFunction('the option transaction', transaction),
     transaction === undefined ||
       adapter.query !== undefined ||
       `${adapter.name} on SQLite does not support the option transaction`,
   )
-  const engine = new AdapterEngine(adapter, given, toLog(options.log))
+  const engine = new AdapterEngine(adapter, given ?? {}, options.log)
   const hf = assembleHoldfast<Tx>(engine, options)
   const internals = hf[INTERNALS]
-  engine.attach(internals.store)
   internals.requireBackground = (subject) => engine.requireBackground(subject)
   return hf
 }

@@ -207,8 +207,8 @@ export class LibrarySession<Tx> implements Session {
     if (isHoldfastError(error)) return error
     const original = driverErrorOf(error)
     return this.#adapter.database === 'sqlite'
-      ? translateSqliteError(original, 'holdfast_')
-      : translatePostgresError(original, phase, 'holdfast_')
+      ? translateSqliteError(original)
+      : translatePostgresError(original, phase)
   }
 }
 

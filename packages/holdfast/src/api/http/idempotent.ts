@@ -11,10 +11,11 @@ import {
   resolveOptions,
 } from '../../core/validation/option-schemas.ts'
 import { readBody } from '../../core/validation/read-body.ts'
+import { refuseNesting } from '../../store/orm/application-tx.ts'
 import { isolation } from '../../store/transaction/transaction-options.ts'
 import type { Holdfast } from '../holdfast.ts'
 import { internalsOf } from '../internals.ts'
-import { type OnceSettings, runOnce } from '../once.ts'
+import { isScope, type OnceSettings, runOnce } from '../once.ts'
 
 export interface IdempotentOptions<Context> extends Pick<OnceSettings, 'isolation' | 'timeoutMs'> {
   /**
@@ -96,8 +97,11 @@ export function idempotent<Tx, Context = void>(
     const owner = await scope(request, context)
     checkArguments(
       'idempotent',
-      (typeof owner === 'string' && owner !== '') || 'scope must return the owner of the request',
+      typeof owner === 'string' && owner !== ''
+        ? isScope('the result of scope()', owner)
+        : 'scope must return the owner of the request',
     )
+    refuseNesting('idempotent', internals.store)
     const body = await readBody(request, maxPayloadBytes)
     if (body === undefined) return problem(413, `The request has more than ${maxPayloadBytes} bytes`)
 

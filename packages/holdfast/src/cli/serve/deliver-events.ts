@@ -5,7 +5,9 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { parseHttpAddress } from '../../core/text/secrets.ts'
 import { anySignal } from '../../core/time/abort.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
+import { defaultsOf } from '../../core/validation/option-schemas.ts'
 import { readBody } from '../../core/validation/read-body.ts'
+import { ConsumerOptions } from '../../messaging/inbox/consumer-options.ts'
 import type { ReceivedMessage } from '../../messaging/inbox/received-message.ts'
 import { holdfastEvent } from '../../primitives/thrift/idl.ts'
 import { UNAVAILABLE_STATUSES, unanswered } from '../../workflows/participant/http/call-step.ts'
@@ -37,9 +39,18 @@ export function defineDelivery(
       throw new DeliveryError(error.details.reason, error.details.isUnavailable, error.cause)
     }
   }
-  // The payload is passed on as text, so that large integers stay exact.
-  const options = { topic, group, concurrency, retry, forward, isRaw: true, handler: async () => {} }
-  const consumer = { topic, group, from: 'earliest', maxPayloadBytes: MAX_PAYLOAD_BYTES, options } as const
+  const consumer = {
+    ...defaultsOf(ConsumerOptions),
+    topic,
+    group,
+    concurrency,
+    retry,
+    forward,
+    isRaw: true, // the payload is passed on as text, so that large integers stay exact
+    handler: async () => {},
+    maxBatchSize: 1,
+    maxPayloadBytes: MAX_PAYLOAD_BYTES,
+  }
   return { [WORK]: { owner: hf[INTERNALS], consumer } }
 }
 

@@ -50,6 +50,16 @@ export const failpointNames: readonly string[] = [
   'inbox.retry.begun',
   // After that handler's transaction commits.
   'inbox.retry.committed',
+  // Before each step of the queue that may move messages from the outbox.
+  'queue.move.before',
+  // SQLite only. After messages are copied to the queue, before the same transaction deletes them from the outbox.
+  'queue.move.copied',
+  // After a move commits, before consumers receive its messages.
+  'queue.move.after',
+  // In the transaction that handles or parks a message, before the claim. On PostgreSQL, COMMIT carries the claim.
+  'queue.claim.before',
+  // SQLite only. After the claim has deleted the pending row, before the handler starts.
+  'queue.claim.deleted',
   // After messages are inserted, before the same transaction advances the partition's next offset.
   'store-queue.append.inserted',
   // After old messages are deleted, before the same transaction advances the partition's first offset.

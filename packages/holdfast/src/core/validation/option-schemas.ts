@@ -42,6 +42,23 @@ export function resolveOptions<Schema extends OptionsSchema>(
   return fail(subject, [...problems, ...(result.issues ?? []).map((issue) => problemOf(issue, schema))])
 }
 
+/** Returns the default of each option, for a part that Holdfast sets up itself. */
+export function defaultsOf<Schema extends OptionsSchema>(schema: Schema): v.InferOutput<Schema> {
+  return v.parse(schema, {})
+}
+
+/** Adds options to a schema, and keeps its checks that compare several options. */
+export function withEntries<Schema extends OptionsSchema, More extends v.ObjectEntries>(
+  schema: Schema,
+  more: More,
+): { readonly entries: Entries } & v.GenericSchema<
+  unknown,
+  v.InferOutput<Schema> & v.InferOutput<v.ObjectSchema<More, undefined>>
+> {
+  const [, ...checks] = (schema as { readonly pipe?: readonly unknown[] }).pipe ?? []
+  return v.pipe(v.object({ ...schema.entries, ...more }), ...(checks as [])) as never
+}
+
 function fail(subject: string, problems: readonly string[]): never {
   throw new HoldfastError('CONFIG_INVALID', { subject, problems })
 }
@@ -90,6 +107,9 @@ export function valueThat<T>(
 
 /** The longest delay that `setTimeout` supports. */
 export const TIMER_MAX_MS = 2_147_483_647
+
+/** The upper limit of delays and retention times that are stored in the database. */
+export const TEN_YEARS_MS = 315_576_000_000
 
 /** A duration in milliseconds. By default, it must be positive and short enough for `setTimeout`. */
 export function durationMs({
@@ -166,17 +186,16 @@ export function objectWith<T>(what: string, ...methods: readonly string[]) {
 export const abortSignal = objectWith<AbortSignal>('an AbortSignal', 'addEventListener')
 export const clock = objectWith<Clock>('a clock', 'now', 'monotonic', 'sleep', 'random')
 
-/** The application's logger. Without one, warnings and errors go to the console. */
-export const log = v.optional(
-  v.pipe(
-    objectWith<Logger>('a logger', 'warn', 'error'),
-    v.transform((logger) => toLog(logger)),
-  ),
-  consoleLog,
+const logger = v.pipe(
+  objectWith<Logger>('a logger', 'warn', 'error'),
+  v.transform((given) => toLog(given)),
 )
 
 /** A logger that replaces the logger of `hf`. */
-export const ownLog = v.optional(log.wrapped)
+export const ownLog = v.optional(logger)
+
+/** The application's logger. Without one, warnings and errors go to the console. */
+export const log = v.optional(logger, consoleLog)
 
 /** Checks that the option `name` does not exceed the option `maxName`. Ignores non-numeric values. */
 export function isAtMost<Options extends Readonly<Record<string, unknown>>>(

@@ -15,15 +15,15 @@ export class ByteLimit {
   /** The prefetch to switch to, or undefined while the current prefetch suits the message sizes. */
   nextPrefetch: number | undefined
   readonly #prefetch: number
-  readonly #prefetchMax: number
+  readonly #maxPrefetch: number
   #unsettled = 0
   #unsettledBytes = 0
   #sampled = 0
   #sampledBytes = 0
 
-  constructor({ prefetch, prefetchMax }: { readonly prefetch: number; readonly prefetchMax: number }) {
+  constructor({ prefetch, maxPrefetch }: { readonly prefetch: number; readonly maxPrefetch: number }) {
     this.#prefetch = prefetch
-    this.#prefetchMax = prefetchMax
+    this.#maxPrefetch = maxPrefetch
   }
 
   get isEmpty(): boolean {
@@ -39,7 +39,7 @@ export class ByteLimit {
       this.nextPrefetch = this.#prefetchFor(this.#unsettledBytes / this.#unsettled)
     } else if (this.#sampled === SAMPLE_SIZE) {
       const fitting = this.#prefetchFor(this.#sampledBytes / SAMPLE_SIZE)
-      if (fitting > this.#prefetch && fitting >= Math.min(2 * this.#prefetch, this.#prefetchMax))
+      if (fitting > this.#prefetch && fitting >= Math.min(2 * this.#prefetch, this.#maxPrefetch))
         this.nextPrefetch = fitting
       this.#sampled = 0
       this.#sampledBytes = 0
@@ -54,7 +54,7 @@ export class ByteLimit {
   /** Aims at half of the byte limit, to leave room for messages above the average size. */
   #prefetchFor(meanBytes: number): number {
     return Math.min(
-      this.#prefetchMax,
+      this.#maxPrefetch,
       Math.max(PREFETCH_MIN, Math.floor(UNSETTLED_BYTES_MAX / 2 / meanBytes)),
     )
   }

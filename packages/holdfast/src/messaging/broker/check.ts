@@ -1,5 +1,4 @@
 import * as v from 'valibot'
-import { HoldfastError } from '../../core/errors/errors.ts'
 import { type Check, isName } from '../../core/validation/arguments.ts'
 import {
   count,
@@ -39,18 +38,7 @@ export function checkSubscription(options: SubscribeOptions, partitions = 2 ** 3
     prefetch: count(1, 65_535),
     from: v.optional(oneOf('earliest', 'latest')),
   } satisfies EntriesOf<SubscribeOptions>)
-  resolveOptions('subscribe', Options, options)
-}
-
-export function partitionCountMismatch(
-  broker: string,
-  topic: string,
-  partitions: number,
-  { actual, ...options }: ErrorOptions & { readonly actual?: number } = {},
-): HoldfastError<'CONFIG_INVALID'> {
-  const stored = actual === undefined ? 'a different number of partitions' : `${actual} partitions`
-  const problem = `topic ${JSON.stringify(topic)} has ${stored}, but the option partitions is ${partitions}; correct the option or use a new topic`
-  return new HoldfastError('CONFIG_INVALID', { subject: broker, problems: [problem] }, options)
+  resolveOptions('broker.subscribe', Options, options)
 }
 
 /** Returns `true` if the message is valid, or else a description of the first problem. */

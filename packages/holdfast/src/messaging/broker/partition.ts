@@ -1,4 +1,3 @@
-import { checkArguments, isCount, isObject, isText } from '../../core/validation/arguments.ts'
 import type { Message } from './broker.ts'
 
 /**
@@ -7,8 +6,6 @@ import type { Message } from './broker.ts'
  * @see http://www.isthe.com/chongo/tech/comp/fnv/
  */
 export function partitionOf(key: string, partitions: number): number {
-  if (typeof key !== 'string' || !Number.isInteger(partitions) || partitions < 1)
-    throwInvalidArguments(key, partitions)
   let hash = 0x811c9dc5
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193)
   hash = Math.imul(hash ^ (hash >>> 15), 0x2c1b3c6d)
@@ -17,10 +14,5 @@ export function partitionOf(key: string, partitions: number): number {
 
 /** Returns the partition of a message's key, or of its id if the key is null. */
 export function partitionOfMessage(message: Pick<Message, 'key' | 'id'>, partitions: number): number {
-  checkArguments('partitionOfMessage', isObject('message', message))
   return partitionOf(message.key ?? message.id, partitions)
-}
-
-function throwInvalidArguments(key: unknown, partitions: unknown): void {
-  checkArguments('partitionOf', isText('key', key), isCount('partitions', partitions, 1, 2 ** 31))
 }

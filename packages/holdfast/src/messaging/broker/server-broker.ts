@@ -53,7 +53,7 @@ export function serverBroker(adapter: BrokerAdapter): Broker {
 
     async partitionsOf(options) {
       lifecycle.assertOpen()
-      const place = resolveGroupOptions('partitionsOf', options)
+      const place = resolveGroupOptions('broker.partitionsOf', options)
       return orAbort(adapter.partitionsOf(place), lifecycle.signal).catch((error: unknown) => {
         throw brokerUnavailable(connection.label, error)
       })

@@ -132,7 +132,7 @@ export class ServerSubscription implements Subscription {
     this.#ended.signal.throwIfAborted()
     const { clock } = this.#context
     const { options, createConsumer } = this.#request
-    const limit = new ByteLimit({ prefetch, prefetchMax: options.prefetch })
+    const limit = new ByteLimit({ prefetch, maxPrefetch: options.prefetch })
     this.#consumerEnded = new AbortController()
     const { signal } = this.#consumerEnded
     this.#consumer = createConsumer({ ...options, prefetch })

@@ -1,7 +1,5 @@
 import { randomUUID } from 'node:crypto'
 import { recordError } from '../../core/error-record.ts'
-import { checkArguments, isCount, isName, isObject, isText } from '../../core/validation/arguments.ts'
-import { isTransaction } from '../../store/arguments.ts'
 import type { InsertColumn } from '../../store/sql/dialect.ts'
 import type { Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
@@ -37,19 +35,6 @@ const COLUMNS: readonly InsertColumn[] = [
 
 /** Stores one dead letter in the transaction. Returns its id. */
 export async function putDeadLetter(tx: Transaction, deadLetter: NewDeadLetter): Promise<string> {
-  checkArguments(
-    'putDeadLetter',
-    isTransaction(tx),
-    isObject('deadLetter', deadLetter),
-    isObject('deadLetter.message', deadLetter?.message),
-  )
-  checkArguments(
-    'putDeadLetter',
-    isName('source', deadLetter.source, 300),
-    isCount('attempts', deadLetter.attempts, 0, 2 ** 31 - 1),
-    isObject('deadLetter.message.headers', deadLetter.message.headers),
-    isText('deadLetter.message.payload', deadLetter.message.payload),
-  )
   const [id] = await putDeadLetters(tx, [deadLetter])
   return id as string
 }

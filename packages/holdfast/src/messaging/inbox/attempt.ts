@@ -3,7 +3,7 @@ import { asApplicationWork, asBackgroundWork } from '../../core/diagnostics/chan
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { type Alarm, after } from '../../core/time/timer.ts'
-import { recordEffects } from '../../primitives/idempotency/record.ts'
+import { writeIdempotencyRecords } from '../../primitives/idempotency/record.ts'
 import type { Life } from '../../primitives/worker/background.ts'
 import type { OwnTransaction, Store } from '../../store/store.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
@@ -149,7 +149,7 @@ export class Attempts {
     if (retried !== undefined) return (await retried.claim(tx)) ? works : []
     const { scope, phase } = idempotencyRecordOf(this.#options.group, message)
     const ids = [...new Set(works.map((work) => work.message.id))]
-    const unseen = new Set((await recordEffects(tx, { scope, phase, ids, lease })).first)
+    const unseen = new Set((await writeIdempotencyRecords(tx, { scope, phase, ids, lease })).first)
     return works.filter((work) => unseen.delete(work.message.id))
   }
 

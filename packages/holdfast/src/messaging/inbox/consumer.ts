@@ -1,7 +1,8 @@
 import { aborted } from '../../core/time/abort.ts'
 import { deferred } from '../../core/time/deferred.ts'
-import { pruneEffects } from '../../primitives/idempotency/prune.ts'
-import { effectTables } from '../../primitives/idempotency/tables.ts'
+import { pruneIdempotencyRecords } from '../../primitives/idempotency/prune.ts'
+import { idempotencyTables } from '../../primitives/idempotency/tables.ts'
+import { uniqueOwner } from '../../primitives/lease/owner.ts'
 import { runPartitions } from '../../primitives/lease/run-partitions.ts'
 import { leaseTables } from '../../primitives/lease/tables.ts'
 import { type Background, background, type Life } from '../../primitives/worker/background.ts'
@@ -14,7 +15,7 @@ import { deadLetterTables } from '../dead-letters/tables.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { pruneAttempts } from './crash-records.ts'
 import { retryDeadLetters } from './dead-letter-retries.ts'
-import { handlerConnectionsMax } from './handler-turns.ts'
+import { maxHandlerConnections } from './handler-turns.ts'
 import type { MessageSource } from './message-source.ts'
 import { ConsumerPartition } from './partition.ts'
 import { HandlerRunner, type HandlerTotals } from './runner.ts'
@@ -50,8 +51,22 @@ const DRAIN_MS = 10_000
 /** The maximum number of rows that one pruning transaction deletes. */
 const PRUNE_MAX = 1_000
 
-export function startConsumer(store: Store, retentionMs: number, options: ResolvedConsumer): Consumer {
-  const { group, log, autostart, signal } = options
+/**
+ * Returns a consumer, which handles the messages of `topic` for `group` after it was started. Each message is
+ * handled in one transaction. That transaction contains the handler's writes, the messages that it publishes,
+ * and the record that the message was handled.
+ *
+ * Guarantee: messages of one key are handled one after the other, in the order of delivery, by one process at a
+ * time. A message that keeps failing becomes a dead letter in the same store.
+ *
+ * `owner` is its label in `holdfast status`, and need not be unique. The consumer works as soon as the store, its tables and the broker are available, and retries until then.
+ */
+export function createConsumer(
+  store: Store,
+  given: Omit<ResolvedConsumer, 'owner'> & { readonly owner?: string | undefined },
+): Consumer {
+  const options = { ...given, owner: uniqueOwner(given.owner) }
+  const { group, log } = options
   const totals: HandlerTotals = { handled: 0, duplicates: 0, retries: 0, deadLetters: 0 }
   let run: ConsumerRun | undefined
   let runner: HandlerRunner | undefined
@@ -62,14 +77,13 @@ export function startConsumer(store: Store, retentionMs: number, options: Resolv
       clock: store.clock,
       log,
       drainTimeoutMs: DRAIN_MS,
-      autostart,
-      signal,
+      autostart: false,
     },
     async (life) => {
       await requireTables(store, life.stopping)
       runner = new HandlerRunner(life, store, options, totals)
       run = new ConsumerRun(life, store, options, runner)
-      await run.run(retentionMs).finally(() => runner?.close())
+      await run.run().finally(() => runner?.close())
     },
   )
 
@@ -92,7 +106,7 @@ export function startConsumer(store: Store, retentionMs: number, options: Resolv
 async function requireTables(store: Store, signal: AbortSignal): Promise<void> {
   await store.transaction(
     async (tx) => {
-      for (const set of [leaseTables, effectTables, deadLetterTables, inboxTables])
+      for (const set of [leaseTables, idempotencyTables, deadLetterTables, inboxTables])
         await requireRevision(tx, set)
     },
     // The timeout ensures that an unresponsive database is reported.
@@ -119,7 +133,7 @@ class ConsumerRun {
     this.scheduler = new MessageScheduler(life, runner, options)
     const handlers = store.dialect.singleWriter
       ? 1
-      : Math.min(options.concurrency, handlerConnectionsMax(store))
+      : Math.min(options.concurrency, maxHandlerConnections(store))
     this.#parkingTurns = new PrioritySemaphore(Math.max(1, Math.floor(handlers / 2)))
   }
 
@@ -128,7 +142,7 @@ class ConsumerRun {
   }
 
   /** Runs until the consumer stops. @throws errors that a retry cannot fix */
-  run(retentionMs: number): Promise<void> {
+  run(): Promise<void> {
     const [store, options] = [this.#store, this.#options]
     const found = deferred<void>()
     return runTogether(
@@ -139,7 +153,7 @@ class ConsumerRun {
         if (!life.stopping.aborted) await this.#readTopic(life)
       },
       (life) => retryDeadLetters(life, store, options, this),
-      (life) => keepPruningIdempotencyRecords(life, store, options.group, retentionMs),
+      (life) => keepPruningIdempotencyRecords(life, store, options.group, options.retentionMs),
       ({ stopping }) => Promise.race([this.#failed.promise, aborted(stopping)]),
     )
   }
@@ -207,7 +221,7 @@ export async function pruneInbox(
   signal: AbortSignal,
 ): Promise<'more' | undefined> {
   const limits = { scope: `inbox/${group}`, olderThanMs: retentionMs, limit: PRUNE_MAX }
-  const records = await pruneEffects(store, { ...limits, maxBatches: 1, signal })
+  const records = await pruneIdempotencyRecords(store, { ...limits, maxBatches: 1, signal })
   const attempts = await store.transaction((tx) => pruneAttempts(tx, limits), { signal })
   return Math.max(records, attempts) >= PRUNE_MAX ? 'more' : undefined
 }

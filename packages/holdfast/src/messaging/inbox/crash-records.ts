@@ -11,7 +11,7 @@
  *   suspects therefore run one at a time, and only further crashes count as attempts.
  */
 
-import type { EffectKey } from '../../primitives/idempotency/record-key.ts'
+import type { IdempotencyRecordKey } from '../../primitives/idempotency/record-key.ts'
 import type { LeaseRef } from '../../primitives/lease/lease.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
@@ -71,7 +71,7 @@ const COLUMNS = [
  */
 export async function countStart(
   tx: Transaction,
-  record: Required<EffectKey>,
+  record: Required<IdempotencyRecordKey>,
   isAlone: boolean,
 ): Promise<number | undefined> {
   const table = tx.store.table('inbox_attempt')
@@ -87,7 +87,7 @@ export async function countStart(
 }
 
 /** Call this in the transaction that handles the message or stores its dead letter. */
-export async function deleteAttempts(tx: Transaction, record: Required<EffectKey>): Promise<void> {
+export async function deleteAttempts(tx: Transaction, record: Required<IdempotencyRecordKey>): Promise<void> {
   await tx.execute(
     sql`delete from ${tx.store.table('inbox_attempt')} where ${matchesIdempotencyRecord(record)}`,
   )
@@ -112,6 +112,6 @@ export async function pruneAttempts(
   )
 }
 
-function matchesIdempotencyRecord({ scope, id, phase }: Required<EffectKey>): Sql {
+function matchesIdempotencyRecord({ scope, id, phase }: Required<IdempotencyRecordKey>): Sql {
   return sql`scope = ${scope} and id = ${id} and phase = ${phase}`
 }

@@ -1,4 +1,4 @@
-import { recordEffect } from '../../primitives/idempotency/record.ts'
+import { writeIdempotencyRecord } from '../../primitives/idempotency/record.ts'
 import type { LeaseRef } from '../../primitives/lease/lease.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { OwnTransaction, Store, Transaction } from '../../store/store.ts'
@@ -36,7 +36,7 @@ export async function storeDeadLetter(
     readonly error: unknown
   },
 ): Promise<boolean> {
-  const { kind } = await recordEffect(tx, { ...idempotencyRecordOf(group, message), lease })
+  const { kind } = await writeIdempotencyRecord(tx, { ...idempotencyRecordOf(group, message), lease })
   if (kind === 'repeated') return false
   await putDeadLetter(tx, {
     source: inboxSource(group),

@@ -1,16 +1,8 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
-import { recordOne } from '../../primitives/idempotency/record.ts'
-import type { LeaseRef } from '../../primitives/lease/lease.ts'
+import { writeIdempotencyRecord } from '../../primitives/idempotency/record.ts'
 import type { Transaction } from '../../store/store.ts'
-import { type Steps, wait } from '../../store/transaction/steps.ts'
 import type { Message } from '../broker/broker.ts'
 import { type ReceivedMessage, type ReceiveOptions, receive } from './received-message.ts'
-
-/** The result of `inbox.handle`. */
-export type Handled<Result> =
-  | { readonly kind: 'handled'; readonly result: Result }
-  /** The group has handled the message before. `work` did not run. */
-  | { readonly kind: 'duplicate' }
 
 /**
  * Returns the key of the idempotency record, which records that the group has handled the message. The key
@@ -20,29 +12,21 @@ export function idempotencyRecordOf(group: string, message: Pick<Message, 'id' |
   return { scope: `inbox/${group}`, id: message.id, phase: message.topic }
 }
 
-interface HandleOptions extends ReceiveOptions {
-  readonly group: string
-  /** If set, inserting the idempotency record fails after another holder has taken over this lease. */
-  readonly lease?: LeaseRef | undefined
-}
-
 /**
- * Handles one message. Inserts the idempotency record before `work` starts, for two reasons:
- * - A concurrent duplicate waits for this transaction, because it inserts the same primary key.
- * - If this process has lost its lease, it fails before it does any work.
+ * Handles one message, unless the group has handled it before. Inserts the idempotency record before `work`
+ * starts, so that a concurrent duplicate waits for this transaction. Returns the number of new messages.
  */
-export function* handleMessage<Tx extends Transaction, Result>(
-  tx: Tx,
+export async function handleMessage(
+  tx: Transaction,
   message: Message,
-  work: (message: ReceivedMessage) => Result | PromiseLike<Result>,
-  { group, lease, ...options }: HandleOptions,
-): Steps<Handled<Result>> {
-  yield* wait(failpoint('inbox.handle.begun'))
-  const record = idempotencyRecordOf(group, message)
-  const { kind } = yield* recordOne(tx, lease === undefined ? record : { ...record, lease })
-  if (kind === 'repeated') return { kind: 'duplicate' }
-  yield* wait(failpoint('inbox.handle.recorded'))
-  const result = yield* wait(work(receive(message, options)))
-  yield* wait(failpoint('inbox.handle.worked'))
-  return { kind: 'handled', result }
+  work: (message: ReceivedMessage) => unknown,
+  options: ReceiveOptions & { readonly group: string },
+): Promise<0 | 1> {
+  await failpoint('inbox.handle.begun')
+  if ((await writeIdempotencyRecord(tx, idempotencyRecordOf(options.group, message))).kind === 'repeated')
+    return 0
+  await failpoint('inbox.handle.recorded')
+  await work(receive(message, options))
+  await failpoint('inbox.handle.worked')
+  return 1
 }

@@ -7,7 +7,7 @@
 
 import { type Alarm, after } from '../../core/time/timer.ts'
 import type { Activity, Life } from '../../primitives/worker/background.ts'
-import { poolOfStore } from '../../store/pool-of.ts'
+import { engineOf } from '../../store/orm/engine-of.ts'
 import type { Store } from '../../store/store.ts'
 
 /** A consumer reports it if it has received no turn for this long. */
@@ -21,8 +21,8 @@ const consumersOfPool = new WeakMap<object, Set<HandlerTurns>>()
  * One connection stays free, so that a handler cannot deadlock if it queries `store` instead of `tx`. If the
  * pool has at least four connections, another connection stays free for lease renewals.
  */
-export function handlerConnectionsMax(store: Store): number {
-  const max = (poolOfStore.get(store) as { options?: { max?: number } } | undefined)?.options?.max
+export function maxHandlerConnections(store: Store): number {
+  const max = engineOf(store).pool?.options?.max
   return max === undefined ? Number.POSITIVE_INFINITY : Math.max(1, max - (max >= 4 ? 2 : 1))
 }
 
@@ -37,9 +37,9 @@ export class HandlerTurns {
   #alarm: Alarm | undefined
 
   constructor(life: Life, store: Store) {
-    const pool = (poolOfStore.get(store) ?? store) as object
+    const pool = engineOf(store).pool ?? store
     this.#life = life
-    this.#total = handlerConnectionsMax(store)
+    this.#total = maxHandlerConnections(store)
     this.#waiting = life.activity('get a connection for a handler', {}, { delaysReady: false })
     this.#all = (consumersOfPool.get(pool) ?? new Set()).add(this)
     consumersOfPool.set(pool, this.#all)

@@ -1,14 +1,18 @@
 import { channels } from '../../core/diagnostics/channels.ts'
-import { encodeHeaders, type OutboundMessage, type OutboxRow, prepareMessage } from './message.ts'
-import type { ResolvedOutboxOptions } from './outbox-options.ts'
+import {
+  encodeHeaders,
+  type OutboundMessage,
+  type OutboxOptions,
+  type OutboxRow,
+  prepareMessage,
+} from './message.ts'
 
 /**
- * Validates and encodes a message, and reports it on the tracing channel `holdfast:publish`. Subscribers of
+ * Encodes a message, and reports it on the tracing channel `holdfast:publish`. Subscribers of
  * the channel may add headers.
  */
-export function createRow(options: ResolvedOutboxOptions, message: OutboundMessage): OutboxRow {
-  if (!channels.publish.hasSubscribers || typeof message?.topic !== 'string')
-    return prepareMessage(options, message)
+export function createRow(options: OutboxOptions, message: OutboundMessage): OutboxRow {
+  if (!channels.publish.hasSubscribers) return prepareMessage(options, message)
   const headers = { ...message.headers }
   const withHeaders = (row: OutboxRow): OutboxRow => {
     try {

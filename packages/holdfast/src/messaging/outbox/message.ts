@@ -1,11 +1,16 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { type Check, isName, show } from '../../core/validation/arguments.ts'
 import { encodeJson } from '../../core/validation/json.ts'
 import { partitionOf } from '../broker/partition.ts'
 import { withExponents } from '../exact-json.ts'
-import type { ResolvedOutboxOptions } from './outbox-options.ts'
 import { OUTBOX_PARTITIONS } from './tables.ts'
+
+export interface OutboxOptions {
+  /** Distinguishes several outboxes in one store. */
+  readonly name: string
+  /** The maximum size, as JSON in UTF-8 bytes, of a payload that no topic has encoded. */
+  readonly maxPayloadBytes: number
+}
 
 export interface OutboundMessage {
   readonly topic: string
@@ -13,14 +18,14 @@ export interface OutboundMessage {
   readonly key?: string | null
   readonly payload: unknown
   /** Consumers receive the headers unchanged, including `traceparent` and `baggage`. */
-  readonly headers?: Readonly<Record<string, string>>
+  readonly headers?: Readonly<Record<string, string>> | undefined
   /** Consumers drop duplicates by this id. Default: a random UUID. */
-  readonly id?: string
+  readonly id?: string | undefined
   /**
    * Delays delivery by this time, on the store's clock. Later messages of the key can overtake a delayed
    * message. Default 0.
    */
-  readonly delayMs?: number
+  readonly delayMs?: number | undefined
 }
 
 /** A payload that its topic has already checked and encoded, with the topic's `order`. */
@@ -49,51 +54,13 @@ export interface OutboxRow {
   readonly lockId: bigint | undefined
 }
 
-const KNOWN_FIELDS = new Set(['topic', 'key', 'payload', 'headers', 'id', 'delayMs'])
-const TEN_YEARS_MS = 315_576_000_000
 const HEADERS_LIMIT_BYTES = 16_384
 
 /**
- * Validates and encodes a message.
- * @throws PAYLOAD_INVALID if the payload or the headers are invalid; CONFIG_INVALID if another field is
- * invalid
+ * Encodes a message.
+ * @throws PAYLOAD_INVALID if the payload or the headers cannot be stored
  */
-export function prepareMessage(options: ResolvedOutboxOptions, message: OutboundMessage): OutboxRow {
-  checkEnvelope(message)
-  return toRow(options, message)
-}
-
-function checkEnvelope(message: OutboundMessage): void {
-  if (typeof message !== 'object' || message === null) {
-    throw new HoldfastError('CONFIG_INVALID', {
-      subject: 'outbox.publish',
-      problems: [`the message must be an object, got ${show(message)}`],
-    })
-  }
-  const { topic, key, id, delayMs } = message
-  const problems: Check[] = []
-  for (const name of Object.keys(message)) {
-    if (!KNOWN_FIELDS.has(name))
-      problems.push(`unknown field "${name}" (known: ${[...KNOWN_FIELDS].join(', ')})`)
-  }
-  problems.push(isName('topic', topic))
-  if (key !== undefined && key !== null) problems.push(isName('key', key))
-  if (id !== undefined) problems.push(isName('id', id))
-  if (delayMs !== undefined) problems.push(isDelay(delayMs))
-  const found = problems.filter((p) => p !== true)
-  if (found.length > 0)
-    throw new HoldfastError('CONFIG_INVALID', { subject: 'outbox.publish', problems: found })
-}
-
-/** The delay may exceed the limit of `setTimeout`, because the due time is stored in the database. */
-function isDelay(value: number): Check {
-  return (
-    (typeof value === 'number' && value >= 0 && value <= TEN_YEARS_MS) ||
-    `delayMs must be a number of milliseconds from 0 to ${TEN_YEARS_MS}, got ${show(value)}`
-  )
-}
-
-function toRow(options: ResolvedOutboxOptions, message: OutboundMessage): OutboxRow {
+export function prepareMessage(options: OutboxOptions, message: OutboundMessage): OutboxRow {
   const { topic, key = null, id = randomUUID(), payload, headers, delayMs = 0 } = message
   const encoded = payload instanceof EncodedPayload ? payload : undefined
   return {
@@ -112,12 +79,6 @@ function toRow(options: ResolvedOutboxOptions, message: OutboundMessage): Outbox
 
 export function encodeHeaders(topic: string, headers: Readonly<Record<string, string>>): string | null {
   const subject = `headers of "${topic}"`
-  if (typeof headers !== 'object' || headers === null || Array.isArray(headers)) {
-    throw new HoldfastError('PAYLOAD_INVALID', {
-      subject,
-      issues: [{ path: '$', message: 'must be an object of strings' }],
-    })
-  }
   const entries = Object.entries(headers)
   if (entries.length === 0) return null
   const issues = entries

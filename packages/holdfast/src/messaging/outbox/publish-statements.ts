@@ -1,4 +1,4 @@
-/** The SQL for `outbox.publish` and `outbox.stats`. The relay's SQL is in relay-statements.ts. */
+/** The SQL that adds messages to the outbox, and counts them. The relay's SQL is in relay-statements.ts. */
 
 import type { Statement } from '../../store/engine/engine.ts'
 import type { InsertColumn } from '../../store/sql/dialect.ts'
@@ -69,11 +69,17 @@ function toValues(name: string): (row: OutboxRow) => (string | number | null)[] 
 }
 
 /**
- * Reads the size of the backlog and the age of its oldest message. It counts all rows, so it is too slow for
- * polling.
+ * Reads the size of the backlog, which includes parked messages but not delayed ones, and the age of its oldest
+ * message. It counts all rows, so it is too slow for polling.
  */
-export function readBacklog(store: Store, name: string): Sql {
-  return sql`select count(*) as backlog, count(attempts) as parked, coalesce(${store.dialect.nowMs} - min(published_at_ms), 0) as oldest_age_ms from ${backlogRows(store)} where name = ${name}`
+export async function readBacklog(
+  store: Store,
+  name: string,
+): Promise<{ backlog: number; oldestAgeMs: number }> {
+  const [row] = await store.read<{ backlog: unknown; oldest_age_ms: unknown }>(
+    sql`select count(*) as backlog, coalesce(${store.dialect.nowMs} - min(published_at_ms), 0) as oldest_age_ms from ${backlogRows(store)} where name = ${name}`,
+  )
+  return { backlog: Number(row?.backlog), oldestAgeMs: Math.max(0, Number(row?.oldest_age_ms)) }
 }
 
 /**
@@ -83,12 +89,4 @@ export function readBacklog(store: Store, name: string): Sql {
 export function backlogRows(store: Store): Sql {
   return sql`(select name, partition_no, published_at_ms, attempts from ${store.table('outbox_parked')}
     union all select name, partition_no, published_at_ms, null from ${store.table('outbox')}) as backlog_rows`
-}
-
-export function countLater(store: Store, name: string): Sql {
-  return sql`select count(*) as later from ${store.table('outbox_later')} where name = ${name}`
-}
-
-export function countDeadLetters(store: Store, source: string): Sql {
-  return sql`select count(*) as dead from ${store.table('dead_letter')} where source = ${source}`
 }

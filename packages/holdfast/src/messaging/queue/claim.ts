@@ -7,6 +7,7 @@
  * A later read could have missed an earlier message of the key, which the next holder has already parked.
  */
 
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { LeaseEpoch } from '../../primitives/idempotency/record.ts'
 import { replanned } from '../../store/sql/replanned.ts'
@@ -35,6 +36,7 @@ export interface QueueDelivery extends Delivery {
 export async function claim(tx: Transaction, rows: readonly PendingRow[], lease: LeaseEpoch): Promise<void> {
   const [first] = rows
   if (first === undefined) return
+  await failpoint('queue.claim.before')
   const { store } = tx
   const { scope, name, epoch, owner = null, serverRun = null } = lease
   if (store.dialect.name === 'postgres') {
@@ -51,6 +53,7 @@ export async function claim(tx: Transaction, rows: readonly PendingRow[], lease:
       where scope = ${scope} and name = ${name} and epoch = ${epoch} and owner = ${owner})`,
   )
   if (claimed < rows.length) throw finished(lease)
+  await failpoint('queue.claim.deleted')
 }
 
 const sendLast = async (_tx: Transaction, [call]: readonly Sql[]) => call

@@ -1,13 +1,13 @@
 /** Changes the log and the groups. tables.ts explains the locks. */
 import { randomInt } from 'node:crypto'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import { requireRevision } from '../../store/migrations/migration-runner.ts'
 import type { InsertColumn } from '../../store/sql/dialect.ts'
 import { replanned } from '../../store/sql/replanned.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { OwnTransaction, Store, Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
-import { partitionCountMismatch } from '../broker/check.ts'
 import { partitionOfMessage } from '../broker/partition.ts'
 import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
 import { serverChanged } from './origin-verifier.ts'
@@ -122,7 +122,12 @@ export async function registerGroup(store: Store, wanted: NewGroup, signal: Abor
     (await store.transaction((tx) => tx.query<Found>(find), { readOnly: true, signal }))[0] ??
     (await store.transaction(create, { isolation: 'read-committed', timeoutMs: REGISTER_MS, signal }))
   if (Number(partitions) === wanted.partitions) return BigInt(id)
-  throw partitionCountMismatch('storeQueue', wanted.topic, wanted.partitions, { actual: Number(partitions) })
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject: `consumer "${wanted.group}" of "${wanted.topic}"`,
+    problems: [
+      `it has ${partitions} partitions in the database, but the option partitions is ${wanted.partitions}; the number cannot change for a consumer, so set the option to ${partitions}`,
+    ],
+  })
 }
 
 /** Copies the retained messages before it locks the head, so that the copy does not stop the queue. */

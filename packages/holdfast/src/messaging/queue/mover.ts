@@ -14,7 +14,7 @@ import type { WorkerQueue } from './store-queue.ts'
 interface MoverOptions {
   readonly outbox: string
   readonly owner?: string | undefined
-  readonly ttlMs?: number | undefined
+  readonly ttlMs: number
   readonly log: Log
 }
 
@@ -27,7 +27,7 @@ interface MoverOptions {
 export function createMover(
   store: Store,
   queue: WorkerQueue,
-  { outbox, owner, ttlMs = 5_000, log }: MoverOptions,
+  { outbox, owner, ttlMs, log }: MoverOptions,
 ): Background {
   const member = {
     scope: outboxSource(outbox),

@@ -12,6 +12,7 @@
  * their first pending row.
  */
 import { randomUUID } from 'node:crypto'
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { PollInterval } from '../../core/time/poll-interval.ts'
@@ -141,7 +142,9 @@ export class QueueLoop implements LocalRelay {
       if (isCheck) this.#checkAtMs = nowMs + CHECK_MS
       const positions = subscriptions.map(({ position }) => position)
       const request = { outbox: mover?.outbox ?? null, sender, isCheck, tail: this.#tail, positions }
+      if (mover !== undefined) await failpoint('queue.move.before')
       const [summary, ...rows] = await step(this.#store, request, { signal })
+      if (summary.moved) await failpoint('queue.move.after')
       if (summary.is_lost) this.#fail(subscriptions, queueDataLost())
       else this.#deliver(subscriptions, request, rows)
       this.#plan(summary)

@@ -8,6 +8,7 @@
  * - A partition has more pending rows up to the position than the subscription holds. Finished messages have
  *   come back. This needs more reading, so only a check does it.
  */
+import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { messageChannel } from '../outbox/announcements.ts'
@@ -165,6 +166,7 @@ async function moveOnSqlite(tx: Transaction, outbox: string | null) {
       select ${first} + row_number() over (order by sequence) - 1, ${nowMs}, ${columns} ${rows}`,
   )
   await tx.execute(addPending(tx.store, sql`m.log_offset >= ${first}`))
+  await failpoint('queue.move.copied')
   await tx.execute(sql`delete ${rows}`)
   return { moved, is_more: moved === 16 * MOVE_MAX.messages || moved < Number(batch?.seen), route: null }
 }

@@ -1,12 +1,11 @@
 import * as v from 'valibot'
-import type { Logger } from '../../core/diagnostics/log.ts'
+import type { Log } from '../../core/diagnostics/log.ts'
 import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
 import {
   ageMs,
   durationMs,
   type EntriesOf,
   isAtMost,
-  log as logOption,
   oneOf,
   resolveOptions,
   storedName,
@@ -15,7 +14,6 @@ import {
 import { type Background, background } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
-import { isStore } from '../../store/arguments.ts'
 import type { Store } from '../../store/store.ts'
 import type { Broker, PublishResult } from '../broker/broker.ts'
 import { checkSubscription, resolveGroupOptions } from '../broker/check.ts'
@@ -32,11 +30,6 @@ import { QueueSubscription } from './subscription.ts'
 export interface StoreQueueOptions {
   /** The partitions per consumer group: 1, 2, 4, 8 (the default) or 16. It cannot change for a group. */
   readonly partitions?: number | undefined
-  /**
-   * Set this to make the queue reject a relay after another relay has taken over. The value names the
-   * outbox's store, such as `orders`, and each store needs a different name. Default: none.
-   */
-  readonly source?: string | undefined
   /** The poll interval while messages arrive without a notification. Default 10. */
   readonly minPollIntervalMs?: number | undefined
   /**
@@ -59,17 +52,14 @@ export interface StoreQueueOptions {
   readonly maxRetentionMs?: number | undefined
   /** Interval at which old messages are deleted, in milliseconds. Default 10,000. */
   readonly sweepIntervalMs?: number | undefined
-  /** Receives warnings and errors. Default: the logger of the queue's `holdfast()`. */
-  readonly log?: Logger | undefined
 }
 
-const Options = v.pipe(
+export const StoreQueueOptions = v.pipe(
   v.object({
     partitions: v.optional(
       valueThat<number>('1, 2, 4, 8 or 16', (n) => [1, 2, 4, 8, 16].includes(n as number)),
       8,
     ),
-    source: v.optional(storedName(100)),
     minPollIntervalMs: v.optional(durationMs(), 10),
     maxPollIntervalMs: v.optional(durationMs(), 1_000),
     ackIntervalMs: v.optional(durationMs(), 50),
@@ -77,11 +67,21 @@ const Options = v.pipe(
     retentionMs: v.optional(ageMs, 3_600_000),
     maxRetentionMs: v.optional(ageMs),
     sweepIntervalMs: v.optional(durationMs(), 10_000),
-    log: logOption,
   } satisfies EntriesOf<StoreQueueOptions>),
   isAtMost('minPollIntervalMs', 'maxPollIntervalMs'),
   isAtMost('retentionMs', 'maxRetentionMs'),
 )
+
+interface ResolvedQueueOptions extends v.InferOutput<typeof StoreQueueOptions> {
+  /**
+   * With `worker`, this is the queue of a worker's own database. With `drain`, it also listens for no
+   * notifications. With `broker`, other databases publish to it.
+   */
+  readonly use: 'worker' | 'drain' | 'broker'
+  /** The name of the outbox's store. If it is set, the queue rejects a relay after another has taken over. */
+  readonly source?: string | undefined
+  readonly log: Log
+}
 
 const DeclareOptions = v.object({
   topic: storedName(),
@@ -121,23 +121,11 @@ const STOP_MS = 1_000
  * Guarantee: see `Broker`. `stored` means that the message is committed. After a crash, unacknowledged
  * messages are delivered to the next subscription immediately. If the store loses commits in a restore or
  * failover, the subscriptions fail, and new subscriptions resume at the first unfinished message.
- * @throws CONFIG_INVALID for invalid options
  */
-export function storeQueue(store: Store, options: StoreQueueOptions = {}): StoreQueue {
-  const { setMover: _, ...queue } = createQueue(store, options, { isClaimed: false, isListening: true })
-  return queue
-}
-
-export function createQueue(
-  store: Store,
-  options: StoreQueueOptions,
-  { isClaimed, isListening }: { readonly isClaimed: boolean; readonly isListening: boolean },
-): WorkerQueue {
-  checkArguments('storeQueue', isStore(store))
-  const resolved = resolveOptions('storeQueue', Options, options)
-  const { partitions, source, publishTimeoutMs: timeoutMs, sweepIntervalMs, log } = resolved
+export function createQueue(store: Store, options: ResolvedQueueOptions): WorkerQueue {
+  const { use, partitions, source, publishTimeoutMs: timeoutMs, sweepIntervalMs, log } = options
   const target = { store, origins: new OriginVerifier(store), source, timeoutMs }
-  const loop = new QueueLoop(store, { ...resolved, isListening })
+  const loop = new QueueLoop(store, { ...options, isListening: use !== 'drain' })
   const announcer = new Announcer(store, log)
   const lifecycle = new BrokerLifecycle<QueueSubscription>('store-queue')
   /** Runs the loop and deletes old messages. Undefined while unused, so that the process can exit. */
@@ -161,7 +149,7 @@ export function createQueue(
     async subscribe(given, deliver) {
       lifecycle.assertOpen()
       checkSubscription(given, partitions)
-      checkArguments('subscribe', isFunction('deliver', deliver))
+      checkArguments('broker.subscribe', isFunction('deliver', deliver))
       const groupId = await registerGroup(
         store,
         { ...given, from: given.from ?? 'earliest', partitions },
@@ -170,7 +158,7 @@ export function createQueue(
       const subscription: QueueSubscription = new QueueSubscription({
         ...given,
         groupId,
-        isClaimed,
+        isClaimed: use !== 'broker',
         deliver,
         onChange: () => loop.notify(),
         async onClose(isLost) {
@@ -191,15 +179,14 @@ export function createQueue(
       startOrStop()
       return loop
     },
-    async declare(options) {
+    async declare(given) {
       lifecycle.assertOpen()
-      const group = resolveOptions('storeQueue.declare', DeclareOptions, options)
+      const group = resolveOptions('broker.declare', DeclareOptions, given)
       await registerGroup(store, { ...group, partitions }, lifecycle.signal)
     },
-    prepareGroup: (options) => queue.declare(options),
-    removeGroup: async (options) =>
-      removeGroup(store, resolveGroupOptions('storeQueue.removeGroup', options)),
-    sweep: async () => ({ removed: (await sweep(store, resolved, lifecycle.signal)).removed }),
+    prepareGroup: (group) => queue.declare(group),
+    removeGroup: async (group) => removeGroup(store, resolveGroupOptions('broker.removeGroup', group)),
+    sweep: async () => ({ removed: (await sweep(store, options, lifecycle.signal)).removed }),
     stats: async () => ({ groups: await readGroupStats(store) }),
     close: () =>
       lifecycle.close(() => {
@@ -225,20 +212,17 @@ export function createQueue(
       intervalMs: sweepIntervalMs,
       isDelayed: true,
     }
-    return background(
-      { name: 'store queue', clock: store.clock, log, drainTimeoutMs: STOP_MS },
-      async (life) => {
-        await previous
-        life.started()
-        await runTogether(
-          life,
-          (inner) => loop.run(inner),
-          (inner) =>
-            every(inner, sweeping, async (signal) =>
-              (await sweep(store, resolved, signal)).more ? 'more' : undefined,
-            ),
-        )
-      },
-    )
+    return background({ name: 'queue', clock: store.clock, log, drainTimeoutMs: STOP_MS }, async (life) => {
+      await previous
+      life.started()
+      await runTogether(
+        life,
+        (inner) => loop.run(inner),
+        (inner) =>
+          every(inner, sweeping, async (signal) =>
+            (await sweep(store, options, signal)).more ? 'more' : undefined,
+          ),
+      )
+    })
   }
 }

@@ -1,15 +1,4 @@
-import * as v from 'valibot'
 import { throwIfAborted } from '../../core/time/abort.ts'
-import { checkArguments } from '../../core/validation/arguments.ts'
-import {
-  abortSignal,
-  ageMs,
-  count,
-  type EntriesOf,
-  resolveOptions,
-  storedName,
-} from '../../core/validation/option-schemas.ts'
-import { isStore } from '../../store/arguments.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 
@@ -27,20 +16,11 @@ export interface PruneOptions {
   readonly signal?: AbortSignal
 }
 
-const Options = v.object({
-  scope: storedName(),
-  olderThanMs: ageMs,
-  limit: v.optional(count(1, 10_000), 1_000),
-  maxBatches: v.optional(count(1, 1_000_000), 1_000),
-  signal: v.optional(abortSignal),
-} satisfies EntriesOf<PruneOptions>)
-
 /**
  * Deletes old idempotency records in batches, one transaction per batch. Returns the number of deleted rows.
  */
-export async function pruneEffects(store: Store, options: PruneOptions): Promise<number> {
-  checkArguments('pruneEffects', isStore(store))
-  const { limit, maxBatches, signal } = resolveOptions('pruneEffects', Options, options)
+export async function pruneIdempotencyRecords(store: Store, options: PruneOptions): Promise<number> {
+  const { limit = 1_000, maxBatches = 1_000, signal } = options
   let removed = 0
   for (let batch = 1; batch <= maxBatches; batch++) {
     throwIfAborted(signal)

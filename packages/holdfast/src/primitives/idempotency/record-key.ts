@@ -1,10 +1,7 @@
-import * as v from 'valibot'
-import { type EntriesOf, storedName, valueThat } from '../../core/validation/option-schemas.ts'
-
 /**
  * Identifies an idempotency record by its consumer (`scope`), its operation (`id`) and an optional `phase`.
  */
-export interface EffectKey {
+export interface IdempotencyRecordKey {
   /** The consumer or other component that writes the idempotency record. At most 200 characters. */
   readonly scope: string
   /** The id of the operation, such as a message id. At most 400 characters. */
@@ -18,16 +15,3 @@ export interface EffectKey {
  * entry above 3,072 bytes and count 4 bytes per character, so the three limits together must not exceed 768.
  */
 export const IDEMPOTENCY_RECORD_KEY_MAX = { scope: 200, id: 400, phase: 160 } as const
-
-const phaseName = storedName(IDEMPOTENCY_RECORD_KEY_MAX.phase)
-
-export const recordKeyEntries = {
-  scope: storedName(IDEMPOTENCY_RECORD_KEY_MAX.scope),
-  id: storedName(IDEMPOTENCY_RECORD_KEY_MAX.id),
-  phase: v.optional(
-    valueThat<string>(
-      `a string of at most ${IDEMPOTENCY_RECORD_KEY_MAX.phase} characters without NUL and unpaired surrogates`,
-      (value) => value === '' || v.is(phaseName, value),
-    ),
-  ),
-} satisfies EntriesOf<EffectKey>

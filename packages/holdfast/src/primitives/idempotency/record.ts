@@ -1,18 +1,9 @@
-import * as v from 'valibot'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import {
-  type EntriesOf,
-  resolveOptions,
-  storedToken,
-  valueThat,
-} from '../../core/validation/option-schemas.ts'
-import { stepsIn } from '../../store/orm/call-in.ts'
 import { Sql, sql } from '../../store/sql/sql.ts'
-import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
-import { execute, query, type Steps } from '../../store/transaction/steps.ts'
-import { type EffectKey, recordKeyEntries } from './record-key.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import type { IdempotencyRecordKey } from './record-key.ts'
 
-export interface EffectOptions extends EffectKey {
+export interface IdempotencyRecordOptions extends IdempotencyRecordKey {
   /**
    * Set this to the attempt number to reject outdated attempts, as sagas do. The call fails if the
    * idempotency record was recorded with a higher epoch.
@@ -40,32 +31,14 @@ export interface LeaseEpoch {
   readonly serverRun?: number
 }
 
-const { id: recordId, ...sharedEntries } = {
-  ...recordKeyEntries,
-  epoch: v.optional(storedToken),
-  lease: v.optional(
-    valueThat<LeaseEpoch>('a lease whose epoch is a bigint', (value) =>
-      v.is(storedToken, (value as LeaseEpoch | null)?.epoch),
-    ),
-  ),
-}
-const OneOptions = v.object({ ...sharedEntries, id: recordId } satisfies EntriesOf<EffectOptions>)
-const ManyOptions = v.object({
-  ...sharedEntries,
-  ids: v.pipe(
-    v.array(recordId, 'must be an array'),
-    v.check((ids) => new Set(ids).size === ids.length, 'must not contain duplicates'),
-  ),
-} satisfies EntriesOf<EffectsOptions>)
-
-export interface StoredEffect {
-  /** The text that `storeEffectResult` wrote, or null. */
+export interface StoredIdempotencyRecord {
+  /** The text that `storeRecordResult` wrote, or null. */
   readonly result: string | null
   /** The epoch with which the idempotency record was recorded. */
   readonly epoch: bigint
 }
 
-export type Recorded = { readonly kind: 'first' } | ({ readonly kind: 'repeated' } & StoredEffect)
+export type Recorded = { readonly kind: 'first' } | ({ readonly kind: 'repeated' } & StoredIdempotencyRecord)
 
 /**
  * Writes an idempotency record in the business transaction, before the business writes.
@@ -78,57 +51,46 @@ export type Recorded = { readonly kind: 'first' } | ({ readonly kind: 'repeated'
  * A new idempotency record costs one statement, and a duplicate costs two.
  * @throws STALE_EPOCH with outcome `not-applied`. Do not catch it inside the transaction.
  */
-export function recordEffect(tx: AnyTransaction, options: EffectOptions): Promise<Recorded> {
-  return stepsIn(tx, { subject: 'recordEffect' }, (open) => recordOne(open, options))
+export async function writeIdempotencyRecord(
+  tx: Transaction,
+  { id, ...options }: IdempotencyRecordOptions,
+): Promise<Recorded> {
+  const stored = (await writeIdempotencyRecords(tx, { ...options, ids: [id] })).repeated.get(id)
+  return stored === undefined ? { kind: 'first' } : { kind: 'repeated', ...stored }
 }
 
-export function* recordOne(tx: Transaction, options: EffectOptions): Steps<Recorded> {
-  const { id, lease } = resolveOptions('recordEffect', OneOptions, options)
-  for (let attempt = 1; attempt <= 2; attempt++) {
-    if ((yield* insertIdempotencyRecords(tx, options, [id])).length === 1) return { kind: 'first' }
-    const [found] = yield* findIdempotencyRecords(tx, options, [id])
-    if (found !== undefined) return { kind: 'repeated', ...found.stored }
-    if (lease !== undefined) yield* assertEpoch(tx, lease)
-    // The idempotency record was pruned between the two statements, so it can be inserted again.
-  }
-  throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
-    cause: new Error('the idempotency record was pruned twice while it was being recorded'),
-  })
-}
-
-export interface EffectsOptions extends Omit<EffectOptions, 'id'> {
+export interface IdempotencyRecordsOptions extends Omit<IdempotencyRecordOptions, 'id'> {
   /** The ids of the idempotency records. The list must not contain duplicates. */
   readonly ids: readonly string[]
 }
 
-export interface RecordedEffects {
+export interface RecordedIds {
   /** The ids that were not recorded before. */
   readonly first: ReadonlySet<string>
   /** The ids that were already recorded, with their stored idempotency records. */
-  readonly repeated: ReadonlyMap<string, StoredEffect>
+  readonly repeated: ReadonlyMap<string, StoredIdempotencyRecord>
 }
 
 /**
- * Writes several idempotency records, each with the guarantee of `recordEffect`. Sends one statement, and a
+ * Writes several idempotency records, each with the guarantee of `writeIdempotencyRecord`. Sends one statement, and a
  * second statement if some idempotency records were already recorded.
  * @throws STALE_EPOCH if the lease or one of the idempotency records has a newer epoch
  */
-export function recordEffects(tx: AnyTransaction, options: EffectsOptions): Promise<RecordedEffects> {
-  return stepsIn(tx, { subject: 'recordEffects' }, (open) => recordMany(open, options))
-}
-
-function* recordMany(tx: Transaction, options: EffectsOptions): Steps<RecordedEffects> {
-  const { ids, lease } = resolveOptions('recordEffects', ManyOptions, options)
+export async function writeIdempotencyRecords(
+  tx: Transaction,
+  options: IdempotencyRecordsOptions,
+): Promise<RecordedIds> {
+  const { ids, lease } = options
   const first = new Set<string>()
-  const repeated = new Map<string, StoredEffect>()
+  const repeated = new Map<string, StoredIdempotencyRecord>()
   let open = ids
   for (let attempt = 1; attempt <= 2 && open.length > 0; attempt++) {
-    for (const id of yield* insertIdempotencyRecords(tx, options, open)) first.add(id)
+    for (const id of await insertIdempotencyRecords(tx, options, open)) first.add(id)
     open = open.filter((id) => !first.has(id))
     if (open.length === 0) break
-    for (const { id, stored } of yield* findIdempotencyRecords(tx, options, open)) repeated.set(id, stored)
+    for (const { id, stored } of await findIdempotencyRecords(tx, options, open)) repeated.set(id, stored)
     open = open.filter((id) => !repeated.has(id))
-    if (open.length > 0 && lease !== undefined) yield* assertEpoch(tx, lease)
+    if (open.length > 0 && lease !== undefined) await assertEpoch(tx, lease)
     // The remaining idempotency records were pruned between the two statements, so they can be inserted
     // again.
   }
@@ -137,6 +99,21 @@ function* recordMany(tx: Transaction, options: EffectsOptions): Steps<RecordedEf
       cause: new Error('idempotency records were pruned twice while they were being recorded'),
     })
   return { first, repeated }
+}
+
+/**
+ * Stores the result of an idempotency record, so that `writeIdempotencyRecord` can return it for duplicates. Call this
+ * function only after `writeIdempotencyRecord` has returned `first`, in the same transaction.
+ */
+export async function storeRecordResult(
+  tx: Transaction,
+  { scope, id, phase = '' }: IdempotencyRecordKey,
+  result: string,
+): Promise<void> {
+  await tx.execute(
+    sql`update ${tx.store.table('idempotency_record')} set result = ${result}
+      where scope = ${scope} and id = ${id} and phase = ${phase}`,
+  )
 }
 
 const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms']
@@ -155,11 +132,11 @@ const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms']
  *
  * The ids are inserted in sorted order, so that two transactions cannot deadlock.
  */
-function* insertIdempotencyRecords(
+async function insertIdempotencyRecords(
   tx: Transaction,
-  options: Omit<EffectOptions, 'id'>,
+  options: Omit<IdempotencyRecordOptions, 'id'>,
   ids: readonly string[],
-): Steps<string[]> {
+): Promise<string[]> {
   const { scope, phase = '', epoch, lease } = options
   const { dialect } = tx.store
   const table = tx.store.table('idempotency_record')
@@ -178,11 +155,10 @@ function* insertIdempotencyRecords(
   const id = many ? sql`wanted.id` : sql`${only}`
   const select = sql`select ${scope}, ${id}, ${phase}, ${epoch ?? lease?.epoch ?? 0n}, ${dialect.nowMs}${from} where 1 = 1`
   if (!many) {
-    const changed = yield* execute(tx, dialect.insertSelect(table, COLUMNS, select, { onConflict: 'ignore' }))
+    const changed = await tx.execute(dialect.insertSelect(table, COLUMNS, select, { onConflict: 'ignore' }))
     return changed === 1 ? [only] : []
   }
-  const rows = yield* query<{ id: string }>(
-    tx,
+  const rows = await tx.query<{ id: string }>(
     dialect.insertSelect(table, COLUMNS, select, { onConflict: 'ignore', returning: ['id'] }),
   )
   return rows.map((row) => row.id)
@@ -195,18 +171,16 @@ function heldLease({ store }: Transaction, lease: LeaseEpoch): Sql {
 }
 
 /** Returns the stored idempotency records of these ids. @throws STALE_EPOCH */
-function* findIdempotencyRecords(
+async function findIdempotencyRecords(
   tx: Transaction,
-  { scope, phase = '', epoch, lease }: Omit<EffectOptions, 'id'>,
+  { scope, phase = '', epoch, lease }: Omit<IdempotencyRecordOptions, 'id'>,
   ids: readonly string[],
-): Steps<{ id: string; stored: StoredEffect }[]> {
+): Promise<{ id: string; stored: StoredIdempotencyRecord }[]> {
   const { store } = tx
   const leaseEpoch = lease ? currentEpoch(store, lease) : sql`null`
-  const rows = yield* query<IdempotencyRecordRow>(
-    tx,
-    sql`select id, epoch, result, (${leaseEpoch}) as lease_epoch from ${store.table('idempotency_record')}
-      where scope = ${scope} and phase = ${phase} and ${store.dialect.isOneOf(sql.ident('id'), 'text', ids)}`,
-  )
+  const rows =
+    await tx.query<IdempotencyRecordRow>(sql`select id, epoch, result, (${leaseEpoch}) as lease_epoch from ${store.table('idempotency_record')}
+      where scope = ${scope} and phase = ${phase} and ${store.dialect.isOneOf(sql.ident('id'), 'text', ids)}`)
   return rows.map((row) => {
     if (lease !== undefined) refuseStale(lease, row.lease_epoch)
     const stored = { result: row.result, epoch: BigInt(row.epoch) }
@@ -230,8 +204,8 @@ interface IdempotencyRecordRow {
 
 type DatabaseInteger = string | number | bigint
 
-function* assertEpoch(tx: Transaction, lease: LeaseEpoch): Steps<void> {
-  const [row] = yield* query<{ epoch: DatabaseInteger }>(tx, currentEpoch(tx.store, lease))
+async function assertEpoch(tx: Transaction, lease: LeaseEpoch): Promise<void> {
+  const [row] = await tx.query<{ epoch: DatabaseInteger }>(currentEpoch(tx.store, lease))
   refuseStale(lease, row?.epoch ?? null)
 }
 

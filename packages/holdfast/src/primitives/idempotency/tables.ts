@@ -2,11 +2,11 @@ import { createTables } from '../../store/migrations/create-tables.ts'
 import type { TableSet } from '../../store/migrations/migration-runner.ts'
 
 /**
- * One row per idempotency record. Only `pruneEffects` uses the second index. On PostgreSQL it is a BRIN
+ * One row per idempotency record. Only `pruneIdempotencyRecords` uses the second index. On PostgreSQL it is a BRIN
  * index, because rows arrive in time order and a B-tree would need an entry for each row.
  */
-export const effectTables: TableSet = {
-  capability: 'effects',
+export const idempotencyTables: TableSet = {
+  capability: 'idempotency',
   migrations: [
     {
       revision: 1,

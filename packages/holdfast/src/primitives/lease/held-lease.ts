@@ -15,7 +15,7 @@ export interface HeldLease extends LeaseRef {
   readonly usableUntilMs: number
   /**
    * Returns false after the deadline, even if no timer has fired yet. The process can be paused right after
-   * this check, so writes must still verify the epoch with `fence` or `recordEffect`.
+   * this check, so writes must still verify the epoch with `fence` or `writeIdempotencyRecord`.
    */
   isHeld(): boolean
 }

@@ -1,4 +1,4 @@
-import { createOutbox, type Outbox } from '../../messaging/outbox/outbox.ts'
+import { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { insertAck } from './confirm.ts'
 import { identify, recordPeerTime } from './members.ts'
@@ -18,11 +18,9 @@ export class LocalReplica {
   constructor(store: Store, options: ResolvedReplica) {
     this.store = store
     this.options = options
-    this.outbox = createOutbox(store, {
-      name: outboxName(options.set),
-      // The limit is larger than one value, because a message contains all concurrent versions of a record.
-      maxPayloadBytes: 32 * options.maxPayloadBytes + 1_048_576,
-    })
+    // The limit is larger than one value, because a message contains all concurrent versions of a record.
+    const maxPayloadBytes = 32 * options.maxPayloadBytes + 1_048_576
+    this.outbox = new Outbox(store, outboxName(options.set), options.log, maxPayloadBytes)
   }
 
   /**

@@ -3,11 +3,13 @@ import { withInfoAsDebug } from '../../core/diagnostics/log.ts'
 import { aborted } from '../../core/time/abort.ts'
 import { after } from '../../core/time/timer.ts'
 import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
-import { TIMER_MAX_MS } from '../../core/validation/option-schemas.ts'
+import { defaultsOf, TIMER_MAX_MS } from '../../core/validation/option-schemas.ts'
 import type { Broker } from '../../messaging/broker/broker.ts'
-import type { Consumer, ConsumerStats } from '../../messaging/inbox/consumer.ts'
-import { createInbox } from '../../messaging/inbox/inbox.ts'
-import type { Relay } from '../../messaging/outbox/relay/relay.ts'
+import { type Consumer, type ConsumerStats, createConsumer } from '../../messaging/inbox/consumer.ts'
+import { ConsumerOptions } from '../../messaging/inbox/consumer-options.ts'
+import { readBacklog } from '../../messaging/outbox/publish-statements.ts'
+import { createRelay, type Relay } from '../../messaging/outbox/relay/relay.ts'
+import { RelayOptions } from '../../messaging/outbox/relay/relay-options.ts'
 import type { RelayStats } from '../../messaging/outbox/relay/stats.ts'
 import { type Background, background, type Life } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
@@ -158,9 +160,12 @@ export class RunningReplica implements Background {
     const log = withInfoAsDebug(this.#replica.options.log)
     // If no peers are configured, deleted records are never pruned, so a message of any age can be merged.
     const maxAgeMs = Object.keys(peers).length > 0 ? maxMessageAgeMs : undefined
-    const relay = this.#replica.outbox.relay({ broker, ttlMs, log })
-    const inbox = createInbox(store, { retentionMs: INBOX_WINDOW_MS, maxPayloadBytes: 268_435_456 })
-    const consumer = inbox.consumer({
+    const relay = this.#startRelay(broker)
+    const consumer = createConsumer(store, {
+      ...defaultsOf(ConsumerOptions),
+      retentionMs: INBOX_WINDOW_MS,
+      maxPayloadBytes: 268_435_456,
+      maxBatchSize: 1,
       broker,
       topic: topicOf(set),
       group: `replica/${id}`,
@@ -169,9 +174,23 @@ export class RunningReplica implements Background {
       log,
       handler: (tx, message) => this.#replica.receive(tx, message.payload, maxAgeMs),
     })
+    consumer.start()
     this.#relay = relay
     this.#consumer = consumer
     return backgroundGroup({ relay, consumer })
+  }
+
+  #startRelay(broker: Broker): Relay {
+    const { store, outbox } = this.#replica
+    const options = {
+      ...defaultsOf(RelayOptions),
+      broker,
+      ttlMs: this.#given.ttlMs,
+      log: withInfoAsDebug(this.#replica.options.log),
+    }
+    const relay = createRelay(store, outbox.name, options)
+    relay.start()
+    return relay
   }
 
   async #pulse(broker: Broker, signal: AbortSignal): Promise<void> {
@@ -184,15 +203,11 @@ export class RunningReplica implements Background {
 
   /** Empties the outbox of changes from before the first start, or from a time with a broker. */
   async #discardChanges(signal: AbortSignal): Promise<void> {
-    const { store, outbox, options } = this.#replica
+    const { store, outbox } = this.#replica
     const isLeft = async () =>
-      (await outbox.stats()).backlog > 0 && !(await readMembership(store))?.usesBroker
+      (await readBacklog(store, outbox.name)).backlog > 0 && !(await readMembership(store))?.usesBroker
     if (!(await isLeft())) return
-    await using _relay = outbox.relay({
-      broker: NO_BROKER,
-      ttlMs: this.#given.ttlMs,
-      log: withInfoAsDebug(options.log),
-    })
+    await using _relay = this.#startRelay(NO_BROKER)
     while (await isLeft()) await store.clock.sleep(200, signal)
   }
 

@@ -1,4 +1,4 @@
-import { createOutbox, type Outbox } from '../../messaging/outbox/outbox.ts'
+import { readBacklog } from '../../messaging/outbox/publish-statements.ts'
 import type { Store } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import { countConflicts } from './conflicts.ts'
@@ -44,22 +44,18 @@ export async function readStaleness(
 /** Reads the replica's status from the store alone, or returns undefined if the store is not a replica. */
 export async function readReplicaStatus(store: Store): Promise<ReplicaStatus | undefined> {
   const known = await readMembership(store)
-  return (
-    known &&
-    collectReplicaStatus(store, { ...known, outbox: createOutbox(store, { name: outboxName(known.set) }) })
-  )
+  return known && collectReplicaStatus(store, known)
 }
 
 export async function collectReplicaStatus(
   store: Store,
-  { id, members, outbox }: { id: ReplicaId; members: readonly ReplicaId[]; outbox: Outbox },
+  { id, members, set }: { id: ReplicaId; members: readonly ReplicaId[]; set: string },
 ): Promise<ReplicaStatus> {
-  const { backlog, oldestAgeMs } = await outbox.stats()
   return {
     replica: id,
     ...(await readStaleness(store, { id, members })),
     ...(await countRecords(store)),
     conflicts: await countConflicts(store),
-    outbox: { backlog, oldestAgeMs },
+    outbox: await readBacklog(store, outboxName(set)),
   }
 }

@@ -12,6 +12,8 @@ import type { StatementPromise } from './statement-promise.ts'
  * `createStore` adds retries, nesting, hooks and timeouts. See `dialect.ts` to add a database.
  */
 export interface Engine {
+  /** The pool from which the engine takes its connections, if it has one. Other engines may share it. */
+  readonly pool?: { readonly options?: { readonly max?: number | undefined } } | undefined
   readonly dialect: Dialect
   /**
    * Opens a transaction. The session may delay BEGIN until the first statement.

@@ -17,19 +17,7 @@
  * docs/contributing/migrations.md lists the tests and documentation to update.
  */
 
-import * as v from 'valibot'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import {
-  type Check,
-  checkArguments,
-  hasMethods,
-  isCount,
-  isList,
-  isName,
-  show,
-} from '../../core/validation/arguments.ts'
-import { abortSignal, resolveOptions } from '../../core/validation/option-schemas.ts'
-import { isStore, isTransaction } from '../arguments.ts'
 import type { DialectName } from '../sql/dialect.ts'
 import { type Sql, sql } from '../sql/sql.ts'
 import type { Store, Transaction } from '../store.ts'
@@ -52,10 +40,8 @@ export interface TableSet {
 export interface Migration {
   readonly revision: number
   readonly readableFrom: number
-  /** The statements for each database. `table` and `index` apply the configured schema and prefix. */
-  readonly statements: Readonly<
-    Record<Exclude<DialectName, 'mysql'>, (names: MigrationNames) => readonly string[]>
-  >
+  /** The statements for each database. `table` and `index` apply the schema and the prefix. */
+  readonly statements: Readonly<Record<DialectName, (names: MigrationNames) => readonly string[]>>
 }
 
 export interface MigrationNames {
@@ -74,8 +60,6 @@ export interface MigrationStep {
   readonly statements: readonly string[]
 }
 
-const MigrateOptions = v.object({ signal: v.optional(abortSignal) })
-
 /**
  * Migrates the tables of each set to the newest revision, all in one transaction.
  *
@@ -87,10 +71,8 @@ const MigrateOptions = v.object({ signal: v.optional(abortSignal) })
 export async function migrate(
   store: Store,
   sets: readonly TableSet[],
-  options?: { readonly signal?: AbortSignal | undefined },
+  { signal }: { readonly signal?: AbortSignal | undefined } = {},
 ): Promise<MigrationStep[]> {
-  checkArguments('migrate', isStore(store), areTableSets(sets))
-  const { signal } = resolveOptions('migrate', MigrateOptions, options)
   return store.transaction(
     async (tx) => {
       await lockSchema(tx)
@@ -121,39 +103,18 @@ function withNeeded(sets: readonly TableSet[]): TableSet[] {
   return [...new Set([...sets, ...sets.flatMap((set) => set.needs ?? [])])]
 }
 
-function areTableSets(sets: unknown): Check {
-  if (!Array.isArray(sets)) return isList('the sets of tables', sets)
-  return sets.map((set) => isTableSet('each set of tables', set)).find((check) => check !== true) ?? true
-}
-
-function isTableSet(name: string, set: unknown): Check {
-  const { capability, migrations } = (set ?? {}) as Partial<TableSet>
-  return (
-    (typeof capability === 'string' && Array.isArray(migrations) && migrations.length > 0) ||
-    `${name} must be a table set exported by holdfast/tables, got ${show(set)}`
-  )
-}
-
 /** Returns the steps that migrate `set` from revision `found` to the newest. Does not access the database. */
 export function planMigration(
   store: Pick<Store, 'dialect' | 'table' | 'tableName'>,
   set: TableSet,
   found: number,
 ): MigrationStep[] {
-  checkArguments(
-    'planMigration',
-    hasMethods('store', store, 'a store', 'table', 'tableName'),
-    isTableSet('set', set),
-    isCount('found', found, 0, 1_000_000),
-  )
   const names: MigrationNames = {
     table: (name) => printName(store, store.table(name)),
     nameOf: (name) => printName(store, store.table(name)),
     index: (name) => store.dialect.quoteName(store.tableName(name)),
   }
   const { name } = store.dialect
-  if (name === 'mysql')
-    throw new HoldfastError('UNSUPPORTED', { reason: 'Holdfast has no migrations for MySQL' })
   return set.migrations
     .filter((m) => m.revision > found)
     .map((m) => ({ capability: set.capability, revision: m.revision, statements: m.statements[name](names) }))
@@ -161,7 +122,6 @@ export function planMigration(
 
 /** Returns the statements that `migrate` would run on an empty database, for `holdfast migrate --print`. */
 export function printMigrations(store: Store, sets: readonly TableSet[]): string[] {
-  checkArguments('printMigrations', isStore(store), areTableSets(sets))
   return [
     ...revisionTable(store),
     ...withNeeded(sets).flatMap((set) => upgradeStatements(store, set, 0)),
@@ -175,7 +135,6 @@ export function printMigrations(store: Store, sets: readonly TableSet[]): string
  * @throws SCHEMA_REVISION if the tables are newer than this code can read
  */
 export async function diffMigrations(store: Store, sets: readonly TableSet[]): Promise<string[]> {
-  checkArguments('diffMigrations', isStore(store), areTableSets(sets))
   const statements: string[] = []
   for (const set of withNeeded(sets)) {
     const revision = await store
@@ -210,7 +169,6 @@ function upgradeStatements(store: Store, set: TableSet, found: number): string[]
  * @throws SCHEMA_REVISION if the tables are missing, too old, or too new for this code
  */
 export async function requireRevision(tx: Transaction, set: TableSet): Promise<void> {
-  checkArguments('requireRevision', isTransaction(tx), isTableSet('set', set))
   const { found, readableFrom } = await readRevision(tx, set.capability)
   const needed = newest(set).revision
   if (found < needed)
@@ -223,7 +181,6 @@ async function readRevision(
   tx: Transaction,
   capability: string,
 ): Promise<{ found: number; readableFrom: number }> {
-  checkArguments('readRevision', isTransaction(tx), isName('capability', capability, 100))
   const { store } = tx
   const [row] = await tx
     .query<{ revision: number; readable_from: number }>(

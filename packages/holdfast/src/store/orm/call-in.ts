@@ -1,7 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { show } from '../../core/validation/arguments.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
-import { isTransaction } from '../arguments.ts'
 import { borrowedClients, type ClientOwner } from '../engine/borrowed-client.ts'
 import type { Membership } from '../engine/engine.ts'
 import { finished, StatementPromise, unwrap } from '../engine/statement-promise.ts'
@@ -49,7 +48,11 @@ export function callIn<T>(
     const run = () => body(given as unknown as Transaction)
     return given.track(run, given instanceof JoinedScope && given.isSync)
   }
-  if (isTransaction(given) === true) return (async () => body(given as Transaction))()
+  if (isWrapped(given)) {
+    if (store !== undefined && engineOf(given.store) !== engineOf(store))
+      return Promise.reject(foreignTransaction(subject))
+    return (async () => body(given))()
+  }
   const library = store && engineOf(store).library
   if (store === undefined || library === undefined || Object(given) !== given)
     return Promise.reject(unknownTransaction(subject, store, given))
@@ -106,6 +109,12 @@ export function joinFound<T>(
   const membership =
     found.link === undefined ? engine.adoptSync(found.client) : enterGate(engine, found.link(), hasCallback)
   return joinIn(handle, store, membership, body)
+}
+
+/** Recognizes an object that wraps a transaction of a store. Testing only for `query` would also accept a store. */
+function isWrapped(tx: unknown): tx is Transaction {
+  const given = tx as { query?: unknown; store?: unknown } | null | undefined
+  return typeof given?.query === 'function' && typeof given.store === 'object' && 'joined' in given
 }
 
 function assertUsable(subject: string, store: Store, owner: ClientOwner): void {

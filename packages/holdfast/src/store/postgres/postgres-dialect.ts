@@ -19,7 +19,6 @@ export const postgresDialect: Dialect = {
   },
   lockStrengths: ['update', 'no-key-update', 'share', 'key-share'],
   skipLocked: true,
-  transactionalDdl: true,
   singleWriter: false,
   lateral: true,
   writableCte: true,

@@ -1,5 +1,6 @@
 import type { ConstraintKind } from '../../core/errors/error-table.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { TABLE_PREFIX } from '../sql/table-prefix.ts'
 
 interface PgErrorLike extends Error {
   readonly code?: string
@@ -130,8 +131,8 @@ const LOST_TEXT =
 /** The message of a pool that is used after `pool.end()`. */
 const ENDED_TEXT = /after calling end on the pool/i
 
-/** Translates an error of `pg` to a HoldfastError. `prefix` identifies Holdfast's own tables. */
-export function translatePostgresError(error: unknown, phase: RequestPhase, prefix: string): unknown {
+/** Translates an error of `pg` to a HoldfastError. */
+export function translatePostgresError(error: unknown, phase: RequestPhase): unknown {
   if (!(error instanceof Error) || isHoldfastError(error)) return error
   const pgError = error as PgErrorLike
   const { code } = pgError
@@ -145,7 +146,7 @@ export function translatePostgresError(error: unknown, phase: RequestPhase, pref
   }
   if (code === '42P01' || code === '3F000') {
     // Accept any quotation marks around the table name, because they depend on the server's language.
-    const missing = new RegExp(`[^\\w$]${escapeRegExp(prefix)}(\\w+)[^\\w\\s.]`).exec(error.message)?.[1]
+    const missing = new RegExp(`[^\\w$]${TABLE_PREFIX}(\\w+)[^\\w\\s.]`).exec(error.message)?.[1]
     if (missing !== undefined)
       return new HoldfastError(
         'SCHEMA_REVISION',
@@ -163,12 +164,8 @@ export function translatePostgresError(error: unknown, phase: RequestPhase, pref
 /** Returns why a connection ended, from its first error event. */
 export function reasonOfLoss(error: PgErrorLike): string {
   if (error.severity === undefined) return 'PostgreSQL lost the connection'
-  const translated = translatePostgresError(error, 'statement', '')
+  const translated = translatePostgresError(error, 'statement')
   return isHoldfastError(translated, 'STORE_UNAVAILABLE')
     ? translated.details.reason
     : `PostgreSQL ended the connection (${error.code})`
-}
-
-function escapeRegExp(text: string): string {
-  return text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&')
 }

@@ -14,11 +14,7 @@ const SECOND_CONNECTION_MS = 1_000
  * Implements prepared transactions on PostgreSQL. The whole pool might be blocked by the locks of a prepared
  * transaction, so these calls can use an extra connection (see postgres-urgent.ts).
  */
-export function postgresPrepared(
-  pool: PgPoolLike,
-  urgent: UrgentConnections,
-  prefix: string,
-): PreparedEngine {
+export function postgresPrepared(pool: PgPoolLike, urgent: UrgentConnections): PreparedEngine {
   const withClient = async <T>(
     signal: AbortSignal,
     use: (client: PgClientLike) => Promise<T>,
@@ -27,7 +23,7 @@ export function postgresPrepared(
     try {
       client = await urgent.connect(expiryOf(signal))
     } catch (error) {
-      throw translatePostgresError(error, 'connect', prefix)
+      throw translatePostgresError(error, 'connect')
     }
     if (signal.aborted) {
       client.release()
@@ -47,7 +43,7 @@ export function postgresPrepared(
       release(false)
       return result
     } catch (error) {
-      const translated = translatePostgresError(error, 'commit', prefix)
+      const translated = translatePostgresError(error, 'commit')
       const isReadOnly = (error as { code?: string }).code === '25006'
       release(isReadOnly || (translated as { code?: string }).code === 'STORE_UNAVAILABLE')
       throw translated

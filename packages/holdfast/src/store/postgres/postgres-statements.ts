@@ -27,8 +27,6 @@ export interface ProxyWatch {
 export const BACKEND_PID: PgStatement = { text: 'select pg_backend_pid() as pid', values: [] }
 
 export interface StatementOptions {
-  /** The prefix of Holdfast's tables. If such a table is missing, the error is SCHEMA_REVISION. */
-  readonly prefix: string
   /** If undefined, statements are prepared unless there is a proxy. */
   readonly prepare: boolean | undefined
   /** All stores on one pool share this finding. */
@@ -103,7 +101,7 @@ export class PostgresStatements implements Statements {
       this.#options.proxy.isProxy = true
       return new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause: error })
     }
-    return translatePostgresError(error, phase, this.#options.prefix)
+    return translatePostgresError(error, phase)
   }
 
   /**

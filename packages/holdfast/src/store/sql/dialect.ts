@@ -2,14 +2,14 @@
  * How to add a database, for example MySQL. Paths are relative to `src/`.
  *
  * 1. Write the adapter in `store/mysql/`, with `store/postgres/` as the model: a `Dialect` (below), an
- *    `Engine` and a `Session` (`store/engine/engine.ts`), a table that translates the driver's errors, and a
- *    function that passes the engine to `createStore`. `DialectName` already includes `mysql`.
+ *    `Engine` and a `Session` (`store/engine/engine.ts`), a table that translates the driver's errors,
+ *    and a branch in `api/open-url.ts`. Add its name to `DialectName`.
  * 2. Define the tables. Add the database to `store/migrations/create-tables.ts`. In `migration-runner.ts`,
- *    remove the two exclusions of `mysql` and extend `lockSchema`; `migrate` assumes transactional DDL. Then
+ *    extend `lockSchema`; `migrate` assumes transactional DDL. Then
  *    review the `tables.ts` of each capability (`tables/index.ts` lists them). Several have SQL for each
  *    database.
- * 3. Extend the code that inspects SQL text: `store/sql/strip-quoted.ts` (quotes and comments),
- *    `store/sql/forbidden-statements.ts` and `store/sql/lock-clause.ts`.
+ * 3. Extend the code that inspects SQL text: `store/sql/strip-quoted.ts` (quotes and comments) and
+ *    `store/sql/forbidden-statements.ts`.
  * 4. Recognize the driver in the adapters of database libraries, in `integrations/libraries/`.
  * 5. Extend the code that tests `dialect.name`. The compiler reports few of these places, and most would
  *    send PostgreSQL's or SQLite's SQL to a third database. `git grep 'dialect\.name'` finds most:
@@ -29,7 +29,7 @@
  */
 import type { Sql, SqlValue } from './sql.ts'
 
-export type DialectName = 'postgres' | 'sqlite' | 'mysql'
+export type DialectName = 'postgres' | 'sqlite'
 
 /** The minimum isolation level of a transaction. A store may provide a stronger level. */
 export type Isolation = 'read-committed' | 'repeatable-read' | 'serializable'
@@ -60,8 +60,6 @@ export interface Dialect {
   /** The supported lock strengths. Any other strength throws UNSUPPORTED. */
   readonly lockStrengths: readonly LockStrength[]
   readonly skipLocked: boolean
-  /** False if CREATE TABLE commits the current transaction, as in MySQL. Migrations are then not atomic. */
-  readonly transactionalDdl: boolean
   /** True if only one transaction can write at a time, which makes row locks unnecessary. */
   readonly singleWriter: boolean
 

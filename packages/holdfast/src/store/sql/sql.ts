@@ -1,12 +1,5 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
-import {
-  type Check,
-  checkArguments,
-  hasMethods,
-  isList,
-  isText,
-  show,
-} from '../../core/validation/arguments.ts'
+import { type Check, checkArguments, isList, isText, show } from '../../core/validation/arguments.ts'
 
 const IS_SQL: unique symbol = Symbol.for('holdfast.sql')
 
@@ -170,8 +163,6 @@ export function compileSql(statement: Sql, syntax: SqlSyntax): CompiledSql {
       subject: 'the statement',
       problems: [`it must be a string, or made by sql\`…\`, got ${show(statement)}`],
     })
-  if (typeof syntax?.quoteName !== 'function')
-    checkArguments('compileSql', hasMethods('syntax', syntax, 'a dialect', 'quoteName', 'placeholder'))
   const { template } = statement
   if (template === undefined) return compileParts(statement.parts, syntax)
   const { holes } = template

@@ -12,13 +12,11 @@ const STATEMENTS_MAX = 200
 /** Runs statements on one SQLite connection and hides the differences between drivers. */
 export class SqliteConnection {
   readonly db: SqliteDatabaseLike
-  readonly #prefix: string
   readonly #prepared = new Map<string, Prepared>()
   readonly #controls = new Map<string, SqliteStatementLike>()
 
-  constructor(db: SqliteDatabaseLike, prefix: string) {
+  constructor(db: SqliteDatabaseLike) {
     this.db = db
-    this.#prefix = prefix
   }
 
   run({ text, values }: Statement): StatementResult {
@@ -29,7 +27,7 @@ export class SqliteConnection {
       const rows = statement.all(...bound).map(fromSqlite)
       return { rows, changes: rows.length }
     } catch (error) {
-      const known = translateSqliteError(error, this.#prefix)
+      const known = translateSqliteError(error)
       // An error without a result code means that the driver rejected the input before it reached SQLite.
       if (known !== error || isHoldfastError(error)) throw known
       throw new HoldfastError(

@@ -12,7 +12,6 @@ export const sqliteDialect: Dialect = {
   isolation: { 'read-committed': SERIAL, 'repeatable-read': SERIAL, serializable: SERIAL },
   lockStrengths: ['update'],
   skipLocked: false,
-  transactionalDdl: true,
   singleWriter: true,
   lateral: false,
   writableCte: false,

@@ -1,4 +1,5 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { type Clock, systemClock } from '../../core/time/clock.ts'
 import type {
   BeginOptions,
   Engine,
@@ -10,16 +11,43 @@ import type {
 import type { SqliteDatabaseLike } from './sqlite-client.ts'
 import { sqliteDialect } from './sqlite-dialect.ts'
 import { adoptSqlite, adoptSqliteSync } from './sqlite-join.ts'
-import { type PoolOptions, SqlitePool } from './sqlite-pool.ts'
+import { SqlitePool } from './sqlite-pool.ts'
 import { SqliteSession } from './sqlite-session.ts'
 
-/** The adapter for one SQLite file. */
+export interface SqliteOptions {
+  /**
+   * Opens a new connection to the file with `node:sqlite`, `libsql` or `better-sqlite3`. The store calls this
+   * function for each connection that it needs, and again if a connection fails.
+   */
+  readonly open: () => SqliteDatabaseLike
+  /**
+   * How long a transaction waits for another process to release the write lock before it throws STORE_BUSY.
+   * Default 5,000. The wait does not block the event loop.
+   */
+  readonly busyTimeoutMs?: number | undefined
+  /** The maximum number of concurrent read-only transactions. Each uses its own connection. Default 4. */
+  readonly maxReaders?: number | undefined
+  /**
+   * `full` (default): each commit survives a power failure. `normal`: a power failure may undo the last
+   * commits, although their messages may have been sent. A killed process loses nothing in either mode.
+   */
+  readonly synchronous?: 'full' | 'normal' | undefined
+  readonly clock?: Clock | undefined
+}
+
+/** The adapter for one SQLite file. Several processes can share the file. Writers run one at a time. */
 export class SqliteEngine implements Engine {
   readonly dialect = sqliteDialect
   readonly #pool: SqlitePool
 
-  constructor(options: PoolOptions) {
-    this.#pool = new SqlitePool(options)
+  constructor({
+    open,
+    busyTimeoutMs = 5_000,
+    maxReaders = 4,
+    synchronous = 'full',
+    clock = systemClock,
+  }: SqliteOptions) {
+    this.#pool = new SqlitePool({ open, busyTimeoutMs, maxReaders, synchronous, clock })
   }
 
   begin(options: BeginOptions): Session {
@@ -32,11 +60,11 @@ export class SqliteEngine implements Engine {
   }
 
   adopt(send: SendToDriver): Statements {
-    return adoptSqlite(send, this.#pool.options.prefix)
+    return adoptSqlite(send)
   }
 
   adoptSync(handle: unknown): SyncMembership {
-    return adoptSqliteSync(handle as SqliteDatabaseLike, this.#pool.options.prefix)
+    return adoptSqliteSync(handle as SqliteDatabaseLike)
   }
 
   close(): Promise<void> {

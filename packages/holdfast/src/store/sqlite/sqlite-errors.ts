@@ -1,5 +1,6 @@
 import type { ConstraintKind } from '../../core/errors/error-table.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { TABLE_PREFIX } from '../sql/table-prefix.ts'
 
 /** better-sqlite3 sets `code`, libsql sets `code` and `rawCode`, and node:sqlite sets `errcode`. */
 interface SqliteErrorLike extends Error {
@@ -106,16 +107,16 @@ export function isFull(error: unknown): boolean {
   return resultCode(error) === 13
 }
 
-export function translateSqliteError(error: unknown, prefix: string): unknown {
+export function translateSqliteError(error: unknown): unknown {
   if (isHoldfastError(error)) return error
   const code = resultCode(error)
   if (code === undefined) return error
   const cause = error as SqliteErrorLike
   const missing = /no such table: (?:main\.)?(.+)$/.exec(cause.message)?.[1]
-  if (missing?.startsWith(prefix)) {
+  if (missing?.startsWith(TABLE_PREFIX)) {
     return new HoldfastError(
       'SCHEMA_REVISION',
-      { capability: missing.slice(prefix.length), found: 0, needed: 1 },
+      { capability: missing.slice(TABLE_PREFIX.length), found: 0, needed: 1 },
       { cause },
     )
   }

@@ -14,13 +14,13 @@ import { fromSqlite, SqliteConnection, toSqlite } from './sqlite-connection.ts'
 import { translateSqliteError } from './sqlite-errors.ts'
 import { toLockStatement } from './sqlite-lock.ts'
 
-export function adoptSqlite(send: SendToDriver, prefix: string): Statements {
+export function adoptSqlite(send: SendToDriver): Statements {
   return statementsOf(async ({ text, values }) => {
     try {
       const { rows, rowCount } = await send({ text, values: values.map(toSqlite) })
       return { rows: rows.map(fromSqlite), changes: rowCount ?? 0 }
     } catch (error) {
-      throw translateSqliteError(error, prefix)
+      throw translateSqliteError(error)
     }
   })
 }
@@ -29,7 +29,7 @@ function statementsOf(run: Statements['run']): Statements {
   return { run, lockRows: async (request) => (await run(toLockStatement(request))).rows }
 }
 
-const connections = new WeakMap<object, { prefix: string; connection: SqliteConnection }>()
+const connections = new WeakMap<object, SqliteConnection>()
 let lastMarker = 0
 
 /**
@@ -39,11 +39,10 @@ let lastMarker = 0
  * temporary marker row that violates a deferred foreign key, which makes COMMIT fail. If the marker
  * disappears, the transaction was rolled back, and the call's next statement throws.
  */
-export function adoptSqliteSync(db: SqliteDatabaseLike, prefix: string): SyncMembership {
+export function adoptSqliteSync(db: SqliteDatabaseLike): SyncMembership {
   if (!inTransaction(db)) throw noTransaction('SQLite')
-  const known = connections.get(db)
-  const connection = known?.prefix === prefix ? known.connection : new SqliteConnection(db, prefix)
-  if (connection !== known?.connection) connections.set(db, { prefix, connection })
+  const connection = connections.get(db) ?? new SqliteConnection(db)
+  connections.set(db, connection)
   const read = (text: string, ...values: number[]) => connection.run({ text, values, prepare: true }).rows
   let marker: number | undefined
 

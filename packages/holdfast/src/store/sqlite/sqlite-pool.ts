@@ -10,7 +10,6 @@ export interface PoolOptions {
   readonly busyTimeoutMs: number
   readonly maxReaders: number
   readonly synchronous: 'full' | 'normal'
-  readonly prefix: string
   readonly clock: Clock
 }
 
@@ -122,10 +121,10 @@ export class SqlitePool {
   }
 
   async #open(): Promise<SqliteConnection> {
-    const { open, prefix, synchronous } = this.options
+    const { open, synchronous } = this.options
     let connection: SqliteConnection | undefined
     try {
-      connection = new SqliteConnection(openHandle(open, prefix), prefix)
+      connection = new SqliteConnection(openHandle(open))
       // The driver blocks the event loop while it waits for a lock. Disable that wait, because a lock holder
       // in this process could not finish during that wait.
       connection.exec('pragma busy_timeout = 0')
@@ -135,7 +134,7 @@ export class SqlitePool {
       return connection
     } catch (error) {
       if (connection !== undefined) discard(connection)
-      throw translateSqliteError(error, prefix)
+      throw translateSqliteError(error)
     }
   }
 
@@ -153,7 +152,7 @@ export class SqlitePool {
         }[]
         if (answer?.journal_mode === 'wal' || answer?.journal_mode === 'memory') return
         throw new HoldfastError('CONFIG_INVALID', {
-          subject: 'sqlite',
+          subject: 'holdfast',
           problems: [
             `the file stays in journal mode ${answer?.journal_mode}, and Holdfast needs WAL; is it on a network drive?`,
           ],
@@ -177,13 +176,12 @@ function endTransaction({ db }: SqliteConnection): boolean {
   }
 }
 
-/** @throws STORE_UNAVAILABLE if `open` throws; CONFIG_INVALID if it does not return a connection */
-function openHandle(open: () => SqliteDatabaseLike, prefix: string): SqliteDatabaseLike {
-  let handle: SqliteDatabaseLike | undefined
+/** @throws STORE_UNAVAILABLE if `open` throws */
+function openHandle(open: () => SqliteDatabaseLike): SqliteDatabaseLike {
   try {
-    handle = open()
+    return open()
   } catch (error) {
-    const known = translateSqliteError(error, prefix)
+    const known = translateSqliteError(error)
     if (isHoldfastError(known)) throw known
     throw new HoldfastError(
       'STORE_UNAVAILABLE',
@@ -191,11 +189,6 @@ function openHandle(open: () => SqliteDatabaseLike, prefix: string): SqliteDatab
       { outcome: 'not-applied', cause: error },
     )
   }
-  if (typeof handle?.exec === 'function' && typeof handle.prepare === 'function') return handle
-  throw new HoldfastError('CONFIG_INVALID', {
-    subject: 'sqlite',
-    problems: ['open must return a connection of node:sqlite, libsql or better-sqlite3'],
-  })
 }
 
 /**

@@ -88,7 +88,7 @@ export class SqliteSession implements Session {
 
   /** Handles a failed COMMIT: retries if the file was busy, and throws otherwise. */
   async #handleCommitError(connection: SqliteConnection, error: unknown): Promise<void> {
-    const { clock, prefix } = this.#pool.options
+    const { clock } = this.#pool.options
     const stillOpen = inTransaction(connection.db)
     // Outside WAL mode, a reader can block COMMIT. SQLite allows a retry in that case.
     if (stillOpen && isBusy(error) && !this.#options.deadline.fired) {
@@ -97,7 +97,7 @@ export class SqliteSession implements Session {
       return this.commit()
     }
     if (stillOpen) connection.exec('rollback')
-    if (stillOpen || isFull(error)) throw translateSqliteError(error, prefix)
+    if (stillOpen || isFull(error)) throw translateSqliteError(error)
     throw new HoldfastError(
       'STORE_UNAVAILABLE',
       { reason: 'SQLite reported an error during COMMIT' },
@@ -152,7 +152,7 @@ export class SqliteSession implements Session {
     } catch (error) {
       leave()
       if (isBusy(error)) return false
-      throw translateSqliteError(error, this.#pool.options.prefix)
+      throw translateSqliteError(error)
     }
     this.#open = this.#writing(connection as SqliteConnection, leave)
     return true
@@ -200,7 +200,7 @@ export class SqliteSession implements Session {
       }
     } catch (error) {
       leave()
-      throw translateSqliteError(error, pool.options.prefix)
+      throw translateSqliteError(error)
     }
   }
 
@@ -212,7 +212,7 @@ export class SqliteSession implements Session {
    */
   async #beginWrite(waitTimeoutMs: number | undefined): Promise<HeldConnection> {
     const pool = this.#pool
-    const { clock, prefix, busyTimeoutMs } = pool.options
+    const { clock, busyTimeoutMs } = pool.options
     const startMs = clock.monotonic()
     const leave = pool.writers.tryEnter() ?? (await this.#queue(waitTimeoutMs))
     const deadline = waitTimeoutMs === undefined ? clock.monotonic() + busyTimeoutMs : startMs + waitTimeoutMs
@@ -223,7 +223,7 @@ export class SqliteSession implements Session {
           connection.control('begin immediate')
           break
         } catch (error) {
-          if (!isBusy(error)) throw translateSqliteError(error, prefix)
+          if (!isBusy(error)) throw translateSqliteError(error)
           if (clock.monotonic() >= deadline) {
             throw new HoldfastError(
               'STORE_BUSY',

@@ -1,6 +1,5 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
-import { checkArguments, isObject } from '../../core/validation/arguments.ts'
 import type { Store, TransactionOptions } from '../store.ts'
 import type { OwnScope } from './own-scope.ts'
 import type { StoreContext } from './run-callback.ts'
@@ -15,7 +14,6 @@ export async function autocommit<T>(
   run: (tx: OwnScope) => Promise<T>,
   given: NonNullable<Parameters<Store['autocommit']>[1]>,
 ): Promise<T> {
-  checkArguments('autocommit', isObject('options', given))
   throwIfAborted(given.signal)
   let scope: OwnScope | undefined
   const send = (tx: OwnScope) => {

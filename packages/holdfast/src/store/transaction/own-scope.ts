@@ -134,7 +134,7 @@ export class OwnScope extends Scope implements ClientOwner {
     this.assertOpen()
     if (typeof hook !== 'function')
       throw new HoldfastError('CONFIG_INVALID', {
-        subject: 'afterCommit',
+        subject: 'tx.afterCommit',
         problems: ['the hook must be a function'],
       })
     this.hooks.push(hook)

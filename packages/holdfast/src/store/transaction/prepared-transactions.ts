@@ -1,7 +1,6 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
-import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
 import { Deadline } from '../engine/deadline.ts'
 import type { PreparedEngine, Session } from '../engine/engine.ts'
 import type {
@@ -17,7 +16,7 @@ import { awaitReply } from './await-reply.ts'
 import type { OwnScope } from './own-scope.ts'
 import { runCallback, type StoreContext } from './run-callback.ts'
 import { toStatement } from './to-statement.ts'
-import { resolveTransactionOptions } from './transaction-options.ts'
+import { DEFAULT_TIMEOUT_MS } from './transaction-options.ts'
 
 /** The timeout for COMMIT PREPARED and ROLLBACK PREPARED. After a timeout, the outcome is unknown. */
 const END_WAIT_MS = 10_000
@@ -53,8 +52,7 @@ async function runPrepared<T>(
   work: (tx: OwnScope) => Promise<T>,
   { last, ...given }: PrepareOptions,
 ): Promise<PreparedWork<T>> {
-  checkArguments('prepare', isFunction('the work', work))
-  const { timeoutMs, signal } = resolveTransactionOptions(given)
+  const { timeoutMs = DEFAULT_TIMEOUT_MS, signal } = given
   if (!isGid(gid))
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'prepare',
@@ -100,7 +98,7 @@ async function runPrepared<T>(
 }
 
 function withDeadline<T>(options: EndOptions, run: (signal: AbortSignal) => Promise<T>) {
-  const { timeoutMs, signal } = resolveTransactionOptions(options)
+  const { timeoutMs = DEFAULT_TIMEOUT_MS, signal } = options
   const deadline = new Deadline(
     timeoutMs,
     () => new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs }),

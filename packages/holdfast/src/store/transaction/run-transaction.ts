@@ -24,11 +24,11 @@ import { commitTransaction } from './commit.ts'
 import { isRetriable } from './is-retriable.ts'
 import type { OwnScope } from './own-scope.ts'
 import { runCallback, type StoreContext } from './run-callback.ts'
-import { resolveTransactionOptions } from './transaction-options.ts'
+import { DEFAULT_RETRY, DEFAULT_TIMEOUT_MS } from './transaction-options.ts'
 
 /**
  * Runs `work` in a transaction, with retries. Set `alone` if `work` is one statement that needs no BEGIN.
- * @throws the error of `work`, COMMIT_UNKNOWN, AFTER_COMMIT_FAILED, TRANSACTION_TIMEOUT, CONFIG_INVALID
+ * @throws the error of `work`, COMMIT_UNKNOWN, AFTER_COMMIT_FAILED, TRANSACTION_TIMEOUT
  */
 export function runTransaction<T>(
   context: StoreContext,
@@ -37,11 +37,10 @@ export function runTransaction<T>(
   alone = false,
 ): Promise<T> {
   if (!channels.transaction.hasSubscribers) return runAttempts(context, work, given, alone)
-  // `given` has not been validated yet, so it might be null.
   const call = {
     dialect: context.engine.dialect.name,
-    isolation: given?.isolation,
-    readOnly: given?.readOnly === true,
+    isolation: given.isolation,
+    readOnly: given.readOnly === true,
     attempts: 0,
   }
   return channels.transaction.trace(call, () => runAttempts(context, work, given, alone, call))
@@ -54,12 +53,8 @@ async function runAttempts<T>(
   alone: boolean,
   call?: { attempts: number },
 ): Promise<T> {
-  if (typeof work !== 'function')
-    throw new HoldfastError('CONFIG_INVALID', {
-      subject: 'transaction',
-      problems: ['the work must be a function'],
-    })
-  const { timeoutMs, retry, signal } = resolveTransactionOptions(given)
+  const { timeoutMs = DEFAULT_TIMEOUT_MS, signal } = given
+  const retry = given.retry === undefined ? DEFAULT_RETRY : { ...DEFAULT_RETRY, ...given.retry }
   throwIfAborted(signal)
   const timedOut = () =>
     new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs, waiting: context.engine.waiting })

@@ -28,7 +28,7 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
-import { pruneEffects } from '../../primitives/idempotency/prune.ts'
+import { pruneIdempotencyRecords } from '../../primitives/idempotency/prune.ts'
 import type { OwnTransaction, Store, Transaction, TransactionOptions } from '../../store/store.ts'
 import { type BarrierVerdict, decideStepCall, stepRowsToInsert, verdictFromInserts } from './barrier-rules.ts'
 import { deleteStepRows, findPhaseRows, passGate, stepRowKey } from './gate.ts'
@@ -211,7 +211,7 @@ export function pruneParticipant(
   name: string,
   options: { readonly olderThanMs: number; readonly signal?: AbortSignal },
 ): Promise<number> {
-  return pruneEffects(store, { scope: scopeOf(name), ...options })
+  return pruneIdempotencyRecords(store, { scope: scopeOf(name), ...options })
 }
 
 function scopeOf(name: string): string {

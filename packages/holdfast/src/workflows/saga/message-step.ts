@@ -5,6 +5,7 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { encodeResult, reviveResult } from '../../core/validation/codec.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
+import { storedName } from '../../core/validation/option-schemas.ts'
 import type { Message } from '../../messaging/broker/broker.ts'
 import type { OutboundMessage } from '../../messaging/outbox/message.ts'
 import type { Transaction } from '../../store/store.ts'
@@ -75,7 +76,7 @@ export function replyAddressOf(headers: Message['headers']): string | undefined 
   return topic && JSON.stringify([topic, headers[MESSAGE_HEADERS.saga], headers[MESSAGE_HEADERS.step]])
 }
 
-const ReplyAddress = v.tuple([v.string(), v.string(), v.string()])
+const ReplyAddress = v.tuple([storedName(), v.string(), v.string()])
 
 /** @throws CONFIG_INVALID if `replyTo` is not a result of `replyAddressOf`; PAYLOAD_INVALID */
 export function replyMessage(replyTo: string, reply: unknown): OutboundMessage {

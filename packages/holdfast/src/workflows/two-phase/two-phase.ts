@@ -4,7 +4,7 @@ import { throwIfAborted } from '../../core/time/abort.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import type { RetryOptions } from '../../core/validation/retry-option.ts'
 import type { OwnTransaction, Store } from '../../store/store.ts'
-import { DEFAULT_LIMITS } from '../../store/transaction/transaction-options.ts'
+import { DEFAULT_RETRY, DEFAULT_TIMEOUT_MS } from '../../store/transaction/transaction-options.ts'
 import { canRetryTwoPhase, isLateDecision, type NamedStore, runTwoPhase } from './coordinator.ts'
 import { DecisionFinisher } from './decision-finisher.ts'
 import {
@@ -94,7 +94,7 @@ export class TwoPhase implements AsyncDisposable {
     work: (transactions: TransactionsOf<Stores>) => Promise<Result>,
     given: RunSettings = {},
   ): Promise<Result> {
-    const { isolation, timeoutMs, retry, attemptOf, signal } = { ...DEFAULT_LIMITS, ...given }
+    const { isolation, timeoutMs = DEFAULT_TIMEOUT_MS, retry = DEFAULT_RETRY, attemptOf, signal } = given
     const { decisionStore: logStore, options } = this
     const members = this.#named(stores)
     throwIfAborted(signal)

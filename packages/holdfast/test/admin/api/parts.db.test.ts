@@ -1,13 +1,11 @@
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { afterEach, describe, expect, it, vi } from 'vitest'
+import { createOutbox, startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { hfOn, locksOn, startReplication } from '../../../../../test/support/on-store.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { createReplica } from '../../../src/api/replica.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { defineCollection } from '../../../src/replication/replica/collection.ts'
 import { move, moved, openWorld } from '../../workflows/two-phase/world.ts'
 import { adminOf } from '../on-store.ts'
@@ -52,7 +50,7 @@ describe.each(storeKinds)('operations on %s', (kind) => {
     })
     await shows(/^blocked: The broker refused.*no access/, /^blocked: .*behind/)
     refusing.mockRestore()
-    await using consumer = createInbox(store).consumer({
+    await using consumer = startConsumer(store, {
       broker,
       topic: 'paid',
       group: 'kitchen',

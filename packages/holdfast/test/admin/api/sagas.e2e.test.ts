@@ -1,11 +1,9 @@
 import { describe, expect, it } from 'vitest'
+import { createOutbox, startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { runAction } from '../../../src/admin/api/actions/actions.ts'
 import { createContext } from '../../../src/admin/api/paging/reader.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { deliverReply, replyAddressOf, replyMessage } from '../../../src/workflows/saga/message-step.ts'
 import { saga } from '../../workflows/saga/engine.ts'
 import { commands, replies } from '../../workflows/saga/parts.ts'
@@ -110,7 +108,6 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     const { store } = opened
     const operations = adminOf(store)
     const outbox = createOutbox(store)
-    const inbox = createInbox(store)
     const order = saga('order', async (s) => {
       await s.message('notify', commands(outbox, 'answers'), 'notify', 1)
       await s.message('cook', commands(outbox, 'dishes'), 'cook', 1, { reply: { on: replies() } })
@@ -118,7 +115,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     const broken = new Set(['dishes', 'answers'])
     await using broker = storeQueue(store)
     const options = { broker, group: 'shop', retry: { maxAttempts: 1 }, log: { warn() {}, error() {} } }
-    await using _kitchen = inbox.consumer({
+    await using _kitchen = startConsumer(store, {
       ...options,
       topic: 'dishes',
       handler: (tx, message) =>
@@ -126,7 +123,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
           ? fail()
           : outbox.publish(tx, replyMessage(replyAddressOf(message.headers) as string, 1)),
     })
-    await using _answers = inbox.consumer({
+    await using _answers = startConsumer(store, {
       ...options,
       topic: 'answers',
       handler: (tx, message) => (broken.has('answers') ? fail() : deliverReply(tx, message)),

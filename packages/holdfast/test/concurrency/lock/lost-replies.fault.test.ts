@@ -21,13 +21,13 @@ import {
   type Server,
   zookeeperServer,
 } from '../../../../../test/support/servers.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { migrate } from '../../../src/admin/tables/index.ts'
 import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
 import type { Locks } from '../../../src/concurrency/lock/locks.ts'
 import { lockTables } from '../../../src/concurrency/lock/store/tables.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 
 interface Backend {
   readonly name: string

@@ -7,11 +7,10 @@ import { describeLockContract } from '../../../../../test/contracts/lock.ts'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { migrate } from '../../../src/admin/tables/index.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { lockTables } from '../../../src/concurrency/lock/store/tables.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
-import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }

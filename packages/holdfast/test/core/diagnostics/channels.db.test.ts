@@ -2,11 +2,11 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { execFileSync } from 'node:child_process'
 import { channel, tracingChannel } from 'node:diagnostics_channel'
 import { expect, it, onTestFinished } from 'vitest'
+import { createOutbox } from '../../../../../test/support/message-engines.ts'
 import { campaign, locksOn } from '../../../../../test/support/on-store.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import type { ChannelCalls } from '../../../src/core/diagnostics/channel-calls.ts'
 import { channels } from '../../../src/core/diagnostics/channels.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 
 function on<Name extends keyof ChannelCalls>(
   name: Name,

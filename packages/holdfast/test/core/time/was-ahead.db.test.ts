@@ -4,6 +4,7 @@
  */
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { createOutbox, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { startReplication } from '../../../../../test/support/on-store.ts'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
@@ -11,9 +12,7 @@ import { until } from '../../../../../test/support/wait.ts'
 import { STORED_TIMES } from '../../../src/cli/doctor/future-rows.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import { sweep } from '../../../src/messaging/queue/retention.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import type { Store } from '../../../src/store/store.ts'
 import type { SagaContext } from '../../../src/workflows/saga/definition.ts'

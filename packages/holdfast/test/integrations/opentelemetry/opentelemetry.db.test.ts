@@ -12,8 +12,10 @@ import {
 } from '@opentelemetry/sdk-trace-base'
 import { instrument } from 'holdfast/opentelemetry'
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
+import { createOutbox, startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { campaign, locksOn, twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { INTERNALS, type Internals } from '../../../src/api/internals.ts'
@@ -21,12 +23,8 @@ import { aborted } from '../../../src/core/time/abort.ts'
 import { after } from '../../../src/core/time/timer.ts'
 import type { ContextCarrier } from '../../../src/index.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { fence } from '../../../src/primitives/fence/fence.ts'
 import { backgroundGroup } from '../../../src/primitives/worker/group.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 import { freshShop } from '../../api/messages/shop.ts'
@@ -105,7 +103,7 @@ it('traces application work but not polling, even if a request started the backg
     await locks.acquire('held', { ttlMs: 3_000 })
     return backgroundGroup({
       relay: createOutbox(store).relay({ broker }),
-      consumer: createInbox(store).consumer({
+      consumer: startConsumer(store, {
         broker,
         topic: 't',
         group: 'g',
@@ -182,7 +180,7 @@ it('links a batch to the traces of its messages, and keeps a given traceparent',
   for (let i = 0; i < 4; i++) await publish({ traceparent: `00-${given}-${'cd'.repeat(8)}-01` })
   await using relay = createOutbox(store).relay({ broker })
   await expect.poll(() => relay.stats().relayed).toBe(4)
-  await using _consumer = createInbox(store).consumer({
+  await using _consumer = startConsumer(store, {
     broker,
     topic: 't',
     group: 'g',
@@ -196,17 +194,19 @@ it('links a batch to the traces of its messages, and keeps a given traceparent',
   )
 })
 
-it('traces two-phase commit, fences and inbox.handle under the active span', async () => {
+it('traces two-phase commit and fences under the active span', async () => {
   await using twoPhase = twoPhaseOn(store, { participants: { store } })
-  const message = { id: 'i', topic: 't', key: null, payload: '1', headers: {}, publishedAtMs: 0 }
   await inSpan('request', () =>
-    twoPhase.run([store], ([tx]) =>
-      createInbox(store).handle(tx, message, () => fence(tx, { resource: 'r', token: 1n, holder: 'h' })),
-    ),
+    twoPhase.run([store], ([tx]) => fence(tx, { resource: 'r', token: 1n, holder: 'h' })),
   )
-  expect(await pathTo('holdfast fence')).toMatch(
-    /^request > holdfast two-phase > .*process t > holdfast fence$/,
-  )
+  expect(await pathTo('holdfast fence')).toMatch(/^request > holdfast two-phase > .*holdfast fence$/)
+})
+
+it('traces consumer.handle under the active span', async () => {
+  const { orders } = await freshShop('postgres')
+  const value = JSON.stringify({ type: 'placed', data: { id: 'a', n: 1 } })
+  await inSpan('request', () => orders.consumer('c', { placed() {} }).handle({ id: '1', value }))
+  expect(await pathTo('process orders')).toBe('request > process orders')
 })
 
 it('runs a call even if the SDK throws', async () => {

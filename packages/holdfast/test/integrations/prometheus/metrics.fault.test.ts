@@ -1,14 +1,12 @@
 import { describe, expect, it, vi } from 'vitest'
+import { createOutbox, startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { hfOn, locksOn } from '../../../../../test/support/on-store.ts'
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { createMetrics } from '../../../src/integrations/prometheus/index.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import { outboxTables } from '../../../src/messaging/outbox/tables.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { saga, sagaRunner } from '../../workflows/saga/engine.ts'
 
 const FRESH = { refreshIntervalMs: 0, timeoutMs: 120_000 }
@@ -43,7 +41,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
     await broker.declare({ topic: 't', group: 'absent' })
     await using _relay = outbox.relay({ broker })
     await using _runner = sagaRunner(store, { sagas: [trip] })
-    await using _consumer = createInbox(store).consumer({
+    await using _consumer = startConsumer(store, {
       broker,
       topic: 't',
       group: 'g',

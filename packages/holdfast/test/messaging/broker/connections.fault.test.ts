@@ -1,15 +1,16 @@
 /** Broken connections to RabbitMQ and NATS. */
+
 import { randomUUID } from 'node:crypto'
 import { inspect } from 'node:util'
 import { afterEach, expect, it } from 'vitest'
 import { partitionOfKey } from '../../../../../test/contracts/broker/read.ts'
+import { startConsumer } from '../../../../../test/support/message-engines.ts'
 import { describeWith, natsServer, rabbitmqServer } from '../../../../../test/support/servers.ts'
 import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import type { Log } from '../../../src/core/diagnostics/log.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import type { Broker, Delivery, Message, Subscription } from '../../../src/messaging/broker/broker.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
 import { applied, apply, stores } from '../inbox/stores.ts'
 import { openBroker } from './open-broker.ts'
 import { publishAll } from './publish-all.ts'
@@ -82,7 +83,7 @@ for (const { name, server } of servers) {
       const allPublished = new Promise<void>((resolve) => {
         start = resolve
       })
-      await using consumer = createInbox(opened.store).consumer({
+      await using consumer = startConsumer(opened.store, {
         broker,
         topic,
         group: 'g',
@@ -120,7 +121,7 @@ for (const { name, server } of servers) {
       const topic = randomUUID()
       await using opened = await (stores[1] as (typeof stores)[number]).open()
       let slow = deferred<void>()
-      await using consumer = createInbox(opened.store).consumer({
+      await using consumer = startConsumer(opened.store, {
         broker,
         topic,
         group: 'g',

@@ -1,8 +1,8 @@
 /** Opens the broker named by a URL, for the tests and for the processes that they start. */
 
+import { storeQueue } from '../../../../../test/support/message-engines.ts'
 import type { Log } from '../../../src/core/diagnostics/log.ts'
 import type { Broker } from '../../../src/messaging/broker/broker.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { openStore } from './store-queue-stores.ts'
 
 export interface OpenBroker {

@@ -1,13 +1,14 @@
 /** NATS and RabbitMQ are restored from a backup while their clients keep running. */
+
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
+import { startConsumer } from '../../../../../test/support/message-engines.ts'
 import { describeWith, type OwnServer, ownNats, ownRabbitmq } from '../../../../../test/support/servers.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
 import { openBroker } from './open-broker.ts'
 import { publishAll } from './publish-all.ts'
 
@@ -23,7 +24,7 @@ for (const { name, own, files } of [
       onTestFinished(() => broker.close().then(close).then(server.kill))
       await using opened = await freshStore('sqlite')
       const consume = (group: string, seen: string[]) =>
-        createInbox(opened.store).consumer({
+        startConsumer(opened.store, {
           broker,
           topic: 't',
           group,

@@ -1,10 +1,12 @@
 /** The queue's store is restored to an earlier state while publishers and consumers keep running. */
+
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { keepState } from '../../../../../test/support/go-back.ts'
+import { storeQueue } from '../../../../../test/support/message-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import type { Delivery, Message } from '../../../src/messaging/broker/broker.ts'
-import { type StoreQueueOptions, storeQueue } from '../../../src/messaging/queue/store-queue.ts'
+import type { StoreQueueOptions } from '../../../src/messaging/queue/store-queue.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { queueDatabases } from './store-queue-databases.ts'
 import { migrateQueue, openStore } from './store-queue-stores.ts'

@@ -1,10 +1,9 @@
 /** Opens and migrates the queue's store, given its URL. */
 import pg from 'pg'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { queueTables } from '../../../src/messaging/queue/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
-import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 export interface OpenStore {

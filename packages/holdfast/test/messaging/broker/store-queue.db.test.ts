@@ -1,11 +1,11 @@
 /** Tests behavior that is specific to the store queue. The contract suite covers the common behavior. */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { storeQueue } from '../../../../../test/support/message-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import type { Delivery, Message } from '../../../src/messaging/broker/broker.ts'
 import { partitionOf } from '../../../src/messaging/broker/partition.ts'
 import { append } from '../../../src/messaging/queue/log.ts'
-import { type StoreQueueOptions, storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { queueTables } from '../../../src/messaging/queue/tables.ts'
 import { fenceTables } from '../../../src/primitives/fence/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
@@ -31,7 +31,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
     for (const end of cleanups.splice(0)) await end()
   })
 
-  function open(options: StoreQueueOptions = {}) {
+  function open(options: Parameters<typeof storeQueue>[1] = {}) {
     const queue = storeQueue(store, { partitions: 2, ...options })
     cleanups.unshift(() => queue.close())
     return queue

@@ -3,6 +3,11 @@
 import { randomUUID } from 'node:crypto'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { keepState } from '../../../../../test/support/go-back.ts'
+import {
+  startConsumer,
+  storeQueue,
+  type TestConsumerOptions,
+} from '../../../../../test/support/message-engines.ts'
 import { describeWith, natsServer, rabbitmqServer } from '../../../../../test/support/servers.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
@@ -13,11 +18,8 @@ import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import type { Broker, Message } from '../../../src/messaging/broker/broker.ts'
 import { partitionOf } from '../../../src/messaging/broker/partition.ts'
 import { putDeadLetter } from '../../../src/messaging/dead-letters/insert-dead-letter.ts'
-import type { ConsumerBase } from '../../../src/messaging/inbox/consumer-options.ts'
 import { findRequested } from '../../../src/messaging/inbox/dead-letter-statements.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
 import { readParked } from '../../../src/messaging/inbox/parked-rows.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { openBroker } from '../broker/open-broker.ts'
@@ -47,7 +49,7 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
     await using opened = await open()
     await using broker = memoryBroker({ partitions: 1 })
     await publishAll(broker, [...messages('bad', 50), ...messages('good', 1)])
-    await using consumer = createInbox(opened.store).consumer({
+    await using consumer = startConsumer(opened.store, {
       ...base,
       broker,
       retry: OFTEN,
@@ -69,11 +71,11 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
       const all = messages('m', 400, (i) => `k${i % 5}`)
       await store.execute('create table lists (name text primary key, ids text not null)')
       for (let round = 0; round < 8; round++) {
-        await using consumer = createInbox(store).consumer({
+        await using consumer = startConsumer(store, {
           ...base,
           broker,
           retry: OFTEN,
-          batch: { maxSize },
+          maxBatchSize: maxSize,
           batchHandler: async (tx, batch) => {
             for (const { id, key } of batch)
               await tx.execute(
@@ -210,7 +212,7 @@ it.each([2, 4, 10])('handlers of two consumers can use the store, with a pool of
     messages('m', 60, () => null),
   )
   const start = (group: string) =>
-    createInbox(store).consumer({ ...base, group, broker, handler: () => store.query('select 1') })
+    startConsumer(store, { ...base, group, broker, handler: () => store.query('select 1') })
   await using a = start('a')
   await using b = start('b')
   await until(() => [a, b].every(({ stats }) => stats().handled === 60 || stats().retries > 0))
@@ -250,10 +252,10 @@ async function parkAndTakeOver(
 
 function consume(
   store: Store,
-  options: Omit<ConsumerBase, 'group'>,
+  options: Omit<TestConsumerOptions, 'group' | 'topic'>,
   fails?: (id: string) => boolean | undefined,
 ) {
-  return createInbox(store).consumer({
+  return startConsumer(store, {
     ...base,
     ...options,
     handler: async (tx, { id }) => {

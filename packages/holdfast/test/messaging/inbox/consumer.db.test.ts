@@ -1,11 +1,9 @@
 import { describe, expect, it } from 'vitest'
+import { createOutbox, startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { memoryBroker, testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import type { Broker, Message } from '../../../src/messaging/broker/broker.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { untilIdle } from '../idle.ts'
 import { applied, apply, stores } from './stores.ts'
 
@@ -37,7 +35,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       broker,
       numbered(200, (i) => `k${i % 7}`),
     )
-    await using consumer = createInbox(store).consumer({
+    await using consumer = startConsumer(store, {
       broker,
       ...ledger,
       handler: (tx, { id, key, payload }) => tx.execute(apply(id, `${key}:${(payload as { i: number }).i}`)),
@@ -70,7 +68,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     const running = new Map<string, number>()
     let most = 0
     let mostOfKey = 0
-    await using consumer = createInbox(store).consumer({
+    await using consumer = startConsumer(store, {
       broker,
       ...ledger,
       concurrency: 4,
@@ -102,7 +100,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       numbered(2, () => 'k'),
     )
     let failures = 0
-    await using consumer = createInbox(store).consumer({
+    await using consumer = startConsumer(store, {
       broker,
       ...ledger,
       handler: async (tx, { id }, { attempt }) => {
@@ -126,7 +124,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       numbered(4, (i) => (i === 3 ? 'other' : 'k')),
     )
     const attempts: number[] = []
-    await using consumer = createInbox(store).consumer({
+    await using consumer = startConsumer(store, {
       broker,
       ...ledger,
       handler: async (tx, { id }, { attempt }) => {
@@ -165,7 +163,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       numbered(4, () => 'k'),
     )
     const seen: string[] = []
-    await using consumer = createInbox(store).consumer({
+    await using consumer = startConsumer(store, {
       onFailure: 'skip',
       broker,
       ...ledger,
@@ -186,7 +184,6 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 1 })
-    const inbox = createInbox(store)
     let runs = 0
     await send(broker, [
       { ...testMessage({ id: 'worse', topic: 'paid' }), payload: '{"total":' },
@@ -194,7 +191,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       { ...testMessage({ topic: 'paid' }), id: 'x'.repeat(100_000) },
       testMessage({ id: 'good', topic: 'paid', payload: { total: { amount: 1 } } }),
     ])
-    await using consumer = inbox.consumer({
+    await using consumer = startConsumer(store, {
       broker,
       ...ledger,
       handler: async () => {
@@ -220,7 +217,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       numbered(1, () => 'k'),
     )
     let broken = true
-    await using consumer = createInbox(store).consumer({
+    await using consumer = startConsumer(store, {
       broker,
       ...ledger,
       deadLetterPollIntervalMs: 20,
@@ -259,11 +256,11 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       numbered(50, (i) => `k${i % 5}`),
     )
     const sizes: number[] = []
-    await using consumer = createInbox(store).consumer({
+    await using consumer = startConsumer(store, {
       broker,
       ...ledger,
       concurrency: 1,
-      batch: { maxSize: 20 },
+      maxBatchSize: 20,
       batchHandler: async (tx, messages) => {
         sizes.push(messages.length)
         for (const { id, key } of messages) await tx.execute(apply(id, `${key}:${id.slice(1)}`))
@@ -287,7 +284,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       broker,
       numbered(20, (i) => `k${i}`),
     )
-    await using consumer = createInbox(store).consumer({
+    await using consumer = startConsumer(store, {
       broker,
       ...ledger,
       batchHandler: async (tx, messages) => {
@@ -313,7 +310,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     const { store } = opened
     await using broker = memoryBroker({ partitions: 4 })
     const start = (name: string) =>
-      createInbox(store).consumer({
+      startConsumer(store, {
         broker,
         ...ledger,
         owner: name,
@@ -339,7 +336,8 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 1 })
-    await using consumer = createInbox(store, { retentionMs: 1 }).consumer({
+    await using consumer = startConsumer(store, {
+      retentionMs: 1,
       broker,
       ...ledger,
       handler: async () => {},
@@ -358,7 +356,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     await using broker = storeQueue(store, { partitions: 2 })
     const outbox = createOutbox(store)
     await using relay = outbox.relay({ broker })
-    await using consumer = createInbox(store).consumer({
+    await using consumer = startConsumer(store, {
       broker,
       ...ledger,
       handler: (tx, { id, payload }) => tx.execute(apply(id, String((payload as { i: number }).i))),

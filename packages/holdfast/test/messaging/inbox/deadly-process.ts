@@ -3,17 +3,16 @@
  * the queue is empty.
  */
 
+import { startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 
 const { kind, at } = JSON.parse(process.argv[2] as string) as { kind: 'sqlite' | 'postgres'; at: string }
 const { store } = openStoreAt(at)
 const queue = storeQueue(store, { partitions: 1, maxPollIntervalMs: 10 })
 const started = new Set<string>()
-createInbox(store).consumer({
+startConsumer(store, {
   broker: queue,
   topic: 'paid',
   group: 'ledger',

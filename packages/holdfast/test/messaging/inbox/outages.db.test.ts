@@ -3,8 +3,10 @@ import pg from 'pg'
 import { pino } from 'pino'
 import { describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
+import { startConsumer } from '../../../../../test/support/message-engines.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { allTables } from '../../../src/admin/tables/index.ts'
@@ -12,11 +14,8 @@ import { memoryBroker, testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import type { Broker } from '../../../src/messaging/broker/broker.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
-import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { untilIdle } from '../idle.ts'
 import { applied, apply, stores } from './stores.ts'
@@ -45,7 +44,7 @@ const send = (broker: Broker, ...ids: string[]) =>
   )
 
 const consume = (store: Store, broker: Broker, more: object = {}) =>
-  createInbox(store).consumer({
+  startConsumer(store, {
     broker,
     topic: 'paid',
     group: 'ledger',

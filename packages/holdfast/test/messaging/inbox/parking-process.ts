@@ -3,11 +3,10 @@
  * handlers fail.
  */
 
+import { startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { armFailpointsFromEnv } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 
 const [at = '', mode] = process.argv.slice(2)
@@ -15,7 +14,7 @@ const { store } = openStoreAt(at)
 const pauseMs = mode === 'broken' ? 600_000 : 10
 
 armFailpointsFromEnv(process.env.HOLDFAST_FAILPOINTS)
-createInbox(store).consumer({
+startConsumer(store, {
   broker: storeQueue(store, { partitions: 1, ackIntervalMs: 5, maxPollIntervalMs: 10 }),
   topic: 'paid',
   group: 'ledger',

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
+import { storeQueue } from '../../../../../test/support/message-engines.ts'
 import { startFixture } from '../../../../../test/support/process.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { testMessage } from '../../../src/api/testing/index.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { publishAll } from '../broker/publish-all.ts'
 import { stores } from './stores.ts'
 

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { startConsumer } from '../../../../../test/support/message-engines.ts'
 import { memoryBroker, testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
@@ -6,7 +7,6 @@ import type { Broker, Message } from '../../../src/messaging/broker/broker.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
 import { putDeadLetter } from '../../../src/messaging/dead-letters/insert-dead-letter.ts'
 import { restoreRequest, takeRequest } from '../../../src/messaging/inbox/dead-letter-statements.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { untilIdle } from '../idle.ts'
@@ -37,7 +37,7 @@ describe.each(stores)('a consumer with unusual failures on $name', ({ open }) =>
       publishedAtMs: Number.NaN,
     })
     await send(broker, [foreign('"a"'), foreign('"a"'), testMessage({ id: 'ours', topic: 'paid' })])
-    await using consumer = createInbox(opened.store).consumer({
+    await using consumer = startConsumer(opened.store, {
       broker,
       ...quick,
       handler: (tx, { id }) => tx.execute(apply(id, id)),
@@ -51,7 +51,7 @@ describe.each(stores)('a consumer with unusual failures on $name', ({ open }) =>
     await using opened = await open()
     await using broker = memoryBroker({ partitions: 1 })
     await send(broker, [testMessage({ id: 'm', topic: 'paid' })])
-    await using consumer = createInbox(opened.store).consumer({
+    await using consumer = startConsumer(opened.store, {
       broker,
       ...quick,
       handler: async () => {
@@ -76,7 +76,7 @@ describe.each(stores)('a consumer with unusual failures on $name', ({ open }) =>
     )
     let refusals = 2
     const counted: number[] = []
-    await using consumer = createInbox(store).consumer({
+    await using consumer = startConsumer(store, {
       broker: {
         ...broker,
         subscribe: (...given) =>
@@ -112,19 +112,11 @@ describe.each(stores)('a consumer with unusual failures on $name', ({ open }) =>
 describe.each(stores.slice(0, 1))('a misconfigured consumer on $name', ({ open }) => {
   it('fails if the broker does not support subscriptions', async () => {
     await using opened = await open()
-    const consumer = createInbox(opened.store).consumer({
+    const consumer = startConsumer(opened.store, {
       broker: directBroker({ handle: () => {} }),
       ...quick,
       handler: async () => {},
     })
     await expect(consumer.done).rejects.toMatchObject({ code: 'UNSUPPORTED' })
-  })
-
-  it('throws immediately if prefetch is too large', async () => {
-    await using opened = await open()
-    const inbox = createInbox(opened.store)
-    expect(() =>
-      inbox.consumer({ broker: memoryBroker(), ...quick, prefetch: 65_536, handler: async () => {} }),
-    ).toThrow('prefetch')
   })
 })

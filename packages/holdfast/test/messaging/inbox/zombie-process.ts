@@ -1,11 +1,10 @@
 /** A consumer that suspends itself with SIGSTOP at a given failpoint. It prints its log as lines of JSON. */
 
+import { startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import type { Log } from '../../../src/core/diagnostics/log.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 
 const { kind, at, name, stopAt } = JSON.parse(process.argv[2] as string) as {
@@ -27,7 +26,7 @@ const logAt =
     print({ level, message, code: (fields.err as { code?: string } | undefined)?.code })
 const log: Log = { debug: () => {}, info: logAt('info'), warn: logAt('warn'), error: logAt('error') }
 
-const consumer = createInbox(store).consumer({
+const consumer = startConsumer(store, {
   broker: queue,
   topic: 'paid',
   group: 'ledger',

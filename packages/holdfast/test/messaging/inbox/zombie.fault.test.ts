@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
+import { storeQueue } from '../../../../../test/support/message-engines.ts'
 import { startFixture } from '../../../../../test/support/process.ts'
 import { isStopped } from '../../../../../test/support/process-killer.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { testMessage } from '../../../src/api/testing/index.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { applied, stores } from './stores.ts'
 
 const FILE = new URL('./zombie-process.ts', import.meta.url)

@@ -1,9 +1,9 @@
 /** The limits of a relay's memory. */
 
 import { describe, expect, it } from 'vitest'
+import { createOutbox } from '../../../../../test/support/message-engines.ts'
 import { storeKinds } from '../../../../../test/support/stores.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { relayAll } from '../idle.ts'
 import { countRows, neighbor, useStore } from './stores.ts'

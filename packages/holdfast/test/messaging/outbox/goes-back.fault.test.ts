@@ -5,6 +5,7 @@
 
 import { describe, expect, it } from 'vitest'
 import { keepState } from '../../../../../test/support/go-back.ts'
+import { createOutbox, startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
@@ -14,9 +15,6 @@ import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { untilIdle } from '../idle.ts'
@@ -154,7 +152,7 @@ it.each(['handle', 'park'])('does not %s a message that was read before a failov
   const messages = ['first', 'lost'].map((id) => testMessage({ id, topic: 't', key: 'k' }))
   await broker.publish(messages, { signal: new AbortController().signal })
   const seen: string[] = []
-  await using consumer = createInbox(store).consumer({
+  await using consumer = startConsumer(store, {
     broker,
     topic: 't',
     group: 'g',

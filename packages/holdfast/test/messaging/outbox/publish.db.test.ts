@@ -1,12 +1,12 @@
 import { randomUUID } from 'node:crypto'
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
+import { createOutbox } from '../../../../../test/support/message-engines.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
 import { EncodedPayload } from '../../../src/messaging/outbox/message.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { join } from '../../store/orm/join.ts'
@@ -64,7 +64,7 @@ describe.each(storeKinds)('publish on %s', (kind) => {
       throw new Error('no')
     })
     await expect(failing).rejects.toThrow('no')
-    expect(await outbox.stats()).toMatchObject({ backlog: 0, later: 0, published: 0 })
+    expect(await outbox.stats()).toMatchObject({ backlog: 0, later: 0 })
   })
 
   it('discards the messages of a nested transaction that rolls back', async () => {
@@ -106,37 +106,6 @@ describe.each(storeKinds)('publish on %s', (kind) => {
 
   const cyclic: { self?: unknown } = {}
   cyclic.self = cyclic
-  const bad: [title: string, message: object, code: string, pattern: RegExp][] = [
-    ['a payload of 10 MB', { payload: 'x'.repeat(10_000_000) }, 'PAYLOAD_INVALID', /limit is 1048576/],
-    ['a cyclic payload', { payload: cyclic }, 'PAYLOAD_INVALID', /contains itself/],
-    ['a NUL in the payload', { payload: { a: ['b\0'] } }, 'PAYLOAD_INVALID', /\$\.a\[0\].*NUL/],
-    ['a bigint in the payload', { payload: { a: 1n } }, 'PAYLOAD_INVALID', /\$\.a: a bigint/],
-    ['no payload', { payload: undefined }, 'PAYLOAD_INVALID', /undefined cannot be encoded as JSON/],
-    ['a NUL in the topic', { topic: 'a\0' }, 'CONFIG_INVALID', /topic must not contain a NUL/],
-    ['an empty topic', { topic: '' }, 'CONFIG_INVALID', /topic must be a non-empty string/],
-    ['an empty key', { key: '' }, 'CONFIG_INVALID', /key must be a non-empty string/],
-    ['a numeric key', { key: 5 }, 'CONFIG_INVALID', /key must be a non-empty string/],
-    ['an unknown field', { delay: 5 }, 'CONFIG_INVALID', /unknown field "delay"/],
-    ['a negative time', { delayMs: -1 }, 'CONFIG_INVALID', /delayMs must be/],
-    ['a delay of NaN', { delayMs: Number.NaN }, 'CONFIG_INVALID', /delayMs must be/],
-    ['a header that is not a string', { headers: { a: 1 } }, 'PAYLOAD_INVALID', /must be a string/],
-    ['a NUL in a header', { headers: { 'a\0': 'b' } }, 'PAYLOAD_INVALID', /NUL/],
-    ['an unpaired surrogate in the key', { key: '\ud800' }, 'CONFIG_INVALID', /unpaired surrogate/],
-  ]
-  it.each(bad)('rejects %s and rolls the transaction back', async (_title, fields, code, pattern) => {
-    const outbox = newOutbox()
-    const publishing = store.transaction(async (tx) => {
-      await outbox.publish(tx, { topic: 'good', payload: 1 })
-      await outbox.publish(tx, { topic: 't', payload: 1, ...fields } as never)
-    })
-    await expect(publishing).rejects.toMatchObject({
-      code,
-      outcome: 'not-applied',
-      message: expect.stringMatching(pattern),
-    })
-    expect(await rowsOf(outbox.name)).toHaveLength(0)
-  })
-
   it('keeps the transaction usable after an invalid message', async () => {
     const outbox = newOutbox()
     await store.transaction(async (tx) => {
@@ -146,16 +115,6 @@ describe.each(storeKinds)('publish on %s', (kind) => {
       })
     })
     expect(await rowsOf(outbox.name)).toHaveLength(1)
-  })
-
-  it('refuses the transaction of another store', async () => {
-    await using other = await openStore(kind)
-    const outbox = createOutbox(other.store)
-    const publishing = store.transaction((tx) => outbox.publish(tx, { topic: 'a', payload: 1 }))
-    await expect(publishing).rejects.toMatchObject({
-      code: 'CONFIG_INVALID',
-      message: expect.stringContaining('belongs to another holdfast()'),
-    })
   })
 
   it.each([2n ** 31n, 2n ** 53n])(

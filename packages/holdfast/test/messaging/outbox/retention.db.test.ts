@@ -2,8 +2,8 @@
 
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
+import { createOutbox } from '../../../../../test/support/message-engines.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { relayAll } from '../idle.ts'

@@ -1,14 +1,14 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { renewLeases } from '../../../../../test/contracts/base/keepers.ts'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { recordEffect } from '../../../src/primitives/idempotency/record.ts'
-import { effectTables } from '../../../src/primitives/idempotency/tables.ts'
+import { writeIdempotencyRecord } from '../../../src/primitives/idempotency/record.ts'
+import { idempotencyTables } from '../../../src/primitives/idempotency/tables.ts'
 import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import { releaseLease } from '../../../src/primitives/lease/release.ts'
 import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Isolation } from '../../../src/store/sql/dialect.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { join } from '../../store/orm/join.ts'
@@ -20,7 +20,7 @@ describe('idempotency records under a lease on PostgreSQL', () => {
   beforeEach(async () => {
     database = await freshPool()
     store = postgres(database.pool)
-    await migrate(store, [leaseTables, effectTables])
+    await migrate(store, [leaseTables, idempotencyTables])
   })
   afterEach(() => database.drop())
 
@@ -47,7 +47,7 @@ describe('idempotency records under a lease on PostgreSQL', () => {
               await releaseLease(store, lease)
               await acquire('b')
             }
-            return await recordEffect(tx, { scope: 'e', id: '1', lease })
+            return await writeIdempotencyRecord(tx, { scope: 'e', id: '1', lease })
           },
           { isolation },
         )
@@ -69,7 +69,7 @@ describe('idempotency records under a lease on PostgreSQL', () => {
           await tx.query('select count(*) from holdfast_lease')
           await renewLeases(store, { scope: 's', owner: 'a', ttlMs: 60_000 })
           await renewLeases(store, { scope: 's', owner: 'a', ttlMs: 60_000 })
-          return await recordEffect(tx, { scope: 'e', id: '1', lease })
+          return await writeIdempotencyRecord(tx, { scope: 'e', id: '1', lease })
         },
         { isolation },
       )
@@ -86,7 +86,7 @@ describe('idempotency records under a lease on PostgreSQL', () => {
         await taker.query('select 1 from holdfast_lease for update')
         await taker.query('update holdfast_lease set epoch = epoch + 1')
         const late = store
-          .transaction((tx) => recordEffect(tx, { scope: 'e', id: '1', lease }), { isolation })
+          .transaction((tx) => writeIdempotencyRecord(tx, { scope: 'e', id: '1', lease }), { isolation })
           .catch((error) => error.code)
         await until(
           async () =>
@@ -119,7 +119,7 @@ describe('idempotency records under a lease on PostgreSQL', () => {
     }) as any
     await client.query('begin')
     texts.length = 0
-    await join(store, client, (tx) => recordEffect(tx, { scope: 'e', id: '1', lease }))
+    await join(store, client, (tx) => writeIdempotencyRecord(tx, { scope: 'e', id: '1', lease }))
     await query('commit')
     client.release()
     expect(texts).toHaveLength(1)

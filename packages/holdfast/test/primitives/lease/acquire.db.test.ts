@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { acquireAll, acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import { uniqueOwner } from '../../../src/primitives/lease/owner.ts'
 import { raiseEpoch } from '../../../src/primitives/lease/raise-epoch.ts'
 import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 let db: FreshPool

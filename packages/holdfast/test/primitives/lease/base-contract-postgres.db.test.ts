@@ -2,7 +2,7 @@ import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeBaseContract } from '../../../../../test/contracts/base.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

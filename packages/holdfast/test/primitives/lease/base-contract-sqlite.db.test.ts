@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeBaseContract } from '../../../../../test/contracts/base.ts'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
+import { sqlite } from '../../../../../test/support/store-engines.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

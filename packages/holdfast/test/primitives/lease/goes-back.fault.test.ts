@@ -4,7 +4,7 @@ import { keepStore } from '../../../../../test/support/go-back.ts'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
-import { recordEffect } from '../../../src/primitives/idempotency/record.ts'
+import { writeIdempotencyRecord } from '../../../src/primitives/idempotency/record.ts'
 import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import type { HeldLease } from '../../../src/primitives/lease/held-lease.ts'
 import type { Lease } from '../../../src/primitives/lease/lease.ts'
@@ -26,7 +26,8 @@ describe.each(storeKinds)('leases after %s is restored from a backup', (kind) =>
     const next = await acquire(store, 'next')
     expect(next.epoch).toBe(former.epoch)
 
-    const record = (lease: Lease) => store.transaction((tx) => recordEffect(tx, { scope, id: 'e', lease }))
+    const record = (lease: Lease) =>
+      store.transaction((tx) => writeIdempotencyRecord(tx, { scope, id: 'e', lease }))
     await expect(record(former)).rejects.toMatchObject({ code: 'STALE_EPOCH' })
     expect(await record(next)).toEqual({ kind: 'first' })
     await expect(record(former)).rejects.toMatchObject({ code: 'STALE_EPOCH' })
@@ -58,7 +59,7 @@ describe.each(storeKinds)('leases after %s is restored from a backup', (kind) =>
       const third = await until(() => gained[2])
       expect(second.signal.reason).toMatchObject({ code: 'LEASE_LOST' })
       expect(third.epoch).toBeGreaterThan(second.epoch)
-      await store.transaction((tx) => recordEffect(tx, { scope, id: 'e', lease: third }))
+      await store.transaction((tx) => writeIdempotencyRecord(tx, { scope, id: 'e', lease: third }))
     },
   )
 })

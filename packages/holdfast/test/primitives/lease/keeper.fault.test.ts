@@ -8,17 +8,16 @@ import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { startFixture } from '../../../../../test/support/process.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
-import { recordEffect } from '../../../src/primitives/idempotency/record.ts'
-import { effectTables } from '../../../src/primitives/idempotency/tables.ts'
+import { writeIdempotencyRecord } from '../../../src/primitives/idempotency/record.ts'
+import { idempotencyTables } from '../../../src/primitives/idempotency/tables.ts'
 import type { HeldLease } from '../../../src/primitives/lease/held-lease.ts'
 import { listLeases } from '../../../src/primitives/lease/list.ts'
 import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
-import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 const names = Array.from({ length: 8 }, (_, i) => `${i}`)
@@ -48,7 +47,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     keepers = []
     opened = await openers[name]()
     store = opened.store
-    await migrate(store, [leaseTables, effectTables])
+    await migrate(store, [leaseTables, idempotencyTables])
   })
   afterEach(async () => {
     await Promise.all(keepers.map((keeper) => keeper.stop()))
@@ -179,7 +178,9 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     await until(() => performance.now() - startMs > 2_000) // longer than the lease
     for (const held of draining) {
       expect(held.isHeld()).toBe(true)
-      const work = store.transaction((tx) => recordEffect(tx, { scope: 'e', id: held.name, lease: held }))
+      const work = store.transaction((tx) =>
+        writeIdempotencyRecord(tx, { scope: 'e', id: held.name, lease: held }),
+      )
       expect(await work).toEqual({ kind: 'first' })
     }
     expect(b.held).toEqual([])
@@ -188,7 +189,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     for (const held of draining) {
       expect(held.signal.reason).toMatchObject({ code: 'LEASE_LOST', details: { name: held.name } })
       const late = store.transaction((tx) =>
-        recordEffect(tx, { scope: 'e', id: `late${held.name}`, lease: held }),
+        writeIdempotencyRecord(tx, { scope: 'e', id: `late${held.name}`, lease: held }),
       )
       await expect(late).rejects.toMatchObject({ code: 'STALE_EPOCH' })
     }

@@ -6,19 +6,18 @@ import { freshPool } from '../../../../../test/support/postgres.ts'
 import { startFixture } from '../../../../../test/support/process.ts'
 import { isStopped } from '../../../../../test/support/process-killer.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { fence } from '../../../src/primitives/fence/fence.ts'
 import { fenceTables } from '../../../src/primitives/fence/tables.ts'
-import { recordEffect } from '../../../src/primitives/idempotency/record.ts'
-import { effectTables } from '../../../src/primitives/idempotency/tables.ts'
+import { writeIdempotencyRecord } from '../../../src/primitives/idempotency/record.ts'
+import { idempotencyTables } from '../../../src/primitives/idempotency/tables.ts'
 import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import type { Lease } from '../../../src/primitives/lease/lease.ts'
 import { listLeases } from '../../../src/primitives/lease/list.ts'
 import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
-import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 /** A line of output from fixtures/holder.ts. */
@@ -59,7 +58,7 @@ const stores: Record<string, () => Promise<{ store: Store; address: string }>> =
 
 async function open(name: string) {
   const { store, address } = await (stores[name] as (typeof stores)[string])()
-  await migrate(store, [leaseTables, effectTables, fenceTables])
+  await migrate(store, [leaseTables, idempotencyTables, fenceTables])
   await store.execute('create table written (epoch bigint not null)')
   const written = async () =>
     (
@@ -134,7 +133,7 @@ describe.each(Object.keys(stores))('zombies on %s', (name) => {
     expect(await written()).toEqual([1])
   })
 
-  it('recordEffect refuses a zombie immediately after the takeover', async () => {
+  it('writeIdempotencyRecord refuses a zombie immediately after the takeover', async () => {
     const { store, start, stop, takeOver } = await open(name)
     const zombie = await start()
     await stop(zombie)
@@ -142,7 +141,9 @@ describe.each(Object.keys(stores))('zombies on %s', (name) => {
     zombie.send('effect')
     zombie.thaw()
     await zombie.line((line) => line.refused === 'STALE_EPOCH')
-    expect(await store.transaction((tx) => recordEffect(tx, { scope: 'e', id: 'x', lease }))).toEqual({
+    expect(
+      await store.transaction((tx) => writeIdempotencyRecord(tx, { scope: 'e', id: 'x', lease })),
+    ).toEqual({
       kind: 'first',
     })
   })

@@ -4,6 +4,7 @@ import pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { keepLeases } from '../../../../../test/contracts/base/keepers.ts'
 import type { Contents } from '../../../../../test/support/database-sources.ts'
+import { createOutbox, startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
 import {
   campaign,
   hfOn,
@@ -13,6 +14,7 @@ import {
   twoPhaseOn,
 } from '../../../../../test/support/on-store.ts'
 import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { allTables } from '../../../src/admin/tables/index.ts'
@@ -20,12 +22,8 @@ import { createReplica } from '../../../src/api/replica.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
 import type { Logger } from '../../../src/core/diagnostics/log.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import type { Background } from '../../../src/primitives/worker/background.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 import { COLLECTIONS, MEMBERS } from '../../replication/replica/world.ts'
@@ -41,7 +39,7 @@ const nothing = async (): Promise<void> => {}
 const PARTS: Record<string, Create> = {
   relay: (store, shared) => createOutbox(store).relay({ broker: memoryBroker(), ...shared }),
   'consumer of the store queue': (store, shared) =>
-    createInbox(store).consumer({
+    startConsumer(store, {
       broker: storeQueue(store, { partitions: 2, log: shared.log }),
       topic: 't',
       group: 'g',
@@ -121,7 +119,7 @@ describe.each(Object.entries(PARTS))('the %s', (_name, create) => {
     await part.stop()
     await part.done
     expect(part.health().state).toBe('stopped')
-    expect(lines.filter((line) => !line.includes('store queue'))).toEqual([
+    expect(lines.filter((line) => !line.includes('the queue has'))).toEqual([
       expect.stringMatching(/^info: .* has started/),
       expect.stringMatching(/^info: .* has stopped/),
     ])
@@ -132,7 +130,7 @@ it('ends a relay and a consumer whose broker is closed', async () => {
   const { store } = await open(PARTS.relay as Create)
   const [broker, outbox] = [storeQueue(store), createOutbox(store)]
   await using relay = outbox.relay({ broker })
-  await using consumer = createInbox(store).consumer({ broker, topic: 't', group: 'g', handler: nothing })
+  await using consumer = startConsumer(store, { broker, topic: 't', group: 'g', handler: nothing })
   await Promise.all([relay.ready, consumer.ready])
   await broker.close()
   await store.transaction((tx) => outbox.publish(tx, { topic: 't', payload: 1 }))

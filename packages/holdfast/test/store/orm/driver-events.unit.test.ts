@@ -3,11 +3,11 @@
 import { EventEmitter } from 'node:events'
 import pg from 'pg'
 import { expect, it, vi } from 'vitest'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { toLog } from '../../../src/core/diagnostics/log.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { type ListenClient, NotificationListener } from '../../../src/store/listener.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { ManualClock } from '../../primitives/worker/manual-clock.ts'
 
 it('survives errors of a pool after the listener of the application is gone', () => {

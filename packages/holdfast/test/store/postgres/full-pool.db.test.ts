@@ -2,8 +2,8 @@ import { once } from 'node:events'
 import type pg from 'pg'
 import { expect, it, vi } from 'vitest'
 import { freshPool } from '../../../../../test/support/postgres.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 
 const URGENT = { urgent: true }

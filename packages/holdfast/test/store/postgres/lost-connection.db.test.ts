@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { freshPool } from '../../../../../test/support/postgres.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 
 it.each(['statement', 'COMMIT'])(
   "reports the server's reason for ending a connection at the next %s",

@@ -4,18 +4,16 @@ import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeBaseContract } from '../../../../../test/contracts/base.ts'
 import { describeStoreContract } from '../../../../../test/contracts/store.ts'
+import { createOutbox, startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { locksOn, twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { pgbouncerServer } from '../../../../../test/support/pgbouncer.ts'
 import { freshDatabase } from '../../../../../test/support/postgres.ts'
 import { describeWith } from '../../../../../test/support/servers.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { allTables } from '../../../src/admin/tables/index.ts'
 import { judgeProxy, readProxyFacts } from '../../../src/cli/doctor/proxy.ts'
-import { createInbox } from '../../../src/messaging/inbox/inbox.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
-import { storeQueue } from '../../../src/messaging/queue/store-queue.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 
@@ -64,7 +62,7 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer in transaction mode', (p
         await store.transaction((tx) =>
           outbox.publish(tx, { topic: 'order', key: `k${i % 3}`, payload: { i } }),
         )
-      await using consumer = createInbox(connect()).consumer({
+      await using consumer = startConsumer(connect(), {
         broker,
         topic: 'order',
         group: 'payments',

@@ -1,10 +1,9 @@
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import type { PgPoolLike } from '../../../src/store/postgres/postgres-client.ts'
 import { translatePostgresError } from '../../../src/store/postgres/postgres-errors.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 
@@ -218,8 +217,8 @@ describe('the error table of PostgreSQL', () => {
     ['timeout exceeded when trying to connect'],
     ['Query read timeout'],
   ])('treats the driver message "%s" as a lost connection', (message) => {
-    expect(translatePostgresError(new Error(message), 'statement', 'holdfast_')).toMatchObject(UNAVAILABLE)
-    expect(translatePostgresError(new Error(message), 'commit', 'holdfast_')).toMatchObject({
+    expect(translatePostgresError(new Error(message), 'statement')).toMatchObject(UNAVAILABLE)
+    expect(translatePostgresError(new Error(message), 'commit')).toMatchObject({
       code: 'STORE_UNAVAILABLE',
       outcome: 'unknown',
     })
@@ -227,18 +226,7 @@ describe('the error table of PostgreSQL', () => {
 
   it('returns errors from other sources unchanged', () => {
     const mine = new TypeError('mine')
-    expect(translatePostgresError(mine, 'statement', 'holdfast_')).toBe(mine)
-  })
-
-  it('rejects invalid options', () => {
-    expect(() => postgres({} as PgPoolLike)).toThrow(/must be a pg.Pool/)
-    expect(() => postgres(new pg.Client() as never)).toThrow(/must be a pg.Pool/)
-    expect(() => postgres(database.pool, { prefx: 'x' } as object)).toThrow(/unknown option "prefx"/)
-    for (const options of [{ prefix: 5 }, { prefix: 'x'.repeat(33) }, { prefix: 'a\0' }, { schema: '' }]) {
-      expect(() => postgres(database.pool, options as object)).toThrow(
-        expect.objectContaining({ code: 'CONFIG_INVALID' }),
-      )
-    }
+    expect(translatePostgresError(mine, 'statement')).toBe(mine)
   })
 
   it('reports an ended pool as STORE_CLOSED and other connect errors as STORE_UNAVAILABLE', async () => {
@@ -250,19 +238,17 @@ describe('the error table of PostgreSQL', () => {
     await withTls.end()
   })
 
-  it('recognizes a missing Holdfast table with any server language, prefix and schema', () => {
-    const missing = (message: string, prefix: string) =>
+  it('recognizes a missing Holdfast table with any server language and schema', () => {
+    const missing = (message: string) =>
       translatePostgresError(
         Object.assign(new Error(message), { code: '42P01', severity: 'ERROR' }),
         'statement',
-        prefix,
       )
     const ours = { code: 'SCHEMA_REVISION', details: { capability: 'outbox' } }
-    expect(missing('relation "holdfast_outbox" does not exist', 'holdfast_')).toMatchObject(ours)
-    expect(missing('relation "my.holdfast_outbox" does not exist', 'holdfast_')).toMatchObject(ours)
-    expect(missing('Relation »holdfast_outbox« existiert nicht', 'holdfast_')).toMatchObject(ours)
-    expect(missing('relation "my.outbox" does not exist', '')).toMatchObject(ours)
-    expect(missing('relation "myholdfast_outbox" does not exist', 'holdfast_')).toMatchObject({
+    expect(missing('relation "holdfast_outbox" does not exist')).toMatchObject(ours)
+    expect(missing('relation "my.holdfast_outbox" does not exist')).toMatchObject(ours)
+    expect(missing('Relation »holdfast_outbox« existiert nicht')).toMatchObject(ours)
+    expect(missing('relation "myholdfast_outbox" does not exist')).toMatchObject({
       code: 'STATEMENT_FAILED',
     })
   })

@@ -2,12 +2,12 @@ import { holdfast } from 'holdfast'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import type { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { Deadline } from '../../../src/store/engine/deadline.ts'
 import { PostgresSession } from '../../../src/store/postgres/postgres-session.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import type { Isolation } from '../../../src/store/sql/dialect.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store, TransactionOptions } from '../../../src/store/store.ts'
@@ -457,7 +457,7 @@ describe('BEGIN with the first statement', () => {
     const session = new PostgresSession(
       client,
       pool,
-      { prefix: 'holdfast_', prepare: true, proxy: { isProxy: false, announced: new Set() } },
+      { prepare: true, proxy: { isProxy: false, announced: new Set() } },
       {
         isolation: 'no-such-level' as Isolation,
         readOnly: false,

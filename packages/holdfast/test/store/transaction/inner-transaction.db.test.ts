@@ -2,8 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
-import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
+import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 /** The callback calls `store` instead of `tx`, and no second connection is available. */

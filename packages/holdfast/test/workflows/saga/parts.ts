@@ -1,7 +1,7 @@
 /** Presents the engines' objects to a saga as the results of `holdfast(db)`, `hf.topic` and so on. */
+import type { TestOutbox } from '../../../../../test/support/message-engines.ts'
 import { INTERNALS } from '../../../src/core/validation/private-keys.ts'
 import type { StandardSchemaV1 } from '../../../src/core/validation/standard-schema.ts'
-import type { Outbox } from '../../../src/messaging/outbox/outbox.ts'
 import type { OwnTransaction, Store } from '../../../src/store/store.ts'
 import type {
   CommandTopic,
@@ -26,7 +26,7 @@ export function coordinator(
 
 /** A topic with any events. The payload is the bare data. */
 export function commands(
-  outbox: Outbox,
+  outbox: TestOutbox,
   topic: string,
   key = 'key',
 ): CommandTopic<Record<string, StandardSchemaV1>> {

@@ -1,11 +1,11 @@
 /** `result()` reports how the saga ended, and not what happened to one poll. */
 import pg from 'pg'
 import { expect, it, onTestFinished } from 'vitest'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { systemClock } from '../../../src/core/time/clock.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { saga } from './engine.ts'
 import { startRunner } from './stores.ts'
 

@@ -1,10 +1,10 @@
 import { expect, it, vi } from 'vitest'
 import { startRecovery, twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
+import { postgres } from '../../../../../test/support/store-engines.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
 import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
 
 it('reports a participant that recovery cannot reach', async () => {

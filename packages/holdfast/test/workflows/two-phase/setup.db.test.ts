@@ -7,9 +7,8 @@ import { twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { startPostgres } from '../../../../../test/support/postgres-server.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
-import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
 import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
 
 it('max_prepared_transactions = 0 is refused by check, and by the first transaction', async () => {

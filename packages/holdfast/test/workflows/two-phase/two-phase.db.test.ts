@@ -1,18 +1,17 @@
 import pg from 'pg'
 import { afterEach, describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
+import { createOutbox } from '../../../../../test/support/message-engines.ts'
 import { hfOn, startRecovery, twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { freshDatabase, freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { allTables, migrate } from '../../../src/admin/tables/index.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { createTwoPhase } from '../../../src/api/two-phase.ts'
-import { createOutbox } from '../../../src/messaging/outbox/outbox.ts'
-import { effectTables } from '../../../src/primitives/idempotency/tables.ts'
-import { postgres } from '../../../src/store/postgres/postgres-store.ts'
+import { idempotencyTables } from '../../../src/primitives/idempotency/tables.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
-import { sqlite } from '../../../src/store/sqlite/sqlite-store.ts'
 import { createParticipant } from '../../../src/workflows/participant/participant.ts'
 import { commitDecision } from '../../../src/workflows/two-phase/decision-log.ts'
 import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
@@ -273,7 +272,7 @@ it('prunes an abort decision only after a week', async () => {
 describe('as a retried step', () => {
   it.each(places)('a barrier in one of the databases detects the duplicate (log: %s)', async (place) => {
     await using world = await openWorld(place)
-    await migrate(world.orders, [effectTables])
+    await migrate(world.orders, [idempotencyTables])
     await using twoPhase = world.coordinator()
     const barrier = createParticipant(world.orders, 'default')
     const attempt = (epoch: bigint) =>

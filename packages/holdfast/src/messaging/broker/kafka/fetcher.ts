@@ -114,9 +114,9 @@ export async function fetchAlone(
   connection: NodeConnection,
   leader: PartitionLeader,
   offset: bigint,
-  bytesMax: number,
+  maxBytes: number,
 ): Promise<Fetched> {
-  return (await request(connection, [{ leader, offset }], 0, bytesMax)).responses[0]?.partitions[0] ?? {}
+  return (await request(connection, [{ leader, offset }], 0, maxBytes)).responses[0]?.partitions[0] ?? {}
 }
 
 function request(

@@ -115,11 +115,11 @@ export interface KafkaBroker extends Broker {
  */
 export function kafkaBroker(driver: KafkaDriverLike, options: KafkaOptions): KafkaBroker {
   checkArguments(
-    'kafka',
+    'kafkaBroker',
     (typeof driver?.Connection === 'function' && driver.fetchV13 !== undefined) ||
       'the first argument must be the whole module @platformatic/kafka, version 1.35 or later',
   )
-  const settings = resolveOptions('kafka', Options, options)
+  const settings = resolveOptions('kafkaBroker', Options, options)
   const { bootstrapBrokers, prefix, publishTimeoutMs, clock, log } = settings
   const nameOf = (name: string): string => (prefix === undefined ? name : `${prefix}.${name}`)
   const startsTopic = `${prefix ?? 'holdfast'}.group-starts`
@@ -159,14 +159,14 @@ export function kafkaBroker(driver: KafkaDriverLike, options: KafkaOptions): Kaf
 
     async declare(options) {
       lifecycle.assertOpen()
-      const { topic } = resolveTopicOptions('kafka.declare', options)
+      const { topic } = resolveTopicOptions('broker.declare', options)
       topics.forget(nameOf(topic))
       await cluster.retry(() => topics.prepare(nameOf(topic), true), lifecycle.signal)
     },
 
     async backlog(options) {
       lifecycle.assertOpen()
-      const names = resolveGroupOptions('kafka.backlog', options)
+      const names = resolveGroupOptions('broker.backlog', options)
       const partitions = await reload(names.topic)
       let sum = 0
       for (let partition = 0; partition < partitions; partition++)

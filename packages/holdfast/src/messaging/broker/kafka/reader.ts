@@ -111,8 +111,8 @@ export class KafkaReader {
     shared?: { fetcher: Fetcher; signal: AbortSignal },
   ): Promise<Iterable<FetchedItem>> {
     const { leader } = this
-    const alone = (bytesMax: number) =>
-      fetchAlone(shared?.fetcher.connection ?? this.#connection, leader, offset, bytesMax)
+    const alone = (maxBytes: number) =>
+      fetchAlone(shared?.fetcher.connection ?? this.#connection, leader, offset, maxBytes)
     const together = () => shared?.fetcher.fetch(leader, offset, shared.signal) ?? alone(PARTITION_BYTES_MAX)
     try {
       const fetched = await (this.#hasMetUnreadable ? alone(ONE_BATCH) : together())

@@ -38,7 +38,7 @@ export interface ProduceBatch {
 export class Rounds {
   readonly #entries: readonly RoundEntry[]
   readonly #open = new Map<string, ProduceBatch>()
-  readonly #lengthsMax = new Map<string, number>()
+  readonly #maxLengths = new Map<string, number>()
 
   constructor(entries: readonly RoundEntry[]) {
     this.#entries = entries
@@ -77,7 +77,7 @@ export class Rounds {
   /** Marks the first message of each key as refused. Later messages with that key count as not sent. */
   refuse(batch: ProduceBatch, result: PublishResult): void {
     this.#open.delete(batch.slot)
-    this.#lengthsMax.delete(batch.slot)
+    this.#maxLengths.delete(batch.slot)
     const keys = new Set<string | null>()
     for (const entry of batch.entries) {
       if (entry.key === null || !keys.has(entry.key)) entry.result = result
@@ -95,7 +95,7 @@ export class Rounds {
       return
     }
     this.#open.delete(batch.slot)
-    this.#lengthsMax.set(batch.slot, Math.floor(batch.entries.length / 2))
+    this.#maxLengths.set(batch.slot, Math.floor(batch.entries.length / 2))
   }
 
   #tryAdd(slot: string, entry: RoundEntry, record: NewRecord): boolean {
@@ -103,7 +103,7 @@ export class Rounds {
     const batch = this.#open.get(slot) ?? { slot, topic, partition, entries: [], bytes: 0 }
     const bytes = batch.bytes + recordBytes(record)
     const { length } = batch.entries
-    if (length > 0 && (bytes > BATCH_BYTES_MAX || length === this.#lengthsMax.get(slot))) return false
+    if (length > 0 && (bytes > BATCH_BYTES_MAX || length === this.#maxLengths.get(slot))) return false
     batch.entries.push(entry)
     batch.bytes = bytes
     this.#open.set(slot, batch)

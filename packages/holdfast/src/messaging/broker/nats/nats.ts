@@ -103,7 +103,7 @@ export interface NatsBroker extends Broker {
  */
 export function natsBroker(client: NatsClient, options: NatsOptions = {}): NatsBroker {
   checkArguments(
-    'nats',
+    'natsBroker',
     (typeof client?.jetstream?.publish === 'function' && typeof client.headers === 'function') ||
       'the first argument must be { jetstream: jetstream(connection), headers }',
   )
@@ -119,7 +119,7 @@ export function natsBroker(client: NatsClient, options: NatsOptions = {}): NatsB
     ackTimeoutMs,
     clock,
     log,
-  } = resolveOptions('nats', Options, options)
+  } = resolveOptions('natsBroker', Options, options)
   const { jetstream, headers } = client
   const streamOf = (topic: string): string => streamName(prefix === undefined ? topic : `${prefix}_${topic}`)
   const lifecycle = new BrokerLifecycle<ServerSubscription>('nats')
@@ -145,7 +145,7 @@ export function natsBroker(client: NatsClient, options: NatsOptions = {}): NatsB
 
     async declare(options) {
       lifecycle.assertOpen()
-      await reload(resolveTopicOptions('nats.declare', options).topic, true)
+      await reload(resolveTopicOptions('broker.declare', options).topic, true)
     },
   }
 

@@ -111,10 +111,10 @@ export interface RabbitMqBroker extends Broker {
  */
 export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOptions = {}): RabbitMqBroker {
   checkArguments(
-    'rabbitmq',
+    'rabbitmqBroker',
     typeof driver?.acquire === 'function' || 'the first argument must be a Connection of rabbitmq-client',
   )
-  const settings = resolveOptions('rabbitmq', Options, options)
+  const settings = resolveOptions('rabbitmqBroker', Options, options)
   const { createTopics, mandatory, prefix, publishTimeoutMs, maxInFlight, maxPayloadBytes, clock, log } =
     settings
   const exchangeOf = (topic: string): string => (prefix === undefined ? topic : `${prefix}.${topic}`)
@@ -147,7 +147,7 @@ export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOp
 
     async declare(options) {
       lifecycle.assertOpen()
-      const { topic, group } = resolveGroupOptions('rabbitmq.declare', options)
+      const { topic, group } = resolveGroupOptions('broker.declare', options)
       groups.forget(groupKey(topic, group))
       await declare(topic, group, true)
     },
@@ -155,7 +155,7 @@ export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOp
     prepareGroup: ({ topic, group }) => declare(topic, group),
 
     async removeGroup(options) {
-      const { topic, group } = resolveGroupOptions('rabbitmq.removeGroup', options)
+      const { topic, group } = resolveGroupOptions('broker.removeGroup', options)
       await withChannel(async (channel) => {
         groups.forget(groupKey(topic, group))
         declared.get(topic)?.delete(group)
@@ -167,7 +167,7 @@ export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOp
   function queuesOf(topic: string, group: string): readonly string[] {
     const queues = settings.queues?.({ topic, group }) ?? [defaultQueue(exchangeOf(topic), group)]
     checkArguments(
-      'rabbitmq',
+      'rabbitmqBroker',
       (Array.isArray(queues) &&
         queues.length > 0 &&
         queues.every((queue) => isName('', queue, 255) === true)) ||

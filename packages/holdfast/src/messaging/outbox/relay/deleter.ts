@@ -162,19 +162,19 @@ export class Deleter {
     const { store, outbox } = this.#context
     return store.transaction(async (tx) => {
       if (!skipLocked) {
-        await tx.execute(deleteMessages(store, outbox.name, rows))
+        await tx.execute(deleteMessages(store, outbox, rows))
         await failpoint('outbox.relay.deleting')
         return NONE
       }
       const find = async (lock: boolean): Promise<ReadonlySet<string>> =>
         new Set(
-          (await tx.query<OutboxRowIdentity>(findOutboxRows(store, outbox.name, rows, { lock }))).map(
+          (await tx.query<OutboxRowIdentity>(findOutboxRows(store, outbox, rows, { lock }))).map(
             identityOfRow,
           ),
         )
       const locked = await find(true)
       const free = rows.filter((row) => locked.has(identityOfRow(row)))
-      if (free.length > 0) await tx.execute(deleteMessages(store, outbox.name, free))
+      if (free.length > 0) await tx.execute(deleteMessages(store, outbox, free))
       return find(false)
     }, DELETE_OPTIONS)
   }

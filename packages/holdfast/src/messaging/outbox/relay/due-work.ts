@@ -123,15 +123,11 @@ export class DueWork {
    */
   async #readDueTimes(): Promise<readonly DueTimes[]> {
     const { store, outbox, partitions } = this.#context
-    const statement = readDueTimes(store, outbox.name, [...partitions.keys()])
+    const statement = readDueTimes(store, outbox, [...partitions.keys()])
     const rows = await store.read<DueTimes>(statement)
     const misdated = rows.filter((row) => Number(row.parked_max_ms) > this.#maxWaitMs)
     for (const row of misdated)
-      await advanceKeyQueues(
-        store,
-        { name: outbox.name, partition: Number(row.partition_no) },
-        this.#maxWaitMs,
-      )
+      await advanceKeyQueues(store, { name: outbox, partition: Number(row.partition_no) }, this.#maxWaitMs)
     return misdated.length === 0 ? rows : store.read<DueTimes>(statement)
   }
 
@@ -154,7 +150,7 @@ export class DueWork {
     const { store, outbox, wakeup } = this.#context
     if (!partition.isOpen || partition.lastMovedId !== undefined || !this.#isDue(dueAtMs)) return
     const startedMs = this.#now()
-    const ids = await moveDue(store, { name: outbox.name, partition: partition.id, signal: partition.signal })
+    const ids = await moveDue(store, { name: outbox, partition: partition.id, signal: partition.signal })
     partition.lastMovedId = ids.at(-1)
     await failpoint('outbox.relay.moved')
     partition.dirty = true

@@ -22,7 +22,6 @@ import { abortPublish, type RelayPartition, type Route } from './partition.ts'
 import { type Chunk, LARGE_BYTES_MAX, largeBytes, withPayloads } from './reader.ts'
 import type { RelayContext } from './relay-context.ts'
 import { messageOfOutboxRow, type ReadyRow } from './relay-statements.ts'
-import { addToRate } from './stats.ts'
 import { limitBatch, recordAnswered, recordUnanswered } from './unanswered-publishes.ts'
 
 /**
@@ -86,7 +85,7 @@ export class RelayPublisher {
         partition.dirty = true
         const behind = rowsBehind(rows, attempt)
         if (failures.length + behind.length === 0 || !partition.lease.isHeld()) return
-        const at = { name: context.outbox.name, partition: partition.id, signal: partition.signal }
+        const at = { name: context.outbox, partition: partition.id, signal: partition.signal }
         await this.#report(await park(context.store, at, { failures, behind }))
       } finally {
         this.inFlight -= rows.length - stored.length
@@ -101,7 +100,7 @@ export class RelayPublisher {
    */
   async retry(partition: RelayPartition): Promise<boolean> {
     const { store, outbox, options } = this.#context
-    const at = { name: outbox.name, partition: partition.id, signal: partition.signal }
+    const at = { name: outbox, partition: partition.id, signal: partition.signal }
     let hasAdvanced = false
     await this.#onRoute(partition, partition.parked, async () => {
       const { keyQueues, groups } = await orAbort(readRetry(store, at, options.batchSize), at.signal)
@@ -135,7 +134,7 @@ export class RelayPublisher {
   /** Logs and counts the failures. Ignores failures that did not count as an attempt. */
   async #report(failures: readonly PublishFailure[]): Promise<void> {
     await failpoint('outbox.relay.failures.recorded')
-    const { counts, totals, life } = this.#context
+    const { counts, life } = this.#context
     for (const { row, error, fate, attempts } of failures) {
       if (attempts === (row.attempts ?? 0)) continue
       const fields = { topic: row.topic, id: row.message_id, attempts, error }
@@ -145,7 +144,6 @@ export class RelayPublisher {
         continue
       }
       counts.retries++
-      totals.retries++
       const nowMs = life.clock.monotonic()
       if (nowMs < this.#nextWarningAtMs) continue
       this.#nextWarningAtMs = nowMs + LOG_AGAIN_MS
@@ -185,7 +183,6 @@ export class RelayPublisher {
     }
     const { stored, refused, unavailable, unknown } = classifyPublishResults(rows, results)
     context.counts.relayed += stored.length
-    addToRate(context.totals.relayed, stored.length, context.store.clock)
     if (partition.signal.aborted) return { stored, failures: [] }
     const failures = refused.map((refusal) => countedFailure(context, refusal))
     failures.push(...unavailable.map((refusal) => unavailableFailure(context, refusal)))
@@ -212,7 +209,7 @@ export class RelayPublisher {
     const { broker } = options
     const serverRun = Number(rows[0]?.server_run)
     const publisher = {
-      scope: outboxSource(outbox.name),
+      scope: outboxSource(outbox),
       partition: String(id),
       epoch: lease.epoch,
       owner: lease.owner,
@@ -232,7 +229,7 @@ export class RelayPublisher {
       })
     }
     try {
-      const call = { outbox: outbox.name, broker: broker.name, messages: batch }
+      const call = { outbox, broker: broker.name, messages: batch }
       return await channels.relay.trace(call, send, (results) => results)
     } catch (error) {
       // One bad message may have caused the error. The result `unknown` makes the relay send smaller batches

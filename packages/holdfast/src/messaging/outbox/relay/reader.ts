@@ -51,7 +51,7 @@ export class RelayReader {
     counts.reads++
     try {
       const request = {
-        name: outbox.name,
+        name: outbox,
         partitions: served.map(({ id }) => id),
         limit: options.batchSize,
         except: served
@@ -142,7 +142,7 @@ export async function withPayloads(
     return isFirst || bytes <= limitBytes
   })
   const found = await store.read<OutboxRowIdentity & { payload: string }>(
-    readPayloads(store, outbox.name, fitting.filter(needsPayload)),
+    readPayloads(store, outbox, fitting.filter(needsPayload)),
   )
   const payloads = new Map(found.map((row) => [identityOfRow(row), row.payload]))
   const whole = fitting.map((row) =>

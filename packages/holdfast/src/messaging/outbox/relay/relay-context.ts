@@ -1,20 +1,19 @@
 import type { Wakeup } from '../../../core/time/wakeup.ts'
 import type { Life } from '../../../primitives/worker/background.ts'
 import type { Store } from '../../../store/store.ts'
-import type { ResolvedOutboxOptions } from '../outbox-options.ts'
 import type { RelayPartition } from './partition.ts'
 import type { ResolvedRelayOptions } from './relay-options.ts'
-import type { OutboxTotals, RelayCounts } from './stats.ts'
+import type { RelayCounts } from './stats.ts'
 
 /** The settings and counters of a relay. They are kept when its loop restarts. */
 export interface RelaySetup {
   readonly store: Store
-  readonly outbox: ResolvedOutboxOptions
+  /** The name of the outbox. */
+  readonly outbox: string
   readonly options: ResolvedRelayOptions
   /** The name under which this relay holds leases. Must be unique. */
   readonly owner: string
   readonly counts: RelayCounts
-  readonly totals: OutboxTotals
 }
 
 /** The state that `RelayLoop` shares with its components, such as the reader and the publisher. */

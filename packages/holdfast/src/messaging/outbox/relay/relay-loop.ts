@@ -105,10 +105,10 @@ export class RelayLoop implements LocalRelay {
    */
   async run(): Promise<void> {
     const { store, outbox, life, options, owner } = this.#context
-    const leave = addRelay(store, outbox.name, this)
+    const leave = addRelay(store, outbox, this)
     this.#listener?.start()
     const leases = {
-      scope: outboxSource(outbox.name),
+      scope: outboxSource(outbox),
       names: Array.from({ length: OUTBOX_PARTITIONS }, (_, id) => String(id)),
       owner,
       ttlMs: options.ttlMs,
@@ -269,7 +269,7 @@ export class RelayLoop implements LocalRelay {
     const { store, outbox, counts, partitions } = this.#context
     this.#due.beforeProbe(this.#pollInterval.pauseMs)
     counts.reads++
-    const [seen] = await store.read<OutboxProbe>(probeOutbox(store, outbox.name, [...partitions.keys()]))
+    const [seen] = await store.read<OutboxProbe>(probeOutbox(store, outbox, [...partitions.keys()]))
     this.#due.afterProbe(seen)
     counts.emptyReads++
     return Number(seen?.ready) === 1

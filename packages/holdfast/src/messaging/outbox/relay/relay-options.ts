@@ -1,26 +1,18 @@
 import * as v from 'valibot'
-import type { Logger } from '../../../core/diagnostics/log.ts'
+import type { Log } from '../../../core/diagnostics/log.ts'
 import {
-  abortSignal,
   count,
   durationMs,
   type EntriesOf,
-  flag,
   isAtMost,
-  log,
-  objectWith,
   oneOf,
-  resolveOptions,
-  storedName,
 } from '../../../core/validation/option-schemas.ts'
 import { type RetryOptions, retryOption } from '../../../core/validation/retry-option.ts'
 import { leaseTtlMs } from '../../../primitives/lease/acquire.ts'
-import { OWNER_LABEL_MAX } from '../../../primitives/lease/owner.ts'
 import type { Broker } from '../../broker/broker.ts'
 import { RELAY_POLL_DEFAULTS } from './polling.ts'
 
 export interface RelayOptions {
-  readonly broker: Broker
   /** The maximum number of messages that are read and published together. Default 1,000. */
   readonly batchSize?: number | undefined
   /** The maximum number of batches that are being published or deleted. Default 4. */
@@ -36,10 +28,8 @@ export interface RelayOptions {
    * immediately. Default 1,000.
    */
   readonly maxPollIntervalMs?: number | undefined
-  /** The partitions of a killed relay are taken over after this time. Default 5,000. */
+  /** The partitions of a killed relay are taken over after this time. Default: the worker's `ttlMs`. */
   readonly ttlMs?: number | undefined
-  /** The relay's label in `holdfast status`. It does not have to be unique. Default: host and process id. */
-  readonly owner?: string | undefined
   /**
    * How to retry if the broker refuses a message. Default: `{ initialDelayMs: 200, maxDelayMs: 300_000,
    * maxAttempts: 100 }`, which lasts about five hours.
@@ -50,37 +40,30 @@ export interface RelayOptions {
    * they overtake it.
    */
   readonly onFailure?: 'block' | 'skip' | undefined
-  /** If false, the relay does not start until you call `start()`. Default true. */
-  readonly autostart?: boolean | undefined
-  readonly log?: Logger | undefined
-  /** Stops the relay when aborted. */
-  readonly signal?: AbortSignal | undefined
 }
 
-const Options = v.pipe(
+export const RelayOptions = v.pipe(
   v.object({
-    broker: objectWith<Broker>('a broker', 'publish'),
     batchSize: v.optional(count(1, 10_000), 1_000),
     inFlight: v.optional(count(1, 64), 4),
     minPollIntervalMs: v.optional(durationMs(), RELAY_POLL_DEFAULTS.minMs),
     maxPollIntervalMs: v.optional(durationMs()),
-    ttlMs: v.optional(leaseTtlMs, 5_000),
-    owner: v.optional(storedName(OWNER_LABEL_MAX)),
+    ttlMs: v.optional(leaseTtlMs),
     retry: retryOption({
       defaults: { maxAttempts: 100, initialDelayMs: 200, maxDelayMs: 300_000 },
       attemptsLimit: 1_000_000,
     }),
     onFailure: v.optional(oneOf('block', 'skip'), 'block'),
-    autostart: v.optional(flag, true),
-    log,
-    signal: v.optional(abortSignal),
   } satisfies EntriesOf<RelayOptions>),
   isAtMost('minPollIntervalMs', 'maxPollIntervalMs'),
 )
 
-/** @throws CONFIG_INVALID */
-export function resolveRelayOptions(given: RelayOptions) {
-  return resolveOptions('outbox.relay', Options, given)
-}
+export const RELAY_TTL_MS = 5_000
 
-export type ResolvedRelayOptions = ReturnType<typeof resolveRelayOptions>
+export interface ResolvedRelayOptions extends v.InferOutput<typeof RelayOptions> {
+  readonly broker: Broker
+  readonly ttlMs: number
+  /** The relay's label in `holdfast status`. It does not have to be unique. Default: host and process id. */
+  readonly owner?: string | undefined
+  readonly log: Log
+}

@@ -4,11 +4,10 @@ import { type Background, background } from '../../../primitives/worker/backgrou
 import { requireRevision } from '../../../store/migrations/migration-runner.ts'
 import type { Store } from '../../../store/store.ts'
 import { deadLetterTables } from '../../dead-letters/tables.ts'
-import type { ResolvedOutboxOptions } from '../outbox-options.ts'
 import { outboxTables } from '../tables.ts'
 import { RELAY_DRAIN_MS, RelayLoop } from './relay-loop.ts'
-import { type RelayOptions, resolveRelayOptions } from './relay-options.ts'
-import { type OutboxTotals, type RelayStats, ratePerSecond } from './stats.ts'
+import type { ResolvedRelayOptions } from './relay-options.ts'
+import type { RelayStats } from './stats.ts'
 
 export interface Relay extends Background {
   stats(): RelayStats
@@ -19,26 +18,23 @@ const TABLES = [outboxTables, deadLetterTables, leaseTables]
 /** The table check has a timeout, so that the relay logs a warning if a migration blocks the check. */
 const CHECK_TABLES = { readOnly: true, isolation: 'read-committed', timeoutMs: 5_000 } as const
 
-export function createRelay(
-  store: Store,
-  outbox: ResolvedOutboxOptions,
-  given: RelayOptions,
-  totals: OutboxTotals,
-): Relay {
-  const options = resolveRelayOptions(given)
-  const { log, autostart, signal } = options
+/**
+ * Returns a relay, which publishes the messages of the outbox named `outbox` from its start until it is stopped.
+ * If the database is unavailable, the relay waits for it.
+ */
+export function createRelay(store: Store, outbox: string, options: ResolvedRelayOptions): Relay {
+  const { log } = options
   const counts = { relayed: 0, retries: 0, deadLetters: 0, reads: 0, emptyReads: 0 }
   const owner = uniqueOwner(options.owner)
   let loop: RelayLoop | undefined
   const worker = background(
     {
       name: 'relay',
-      fields: { outbox: outbox.name },
+      fields: { outbox },
       clock: store.clock,
       log,
       drainTimeoutMs: RELAY_DRAIN_MS,
-      autostart,
-      signal,
+      autostart: false,
     },
     async (life) => {
       await store.transaction(
@@ -48,7 +44,7 @@ export function createRelay(
         { ...CHECK_TABLES, signal: life.stopping },
       )
       if (life.stopping.aborted) return
-      loop = new RelayLoop(life, { store, outbox, options, owner, counts, totals })
+      loop = new RelayLoop(life, { store, outbox, options, owner, counts })
       await loop.run()
     },
   )
@@ -56,7 +52,6 @@ export function createRelay(
     ...counts,
     owner,
     partitions: loop?.partitions.size ?? 0,
-    relayedPerSecond: ratePerSecond(totals.relayed, store.clock),
     inFlight: loop?.inFlight ?? 0,
   })
   return Object.assign(worker, { stats })

@@ -178,6 +178,10 @@ async function prepare(
 ): Promise<Prepared> {
   const { outbox, toMessage } = topic[INTERNALS]
   const message = stepMessage(run, call, phase, await toMessage(type, data), extras)
-  await outbox.check(run.env.store, message)
+  checkArguments(
+    `step "${call.step}"`,
+    outbox.store === run.env.store || 'the topic belongs to another holdfast()',
+  )
+  outbox.check(message)
   return { key: message.key ?? null, publish: (tx) => outbox.publish(tx, message) }
 }

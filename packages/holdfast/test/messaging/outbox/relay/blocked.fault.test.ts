@@ -1,6 +1,7 @@
 /** Work that cannot proceed does not delay other work. All keys of a test share one partition. */
 
 import { describe, expect, it } from 'vitest'
+import { createOutbox, type TestRelayOptions } from '../../../../../../test/support/message-engines.ts'
 import { storeKinds } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { silentLog } from '../../../../src/core/diagnostics/log.ts'
@@ -10,8 +11,6 @@ import type { Message } from '../../../../src/messaging/broker/broker.ts'
 import { directBroker } from '../../../../src/messaging/broker/direct/direct-broker.ts'
 import { partitionOf } from '../../../../src/messaging/broker/partition.ts'
 import type { OutboundMessage } from '../../../../src/messaging/outbox/message.ts'
-import { createOutbox } from '../../../../src/messaging/outbox/outbox.ts'
-import type { RelayOptions } from '../../../../src/messaging/outbox/relay/relay-options.ts'
 import { OUTBOX_PARTITIONS } from '../../../../src/messaging/outbox/tables.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
@@ -31,7 +30,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
       const outbox = createOutbox(store)
       for (const n of range(count)) await outbox.publish(tx, { topic: 't', payload: n, ...of(n) })
     })
-  const start = (handle: (message: Message) => unknown, more: Partial<RelayOptions> = {}) =>
+  const start = (handle: (message: Message) => unknown, more: Partial<TestRelayOptions> = {}) =>
     createOutbox(store).relay({
       broker: directBroker({ handle, timeoutMs: 600_000 }),
       retry: { initialDelayMs: 5, maxDelayMs: 20, maxAttempts: 1_000_000 },

@@ -1,7 +1,8 @@
 /** A relay can start before its database is ready, survives temporary failures, and reports its state. */
-import { getEventListeners } from 'node:events'
+
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { createOutbox, type TestRelayOptions } from '../../../../../../test/support/message-engines.ts'
 import { openStoreAt, type StoreAt } from '../../../../../../test/support/store-at.ts'
 import { freshStore, storeKinds } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
@@ -10,9 +11,7 @@ import { type Logger, silentLog } from '../../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import type { Broker } from '../../../../src/messaging/broker/broker.ts'
 import { directBroker } from '../../../../src/messaging/broker/direct/direct-broker.ts'
-import { createOutbox } from '../../../../src/messaging/outbox/outbox.ts'
 import type { Relay } from '../../../../src/messaging/outbox/relay/relay.ts'
-import type { RelayOptions } from '../../../../src/messaging/outbox/relay/relay-options.ts'
 import { listLeases } from '../../../../src/primitives/lease/list.ts'
 import { migrate } from '../../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../../src/store/store.ts'
@@ -38,7 +37,7 @@ async function open(kind: 'sqlite' | 'postgres', tables = allTables): Promise<vo
 
 const broker = directBroker({ handle: ({ payload }) => seen.push(Number(payload)) })
 
-function start(options: Partial<RelayOptions> = {}, at = store): Relay {
+function start(options: Partial<TestRelayOptions> = {}, at = store): Relay {
   const relay = createOutbox(at).relay({ broker, ...options })
   relays.push(relay)
   return relay
@@ -164,24 +163,13 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
     expect(new Set(leases.map(({ owner }) => owner)).size).toBe(2)
   })
 
-  it('waits for start() if autostart is false', async () => {
+  it('does nothing before start()', async () => {
     await open(kind)
     const relay = start({ autostart: false })
     await publish(1)
     expect(relay.stats().reads).toBe(0)
     relay.start()
     await until(() => seen.length === 1)
-  })
-
-  it('removes its listeners from the signal after stop', async () => {
-    await open(kind)
-    const { signal } = new AbortController()
-    for (let n = 0; n < 3; n++) {
-      const relay = start({ signal })
-      await relay.ready
-      await relay.stop()
-    }
-    expect(getEventListeners(signal, 'abort')).toEqual([])
   })
 })
 

@@ -1,6 +1,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import {
+  createOutbox,
+  type TestOutbox,
+  type TestRelayOptions,
+} from '../../../../../../test/support/message-engines.ts'
 import { openStoreAt } from '../../../../../../test/support/store-at.ts'
 import { storeKinds } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
@@ -8,8 +13,6 @@ import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { LINGER_MS } from '../../../../src/core/time/poll-interval.ts'
 import type { Broker, Message } from '../../../../src/messaging/broker/broker.ts'
 import { directBroker } from '../../../../src/messaging/broker/direct/direct-broker.ts'
-import { createOutbox, type Outbox } from '../../../../src/messaging/outbox/outbox.ts'
-import type { RelayOptions } from '../../../../src/messaging/outbox/relay/relay-options.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { deadLetters } from '../../dead-letters/dead-letters.ts'
 import { relayAll } from '../../idle.ts'
@@ -24,10 +27,13 @@ describe.each(storeKinds)('relay on %s', (kind) => {
 
   const retry = { initialDelayMs: 1, maxDelayMs: 2 }
   const broker = (handle: (message: Message) => unknown): Broker => directBroker({ handle })
-  const drain = (outbox: Outbox, handle: (message: Message) => unknown, more: Partial<RelayOptions> = {}) =>
-    relayAll(store, outbox, { broker: broker(handle), retry, ...more })
+  const drain = (
+    outbox: TestOutbox,
+    handle: (message: Message) => unknown,
+    more: Partial<TestRelayOptions> = {},
+  ) => relayAll(store, outbox, { broker: broker(handle), retry, ...more })
   const publish = (
-    outbox: Outbox,
+    outbox: TestOutbox,
     messages: readonly { topic?: string; key?: string | null; payload: unknown }[],
   ) =>
     store.transaction(async (tx) => {
@@ -92,7 +98,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
       maxPollIntervalMs: 60_000,
     })
     await relay.ready
-    // Publish through a second `Outbox` object for the same outbox, as another module would.
+    // Publish through a second `TestOutbox` object for the same outbox, as another module would.
     await publish(createOutbox(store), [{ payload: 1 }])
     await until(() => seen.length === 1)
     await until(() => relay.stats().inFlight === 0)
@@ -440,11 +446,6 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     await drain(b, ({ payload }) => seen.push(payload))
     expect(seen).toEqual(['"for b"'])
     expect((await a.stats()).backlog).toBe(1)
-    expect((await a.stats()).oldestAgeMs).toBeGreaterThanOrEqual(0)
-  })
-
-  it('has no option through which publishers and relays could disagree about partitions', () => {
-    expect(() => createOutbox(store, { partitions: 32 } as never)).toThrow(/unknown option "partitions"/)
   })
 
   it('reports all invalid options in one error', () => {

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest'
+import { createOutbox, type TestOutbox } from '../../../../../../test/support/message-engines.ts'
 import { storeKinds } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { silentLog } from '../../../../src/core/diagnostics/log.ts'
 import { type Clock, systemClock } from '../../../../src/core/time/clock.ts'
 import type { Broker, Message } from '../../../../src/messaging/broker/broker.ts'
 import { directBroker } from '../../../../src/messaging/broker/direct/direct-broker.ts'
-import { createOutbox, type Outbox } from '../../../../src/messaging/outbox/outbox.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { deadLetters } from '../../dead-letters/dead-letters.ts'
 import { neighbor, useStore } from '../stores.ts'
@@ -100,7 +100,7 @@ describe.each(storeKinds)('messages without a reply on %s', (kind) => {
     expect(signals.map(({ aborted }) => aborted)).toEqual([true, false])
   })
 
-  function publishTo(outbox: Outbox, message: { key: string | null; payload: unknown }) {
+  function publishTo(outbox: TestOutbox, message: { key: string | null; payload: unknown }) {
     const [key, id] = [message.key && neighbor(message.key), neighbor(`m${message.payload}`)]
     return store.transaction((tx) => outbox.publish(tx, { topic: 't', ...message, key, id }))
   }

@@ -2,12 +2,11 @@
 
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
+import { createOutbox, storeQueue } from '../../../../../../test/support/message-engines.ts'
 import { describeWith, natsServer } from '../../../../../../test/support/servers.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { testMessage } from '../../../../src/api/testing/index.ts'
 import type { Broker } from '../../../../src/messaging/broker/broker.ts'
-import { createOutbox } from '../../../../src/messaging/outbox/outbox.ts'
-import { storeQueue } from '../../../../src/messaging/queue/store-queue.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { deliverReply, MESSAGE_HEADERS } from '../../../../src/workflows/saga/message-step.ts'

@@ -2,10 +2,13 @@
  * An order service whose sagas send messages to a kitchen. Each service has a database, outbox and consumer.
  */
 
+import {
+  createOutbox,
+  startConsumer,
+  type TestOutbox,
+} from '../../../../../../test/support/message-engines.ts'
 import { isHoldfastError } from '../../../../src/core/errors/errors.ts'
 import type { Broker } from '../../../../src/messaging/broker/broker.ts'
-import { createInbox } from '../../../../src/messaging/inbox/inbox.ts'
-import { createOutbox, type Outbox } from '../../../../src/messaging/outbox/outbox.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { createParticipant } from '../../../../src/workflows/participant/participant.ts'
@@ -34,7 +37,7 @@ export interface Order {
 }
 
 /** Sends the order to the kitchen and returns the number in the kitchen's reply. */
-export function orderSaga(outbox: Outbox, topics: Topics): Saga<Order, number> {
+export function orderSaga(outbox: TestOutbox, topics: Topics): Saga<Order, number> {
   return saga('order', async (s, { dish, patienceMs, fails = false }) => {
     const reply: MessageOptions<{ number: number }, never>['reply'] & object = {
       on: replies(topics.replies),
@@ -66,7 +69,7 @@ function hasNumber(value: unknown) {
 /** Delivers replies to their sagas, and collects the results of `deliverReply` in `delivered`. */
 export function receiveReplies(store: Store, broker: Broker, topics: Topics, group = 'orders') {
   const delivered: boolean[] = []
-  const consumer = createInbox(store).consumer({
+  const consumer = startConsumer(store, {
     broker,
     topic: topics.replies,
     group,
@@ -95,7 +98,7 @@ export function kitchen(
   const outbox = createOutbox(store)
   const participant = createParticipant(store, 'kitchen')
   const relay = outbox.relay({ broker })
-  const consumer = createInbox(store).consumer({
+  const consumer = startConsumer(store, {
     broker,
     topic: topics.orders,
     group: 'kitchen',

@@ -2,9 +2,9 @@
 
 import { afterEach, expect, it } from 'vitest'
 import { freshPool } from '../../../../../../test/support/postgres.ts'
+import { postgres } from '../../../../../../test/support/store-engines.ts'
 import { failpoints } from '../../../../src/api/testing/index.ts'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
-import { postgres } from '../../../../src/store/postgres/postgres-store.ts'
 import { saga } from '../engine.ts'
 import { startRunner, stores } from '../stores.ts'
 

@@ -2,10 +2,10 @@
 
 import { describe, expect, it } from 'vitest'
 import { openSqlite } from '../../../../../../test/support/sqlite.ts'
+import { sqlite } from '../../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { type Clock, systemClock } from '../../../../src/core/time/clock.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
-import { sqlite } from '../../../../src/store/sqlite/sqlite-store.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { Barriers } from '../../../../src/workflows/saga/execution/barriers.ts'
 import { pruneBarriers, purgeEnded } from '../../../../src/workflows/saga/runner/retention.ts'

@@ -1,8 +1,4 @@
-import * as v from 'valibot'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { checkArguments } from '../../core/validation/arguments.ts'
-import { type EntriesOf, flag, resolveOptions } from '../../core/validation/option-schemas.ts'
-import { createStore, type StoreOptions, storeEntries } from '../create-store.ts'
 import type {
   BeginOptions,
   Engine,
@@ -11,9 +7,7 @@ import type {
   Session,
   Statements,
 } from '../engine/engine.ts'
-import { poolOfStore } from '../pool-of.ts'
 import { PrioritySemaphore } from '../priority-semaphore.ts'
-import type { Store } from '../store.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { postgresDialect } from './postgres-dialect.ts'
 import { translatePostgresError } from './postgres-errors.ts'
@@ -21,37 +15,6 @@ import { postgresPrepared } from './postgres-prepared.ts'
 import { healthOf, PostgresSession } from './postgres-session.ts'
 import { PostgresStatements, type ProxyWatch, type StatementOptions } from './postgres-statements.ts'
 import { listenClientsOf, type UrgentConnections, urgentConnections } from './postgres-urgent.ts'
-
-export interface PostgresOptions extends StoreOptions {
-  /**
-   * Prepares Holdfast's own statements by name on each connection. By default, the store does so unless it
-   * finds a proxy, which may not keep prepared statements.
-   */
-  readonly prepare?: boolean | undefined
-}
-
-const Options = v.object({
-  ...storeEntries,
-  prepare: v.optional(flag),
-} satisfies EntriesOf<PostgresOptions>)
-
-/**
- * Returns a store on PostgreSQL that uses the application's `pg.Pool`. `close` does not end the pool.
- * @throws CONFIG_INVALID
- */
-export function postgres(pool: PgPoolLike, given: PostgresOptions = {}): Store {
-  checkArguments(
-    'postgres',
-    (typeof pool === 'object' && typeof pool?.connect === 'function' && !('processID' in pool)) ||
-      'the first argument must be a pg.Pool (a pg.Client is one connection)',
-  )
-  const options = resolveOptions('postgres', Options, given)
-  const { prefix, prepare } = options
-  const statements = { prefix, prepare, proxy: watchForProxy(pool) }
-  const store = createStore(new PostgresEngine(pool, statements), options)
-  poolOfStore.set(store, pool)
-  return store
-}
 
 /**
  * If the pool has at least this many connections, one is reserved for urgent transactions. It is a fallback
@@ -86,21 +49,26 @@ function watchForProxy(pool: PgPoolLike): ProxyWatch {
   return watch
 }
 
-class PostgresEngine implements Engine {
+/** The adapter for the application's `pg.Pool`. */
+export class PostgresEngine implements Engine {
   readonly dialect = postgresDialect
   readonly prepared: PreparedEngine
-  readonly #pool: PgPoolLike
+  readonly pool: PgPoolLike
   readonly #options: StatementOptions
   /** Keeps one connection free for urgent transactions by limiting all others. Undefined for small pools. */
   readonly #permits: PrioritySemaphore | undefined
   readonly #urgent: UrgentConnections
   #closed = false
 
-  constructor(pool: PgPoolLike, options: StatementOptions) {
-    this.#pool = pool
-    this.#options = options
+  /**
+   * With `prepare`, the engine prepares Holdfast's own statements by name on each connection. By default, it does
+   * so unless it finds a proxy, which may not keep prepared statements.
+   */
+  constructor(pool: PgPoolLike, prepare?: boolean) {
+    this.pool = pool
+    this.#options = { prepare, proxy: watchForProxy(pool) }
     this.#urgent = urgentConnections(pool)
-    this.prepared = postgresPrepared(pool, this.#urgent, options.prefix)
+    this.prepared = postgresPrepared(pool, this.#urgent)
     const max = pool.options?.max ?? 0
     this.#permits = max >= POOL_WITH_RESERVE ? new PrioritySemaphore(max - 1) : undefined
     survivePoolErrors(pool)
@@ -112,20 +80,20 @@ class PostgresEngine implements Engine {
     const leave =
       permits === undefined ? () => {} : (permits.tryEnter() ?? (await permits.enter(options.deadline)))
     try {
-      const client = await (options.urgent ? this.#urgent.connect(options.deadline) : this.#pool.connect())
-      return new PostgresSession(client, this.#pool, this.#options, options, leave)
+      const client = await (options.urgent ? this.#urgent.connect(options.deadline) : this.pool.connect())
+      return new PostgresSession(client, this.pool, this.#options, options, leave)
     } catch (error) {
       leave()
-      throw translatePostgresError(error, 'connect', this.#options.prefix)
+      throw translatePostgresError(error, 'connect')
     }
   }
 
   get waiting(): number {
-    return (this.#permits?.waiting ?? 0) + (this.#pool.waitingCount ?? 0)
+    return (this.#permits?.waiting ?? 0) + (this.pool.waitingCount ?? 0)
   }
 
   listenClients() {
-    return listenClientsOf(this.#pool)
+    return listenClientsOf(this.pool)
   }
 
   adopt(send: SendToDriver): Statements {
