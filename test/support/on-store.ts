@@ -2,8 +2,9 @@
 
 import type { Holdfast } from '../../packages/holdfast/src/api/holdfast.ts'
 import { INTERNALS, WORK, type WorkDefinition } from '../../packages/holdfast/src/api/internals.ts'
-import { defineLeader, type LeaderOptions } from '../../packages/holdfast/src/api/locks.ts'
+import { defineLeader, fence as fenceOf, type LeaderOptions } from '../../packages/holdfast/src/api/locks.ts'
 import type { RecordReplica } from '../../packages/holdfast/src/api/replica.ts'
+import * as rows from '../../packages/holdfast/src/api/rows.ts'
 import { createTwoPhase } from '../../packages/holdfast/src/api/two-phase.ts'
 import type { Candidate, Term } from '../../packages/holdfast/src/concurrency/lock/election.ts'
 import type { LockEngine } from '../../packages/holdfast/src/concurrency/lock/engine.ts'
@@ -14,7 +15,7 @@ import type { Broker } from '../../packages/holdfast/src/messaging/broker/broker
 import type { Background } from '../../packages/holdfast/src/primitives/worker/background.ts'
 import type { ReplicationOptions } from '../../packages/holdfast/src/replication/replica/replication-options.ts'
 import type { RunningReplica } from '../../packages/holdfast/src/replication/replica/running.ts'
-import type { Store, Transaction } from '../../packages/holdfast/src/store/store.ts'
+import type { Row, Store, Transaction } from '../../packages/holdfast/src/store/store.ts'
 import { backgroundRecovery } from '../../packages/holdfast/src/workflows/two-phase/background-recovery.ts'
 import type {
   CoordinatorOptions,
@@ -26,6 +27,19 @@ import type { TwoPhase } from '../../packages/holdfast/src/workflows/two-phase/t
 export function hfOn(store: Store | undefined, log: Logger = consoleLog): Holdfast<Transaction> {
   return { [INTERNALS]: { store, log: toLog(log), closers: new Set(), requireBackground() {} } } as never
 }
+
+/** The arguments that follow `hf` and `tx`. */
+type Rest<F> = F extends (hf: never, tx: never, ...rest: infer R) => unknown ? R : never
+
+export const fence = (tx: Transaction, ...rest: Rest<typeof fenceOf>) => fenceOf(hfOn(tx.store), tx, ...rest)
+
+export const readVersioned = <R extends object = Row>(
+  tx: Transaction,
+  ...rest: Rest<typeof rows.readVersioned>
+) => rows.readVersioned<R>(hfOn(tx.store), tx, ...rest)
+
+export const updateVersioned = (tx: Transaction, ...rest: Rest<typeof rows.updateVersioned>) =>
+  rows.updateVersioned(hfOn(tx.store), tx, ...rest)
 
 /** Starts the background part of a definition without a worker. */
 export function startPart<Part extends Background>(definition: WorkDefinition): Part {

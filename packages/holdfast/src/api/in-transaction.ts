@@ -1,5 +1,6 @@
 import { callIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/store.ts'
+import { runSteps, type Steps } from '../store/transaction/steps.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
 
 /**
@@ -15,4 +16,14 @@ export function inTransactionOf<T>(
   hasCallback = false,
 ): Promise<T> {
   return callIn(tx as AnyTransaction, { subject, store: internalsOf(subject, hf).store, hasCallback }, body)
+}
+
+/** Like `inTransactionOf`, but `steps` is a generator, so it can also run in a synchronous SQLite transaction. */
+export function stepsOf<T>(
+  subject: string,
+  hf: AnyHoldfast,
+  tx: unknown,
+  steps: (open: Transaction) => Steps<T>,
+): Promise<T> {
+  return inTransactionOf(subject, hf, tx, (open) => runSteps(steps(open)))
 }

@@ -18,10 +18,10 @@ import {
   storedName,
   valueThat,
 } from '../core/validation/option-schemas.ts'
-import { type FencedLock, type FenceOptions, fence as fenceIn } from '../primitives/fence/fence.ts'
+import { type FencedLock, type FenceOptions, presentAll } from '../primitives/fence/fence.ts'
 import type { OpenListenClient } from '../store/listener.ts'
 import type { Holdfast } from './holdfast.ts'
-import { inTransactionOf } from './in-transaction.ts'
+import { stepsOf } from './in-transaction.ts'
 import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from './internals.ts'
 
 export interface CreateLocksOptions {
@@ -182,11 +182,11 @@ export function defineLeader(
 
 /**
  * Checks and records a fencing token. Call it in the transaction that writes to the resource, before the
- * write. If you pass a lock, its name is the resource.
+ * write. If you pass a lock, its name is the resource. An empty list of locks is refused.
  *
- * After a transaction has committed with a token, the resource refuses all lower tokens. The fence row stays
- * locked until COMMIT, so other holders wait. A stale holder can still write until the next holder calls
- * `fence`.
+ * After a transaction has committed with a token, the resource refuses all lower tokens, unless an operator
+ * resets the fence. It accepts the same token again only from the same holder. The fence row stays locked until
+ * COMMIT, so other holders wait. A stale holder can still write until the next holder calls `fence`.
  *
  * @throws STALE_FENCE if a newer holder has written. Do not catch it inside the transaction.
  * @see Kleppmann, "How to do distributed locking" (2016)
@@ -203,5 +203,5 @@ export function fence<Tx>(
   tx: NoInfer<Tx>,
   lock: FenceOptions | FencedLock | readonly FencedLock[],
 ): Promise<void> {
-  return inTransactionOf('fence', hf, tx, (open) => fenceIn(open, lock))
+  return stepsOf('fence', hf, tx, (open) => presentAll(open, lock))
 }

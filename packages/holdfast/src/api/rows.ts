@@ -5,8 +5,8 @@ import {
   asVersion,
   type Changes,
   type Key,
-  readVersioned as readIn,
-  updateVersioned as updateIn,
+  readRow,
+  updateRow,
   type Version,
   type Versioned,
   type VersionOptions,
@@ -14,7 +14,7 @@ import {
 import { checkArguments, isObject } from '../core/validation/arguments.ts'
 import type { LockRowsOptions, Row, Where } from '../store/store.ts'
 import type { Holdfast } from './holdfast.ts'
-import { inTransactionOf } from './in-transaction.ts'
+import { inTransactionOf, stepsOf } from './in-transaction.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
 
 /**
@@ -61,7 +61,7 @@ export function readVersioned<R extends object = Row, H extends AnyHoldfast = An
   key: Key,
   options?: VersionOptions,
 ): Promise<Versioned<R> | undefined> {
-  return inTransactionOf('readVersioned', hf, tx, (open) => readIn<R>(open, table, key, options))
+  return stepsOf('readVersioned', hf, tx, (open) => readRow<R>(open, table, key, options))
 }
 
 /**
@@ -72,10 +72,11 @@ export function readVersioned<R extends object = Row, H extends AnyHoldfast = An
  * `json` or `jsonb` column.
  *
  * @throws VERSION_CONFLICT with the row's current version
- * @throws SERIALIZATION_FAILURE after a concurrent update at repeatable read or above; `hf.transaction`
- * retries
+ * @throws SERIALIZATION_FAILURE after a concurrent update at repeatable read or above, or if a `now()`
+ * trigger would move the version backwards; `hf.transaction` retries
  * @throws STATEMENT_FAILED if a trigger or row security skipped the update
- * @throws CONFIG_INVALID if the key matches several rows or the column cannot hold versions
+ * @throws CONFIG_INVALID if the key matches several rows or the column cannot hold versions. The update never
+ * commits, so do not catch this error inside the transaction.
  * @see Kung and Robinson, "On optimistic methods for concurrency control" (1981)
  * @example
  * ```ts
@@ -91,8 +92,8 @@ export function updateVersioned<Tx>(
   changes: Changes,
   options?: VersionOptions,
 ): Promise<Version> {
-  return inTransactionOf('updateVersioned', hf, tx, (open) =>
-    updateIn(open, table, key, asVersion(expected), changes, options),
+  return stepsOf('updateVersioned', hf, tx, (open) =>
+    updateRow(open, table, key, asVersion(expected), changes, options),
   )
 }
 

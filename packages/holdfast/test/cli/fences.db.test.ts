@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
+import { fence } from '../../../../test/support/on-store.ts'
 import { freshStore, storeKinds } from '../../../../test/support/stores.ts'
-import { fence } from '../../src/primitives/fence/fence.ts'
 import { holdfast } from './run.ts'
 
 it.each(storeKinds)('lists and resets a fencing token that is too high, on %s', async (kind) => {

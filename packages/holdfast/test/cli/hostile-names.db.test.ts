@@ -2,12 +2,11 @@
 
 import { expect, it } from 'vitest'
 import { createOutbox } from '../../../../test/support/message-engines.ts'
-import { locksOn } from '../../../../test/support/on-store.ts'
+import { fence, locksOn } from '../../../../test/support/on-store.ts'
 import { freshStore } from '../../../../test/support/stores.ts'
 import type { Command } from '../../src/cli/command.ts'
 import { runCli } from '../../src/cli/run-cli.ts'
 import { putDeadLetter } from '../../src/messaging/dead-letters/insert-dead-letter.ts'
-import { fence } from '../../src/primitives/fence/fence.ts'
 import { acquireLease } from '../../src/primitives/lease/acquire.ts'
 import { saga } from '../workflows/saga/engine.ts'
 import { holdfast } from './run.ts'

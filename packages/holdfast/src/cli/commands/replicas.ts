@@ -31,7 +31,7 @@ const replicaStatusCommand: Command = {
     },
   ],
   run(invocation) {
-    const staleMaxMs = wholeNumber(invocation, 'max-stale-ms', { min: 0, max: Number.MAX_SAFE_INTEGER })
+    const maxStaleMs = wholeNumber(invocation, 'max-stale-ms', { min: 0, max: Number.MAX_SAFE_INTEGER })
     return withStore(invocation, async ({ store }) => {
       const found = await readReplicaStatus(store)
       if (found === undefined) {
@@ -41,7 +41,7 @@ const replicaStatusCommand: Command = {
           'this store is not a replica yet: no replica has written to it',
         )
       }
-      const stale = staleMaxMs !== undefined && (found.staleMs === null || found.staleMs > staleMaxMs)
+      const stale = maxStaleMs !== undefined && (found.staleMs === null || found.staleMs > maxStaleMs)
       return { exitCode: stale ? EXIT.problem : EXIT.ok, text: printReplicaStatus(found), data: found }
     })
   },

@@ -12,12 +12,13 @@ import {
 import { type RetryOptions, retryOption } from '../../core/validation/retry-option.ts'
 import type { SqlValue } from '../../store/sql/sql.ts'
 import type { Row, Store, Transaction } from '../../store/store.ts'
+import { runSteps } from '../../store/transaction/steps.ts'
 import {
   type Changes,
   checkRow,
   type Key,
-  readVersioned,
-  updateVersioned,
+  readRow,
+  updateRow,
   type Version,
   type Versioned,
   type VersionOptions,
@@ -135,11 +136,13 @@ export async function mergeVersioned<R extends object = Row>(
   }
 
   async function mergeOnce(tx: Transaction, attempt: number): Promise<Versioned<R>> {
-    const current = await readVersioned<R>(tx, table, key, versionOptions)
+    const current = await runSteps(readRow<R>(tx, table, key, versionOptions))
     if (current === undefined) throw new HoldfastError('ROW_NOT_FOUND', { table })
     const changes = await merge(current.row, attempt)
     if (changes === undefined || Object.keys(changes).length === 0) return current
-    const version: Version = await updateVersioned(tx, table, key, current.version, changes, versionOptions)
+    const version: Version = await runSteps(
+      updateRow(tx, table, key, current.version, changes, versionOptions),
+    )
     return { row: current.row, version }
   }
 }

@@ -10,10 +10,9 @@ import * as v from 'valibot'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
 import { type EntriesOf, oneOf, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
-import { stepsIn } from '../../store/orm/call-in.ts'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import { equalTo } from '../../store/sql/where.ts'
-import type { AnyTransaction, Row, Transaction } from '../../store/store.ts'
+import type { Row, Transaction } from '../../store/store.ts'
 import { query, type Steps } from '../../store/transaction/steps.ts'
 import { writeChecked } from '../../store/transaction/write-checked.ts'
 import { invalidColumn, queryColumn, tableOf, type VersionColumn, versionSql, versionText } from './column.ts'
@@ -55,24 +54,11 @@ export interface Versioned<R extends object = Row> {
   readonly version: Version
 }
 
-/**
- * Returns one row with its version, without a lock, or undefined if no row has the key.
- * @throws CONFIG_INVALID if the key matches several rows, or the column does not hold a version
- */
-export function readVersioned<R extends object = Row>(
-  tx: AnyTransaction,
-  table: string,
-  key: Key,
-  options: VersionOptions = {},
-): Promise<Versioned<R> | undefined> {
-  return stepsIn(tx, { subject: 'readVersioned' }, (open) => read<R>(open, table, key, options))
-}
-
-function* read<R extends object = Row>(
+export function* readRow<R extends object = Row>(
   tx: Transaction,
   table: string,
   key: Key,
-  options: VersionOptions,
+  options: VersionOptions = {},
 ): Steps<Versioned<R> | undefined> {
   checkRow('readVersioned', table, key)
   const at = { table, ...resolveOptions('readVersioned', Options, options) }
@@ -87,38 +73,13 @@ function* read<R extends object = Row>(
   return { row: row as R, version }
 }
 
-/**
- * Updates the row if it still has the expected version. Returns the new version.
- *
- * Guarantee: if several updates expect the same version, at most one is applied. The transaction stays usable
- * after VERSION_CONFLICT.
- * @throws SERIALIZATION_FAILURE after a concurrent update at repeatable read or above, or if a `now()`
- * trigger would move the version backwards. `store.transaction` retries this error.
- * @throws VERSION_CONFLICT with the row's current version
- * @throws STATEMENT_FAILED if a trigger or row security skipped the update
- * @throws CONFIG_INVALID if the key matches several rows or the column cannot hold versions. The update never
- * commits, so do not catch this error inside the transaction.
- */
-export function updateVersioned(
-  tx: AnyTransaction,
-  table: string,
-  key: Key,
-  expected: Version,
-  changes: Changes,
-  options: VersionOptions = {},
-): Promise<Version> {
-  return stepsIn(tx, { subject: 'updateVersioned' }, (open) =>
-    update(open, table, key, expected, changes, options),
-  )
-}
-
-function* update(
+export function* updateRow(
   tx: Transaction,
   table: string,
   key: Key,
   expected: Version,
   changes: Changes,
-  options: VersionOptions,
+  options: VersionOptions = {},
 ): Steps<Version> {
   checkArguments('updateVersioned', isObject('changes', changes))
   checkRow('updateVersioned', table, key)

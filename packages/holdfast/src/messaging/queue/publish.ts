@@ -1,7 +1,8 @@
 import { HoldfastError, isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
 import { orAbort } from '../../core/time/abort.ts'
-import { fence } from '../../primitives/fence/fence.ts'
+import { presentAll } from '../../primitives/fence/fence.ts'
 import type { OwnTransaction, Store } from '../../store/store.ts'
+import { runSteps } from '../../store/transaction/steps.ts'
 import type { Message, Publisher, PublishResult } from '../broker/broker.ts'
 import { checkMessage } from '../broker/check.ts'
 import { refusedPermanently } from '../broker/refused.ts'
@@ -120,12 +121,13 @@ export async function publishBatch(
 }
 
 /** Throws STALE_FENCE if another relay has taken over. The lease's epoch serves as the fencing token. */
-function checkRelayEpoch(
+async function checkRelayEpoch(
   tx: OwnTransaction,
   source: string,
   { scope, partition, epoch, owner }: Publisher,
 ): Promise<void> {
-  return fence(tx, { resource: `relay/${source}/${scope}/${partition}`, token: epoch, holder: owner })
+  const resource = `relay/${source}/${scope}/${partition}`
+  return runSteps(presentAll(tx, { resource, token: epoch, holder: owner }))
 }
 
 const STORED: PublishResult = { kind: 'stored' }

@@ -8,9 +8,8 @@ import {
   storedName,
   storedToken,
 } from '../../core/validation/option-schemas.ts'
-import { stepsIn } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { AnyTransaction, Transaction } from '../../store/store.ts'
+import type { Transaction } from '../../store/store.ts'
 import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 
 export interface FenceOptions {
@@ -40,26 +39,11 @@ export interface FencedLock {
   readonly holder: string
 }
 
-/**
- * Checks and records a fencing token. Call it in the transaction that writes to the resource, before the
- * write. If you pass a lock, its name is the resource. An empty list of locks is refused.
- *
- * Guarantee: after a transaction has committed with a token, the resource refuses all lower tokens, unless an
- * operator resets the fence. It accepts the same token again only from the same holder.
- *
- * The fence row stays locked until COMMIT, so other holders wait. A stale holder can still write until the
- * next holder calls `fence`.
- * @throws STALE_FENCE with outcome `not-applied`. Do not catch it inside the transaction.
- * @throws CONFIG_INVALID
- */
-export function fence(
-  tx: AnyTransaction,
+/** Presents each token to its fence. @throws STALE_FENCE with outcome `not-applied` */
+export function* presentAll(
+  tx: Transaction,
   given: FenceOptions | FencedLock | readonly FencedLock[],
-): Promise<void> {
-  return stepsIn(tx, { subject: 'fence' }, (open) => presentAll(open, given))
-}
-
-function* presentAll(tx: Transaction, given: FenceOptions | FencedLock | readonly FencedLock[]): Steps<void> {
+): Steps<void> {
   if (isLockList(given)) {
     checkArguments(
       'fence',

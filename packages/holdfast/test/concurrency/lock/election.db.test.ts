@@ -1,12 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { keepLeases } from '../../../../../test/contracts/base/keepers.ts'
-import { campaign, hfOn, locksOn, startPart } from '../../../../../test/support/on-store.ts'
+import { campaign, fence, hfOn, locksOn, startPart } from '../../../../../test/support/on-store.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { defineLeader } from '../../../src/api/locks.ts'
 import type { Candidate, Term } from '../../../src/concurrency/lock/election.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
-import { fence } from '../../../src/primitives/fence/fence.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
 

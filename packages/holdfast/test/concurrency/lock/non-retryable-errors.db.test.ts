@@ -103,8 +103,8 @@ describeWith(installed('redis-server'), 'acquire on Redis', () => {
   it('is repeated by a candidate until an operator has fixed the cause', async () => {
     const client = connect(await forThisTest(ownRedis()))
     await client.call('acl', 'setuser', 'default', '-@scripting')
-    await using locks = locksOn(redisLocks(client))
     const log = { ...silentLog, warn: vi.fn() }
+    await using locks = locksOn(redisLocks(client), { log })
     await using candidate = campaign(locks, 'job', (term) => aborted(term.signal))
     await until(() => log.warn.mock.calls.length > 0)
     await client.call('acl', 'setuser', 'default', '+@all')

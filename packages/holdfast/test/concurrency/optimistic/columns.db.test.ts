@@ -3,10 +3,11 @@
 import { updateVersioned as updateIn } from 'holdfast/lock'
 import { holdfast } from 'holdfast/sqlite'
 import { afterAll, beforeAll, expect, it } from 'vitest'
+import { readVersioned, updateVersioned } from '../../../../../test/support/on-store.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
-import { readVersioned, updateVersioned, type Version } from '../../../src/concurrency/optimistic/version.ts'
+import type { Version } from '../../../src/concurrency/optimistic/version.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 let opened: Record<StoreKind, StoreAt>

@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../../test/support/files.ts'
+import { readVersioned, updateVersioned } from '../../../../../test/support/on-store.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { mergeFields, mergeVersioned } from '../../../src/concurrency/optimistic/merge.ts'
-import { readVersioned, updateVersioned } from '../../../src/concurrency/optimistic/version.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { fence } from '../../../src/primitives/fence/fence.ts'
+import { fence } from '../../../../../test/support/on-store.ts'
 import { fencingHeader } from '../../../src/primitives/fence/http.ts'
 
 const lock = { mode: 'exclusive', name: 'invoice:42', token: 7n, holder: 'host:1/3' } as const

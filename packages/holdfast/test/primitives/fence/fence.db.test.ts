@@ -2,11 +2,11 @@
 
 import express from 'express'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { locksOn } from '../../../../../test/support/on-store.ts'
+import { fence, locksOn } from '../../../../../test/support/on-store.ts'
 import type { ExclusiveLock } from '../../../src/concurrency/lock/held-lock.ts'
 import type { Locks } from '../../../src/concurrency/lock/locks.ts'
 import { isHoldfastError } from '../../../src/core/errors/errors.ts'
-import { type FencedLock, fence } from '../../../src/primitives/fence/fence.ts'
+import type { FencedLock } from '../../../src/primitives/fence/fence.ts'
 import { fencingHeader, readFencingHeader } from '../../../src/primitives/fence/http.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
