@@ -1,6 +1,7 @@
 /**
  * Calls every exported function with invalid arguments, as JavaScript callers can. Each call must throw a
- * HoldfastError with the outcome `not-applied` before it does any work. Add a row for each new export.
+ * HoldfastError with the outcome `not-applied` before it does any work. A misspelled option must be refused by
+ * that call, under its name (see `rows.ts`). Add a row for each new export.
  */
 import { readFileSync } from 'node:fs'
 import * as openTelemetry from '@opentelemetry/api'
@@ -39,9 +40,7 @@ const REPLICA = {
   members: ['a', 'b'],
   collections: { notes: { merge: 'last-writer-wins' } },
 } as const
-/**
- * The contract suite passes real libraries. The options are the same for all, and `fromAdapter` covers them.
- */
+/** The contract suite of the libraries passes real ones, and tries a misspelled option on each. */
 const LIBRARY = [must(driver)]
 const LOCK = { mode: 'exclusive', name: 'n', token: 1n, holder: 'h' }
 
@@ -92,7 +91,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     migrationSql: [HF, options()],
   },
   'holdfast/http': {
-    callStep: [must('http://localhost/step'), required(CALL, 'input')],
+    callStep: [must('http://localhost/step'), required(CALL, 'input', 'headers')],
     fencingHeader: [must(LOCK)],
     fulfilsIfMatch: [must({ kind: 'any' }), may(1n, 'a text')],
     idempotent: [HF, required({ scope: () => 's' }), fn],
@@ -103,14 +102,14 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     toNodeHandler: [fn],
   },
   'holdfast/id': {
-    createIdGenerator: [HF, options()],
+    createIdGenerator: [HF, options({ instance: { leased: {} } })],
     bigintsAsText: new Exempt('a replacer, which JSON.stringify calls with any key and value'),
-    feistel: [may({ key: 1n })],
+    feistel: [{ ...required({ key: 1n }), accepts: ['left out', 'undefined'] }],
     fileCounter: [must('/tmp/ids')],
     defineIdType: [must('ORD'), options()],
     inspectFileCounter: [must('/tmp/no/such/ids')],
     memoryCounter: NOTHING,
-    multiplicative: [may({ multiplier: 3n, offset: 0n })],
+    multiplicative: [{ ...required({ multiplier: 3n, offset: 0n }), accepts: ['left out', 'undefined'] }],
     readId: [must('1'), may('decimal')],
     'decimal.encode': [must(1n)],
     'decimal.encodeChecked': [must(1n)],
@@ -129,7 +128,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     createLocks: [HF, options()],
     defineLeader: [HF, must('leader'), fn, options()],
     fence: [HF, TX, must(LOCK, 'an array')],
-    lockRows: [HF, TX],
+    lockRows: [HF, TX], // methods.db.test.ts tries the options in a real transaction
     mergeFields: [must({ base: {}, mine: {}, theirs: {} }), options()],
     mergeVersioned: [HF, must('t'), must({ id: 1 }), fn, options()],
     readVersioned: [HF, TX, must('t'), must({ id: 1 }), options()],
@@ -139,7 +138,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     createReplica: [HF, required(REPLICA)],
     defineCollection: new Exempt('only infers types; createReplica validates the argument'),
     handlePeerRequest: [must(createReplica(hf, REPLICA)), text('{}')],
-    httpPeer: [required({ url: 'http://localhost/peer' })],
+    httpPeer: [required({ url: 'http://localhost/peer' }, 'headers')],
     incrementVector: [must(VECTOR), text('a')],
     compareHlcTimestamps: [must(STAMP), must(STAMP)],
     compareVectors: [must(VECTOR), must(VECTOR)],
@@ -208,6 +207,8 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   'holdfast/nestjs': {
     HoldfastHealthIndicator: new Exempt('the module creates it'),
     HoldfastModule: NOTHING,
+    'HoldfastModule.forRoot': [required({ hf })],
+    'HoldfastModule.forRootAsync': [required({ useFactory: () => hf })],
   },
 }
 
@@ -229,11 +230,11 @@ async function exportedBy(source: string): Promise<Exported[]> {
     if (seen.has(value) || (typeof value !== 'function' && !isObject(value))) return []
     seen.add(value)
     if (isOwnError(value)) return []
-    if (isClass(value)) return [{ name, call: (...given) => Reflect.construct(value, given) }]
     const methods = methodsOf(value as object).map((method) => ({
       name: `${name}.${method}`,
       call: (...given: never[]) => (value as Record<string, Exported['call']>)[method]?.(...given),
     }))
+    if (isClass(value)) return [{ name, call: (...given) => Reflect.construct(value, given) }, ...methods]
     return typeof value === 'function' ? [{ name, call: value as Exported['call'] }, ...methods] : methods
   })
 }
@@ -283,8 +284,8 @@ describe.each(entries)('$entry', ({ entry }) => {
     return row === undefined || row instanceof Exempt || row.length === 0 ? [] : [{ name, call, row }]
   })
   if (called.length > 0)
-    it.each(called)('$name rejects invalid arguments', async ({ call, row }) => {
-      expect(await findValidationGaps(call, row)).toEqual([])
+    it.each(called)('$name rejects invalid arguments', async ({ name, call, row }) => {
+      expect(await findValidationGaps(name, call, row)).toEqual([])
     })
 })
 

@@ -3,25 +3,25 @@
  * HoldfastError with the outcome `not-applied` before it does any work. Add a row for each new method.
  */
 
-import { databaseBroker } from 'holdfast'
-import { afterAll, describe, expect, it } from 'vitest'
-import { failpoints, faultyBroker, memoryBroker } from '../../packages/holdfast/src/api/testing/index.ts'
-import { feistel } from '../../packages/holdfast/src/id/feistel.ts'
-import { defineIdType } from '../../packages/holdfast/src/id/id-type.ts'
-import { memoryCounter } from '../../packages/holdfast/src/id/memory-counter.ts'
-import { multiplicative } from '../../packages/holdfast/src/id/multiplicative.ts'
-import { directBroker } from '../../packages/holdfast/src/messaging/broker/direct/direct-broker.ts'
+import { databaseBroker, directBroker, holdfast, type SagaContext } from 'holdfast'
+import { createAdmin } from 'holdfast/admin'
+import { createIdGenerator, defineIdType, feistel, memoryCounter, multiplicative } from 'holdfast/id'
+import { createLocks, defineLeader, lockRows } from 'holdfast/lock'
 import {
   createHybridClock,
+  createReplica,
   gCounter,
   lastWriterWins,
   multiValue,
   observedRemoveMap,
   observedRemoveSet,
-} from '../../packages/holdfast/src/replication/crdt/index.ts'
-
-import { freshStore } from '../support/stores.ts'
+} from 'holdfast/replica'
+import { faultyBroker, memoryBroker } from 'holdfast/testing'
+import { serveThrift } from 'holdfast/thrift'
+import { createTwoPhase } from 'holdfast/two-phase'
+import { afterAll, describe, expect, it } from 'vitest'
 import {
+  type Argument,
   anything,
   Exempt,
   findValidationGaps,
@@ -35,15 +35,16 @@ import {
 } from './rows.ts'
 import { broker, hf, tx } from './stubs.ts'
 
-const opened = await freshStore('sqlite')
-const { store } = opened
-afterAll(() => opened[Symbol.asyncDispose]())
+/** For the objects that need a database. The other objects use the stub `hf`. */
+const real = holdfast('sqlite::memory:')
+await real.migrate()
+afterAll(() => real.close())
 
+const INSIDE = new Exempt('internal: the public type does not include this method')
 const ELEMENT = must('e', 'a number', 'a text', 'null', 'an empty object', 'a bare object', 'an array')
 
 const TX = must(tx)
 const FN = must(() => {}, 'a function')
-const TEXT = must('select 1', 'a text')
 const STOP = options()
 const BROKER_CALLS = new Exempt(
   'relays and consumers call it with validated arguments; the broker contract suite covers it',
@@ -75,12 +76,30 @@ const BROKER_ROWS = {
   close: NOTHING,
 }
 
+const LOCK_ROWS = { isHeld: NOTHING, release: NOTHING }
 const BACKGROUND = { start: NOTHING, health: NOTHING, stop: [STOP] }
 
 const SCHEMA = {
   '~standard': { version: 1, vendor: 'none', validate: (value: unknown) => ({ value }) },
 } as const
 const TOPIC = { events: { paid: SCHEMA }, key: () => 'k' }
+
+const WORK = () => {}
+const CHILD = real.saga('child', async () => {})
+const NO_OPTIONS = new Exempt('it has no options, and the tests of sagas cover its other arguments')
+
+/** The row of a call in a saga. It tries only the options; the tests of sagas cover the other arguments. */
+function step(others: readonly unknown[], given: Argument): Row {
+  const onlyOptions = { ...given, accepts: anything().accepts, alias: 'step' }
+  return [...['n', ...others].map((valid) => anything(valid)), onlyOptions]
+}
+
+const REPLICA = {
+  id: 'a',
+  members: ['a', 'b'],
+  collections: { notes: { merge: 'last-writer-wins' } },
+} as const
+const ACTION = { action: 'fences.reset', filter: { ids: ['i'] } }
 
 const SUBJECTS: readonly Subject[] = [
   {
@@ -120,22 +139,6 @@ const SUBJECTS: readonly Subject[] = [
     name: 'worker',
     open: () => hf.worker([]),
     rows: { ...BACKGROUND, drain: [options()] },
-  },
-  {
-    name: 'store',
-    open: () => store,
-    rows: {
-      table: new Exempt('only Holdfast calls it, with the names of its own tables'),
-      tableName: new Exempt('same reason as table'),
-      transaction: [FN, options()],
-      read: [TEXT, may([], 'an array')],
-      autocommitExecute: [must(tx.store.table('t')), options()],
-      autocommit: [must(tx.store.table('t')), options()],
-      query: [TEXT, may([], 'an array')],
-      execute: [TEXT, may([], 'an array')],
-      lockRows: new Exempt('always throws outside a transaction'),
-      close: NOTHING,
-    },
   },
   {
     name: 'mergeable: last-writer-wins',
@@ -186,19 +189,6 @@ const SUBJECTS: readonly Subject[] = [
   },
   { name: 'direct broker', open: () => directBroker({ handle: () => {} }), rows: BROKER_ROWS },
   {
-    name: 'database broker',
-    open: () => databaseBroker(hf),
-    rows: {
-      ...BROKER_ROWS,
-      subscribe: [required({ topic: 't', group: 'g', partition: 0, prefetch: 1 }), FN],
-      declare: [required({ topic: 't', group: 'g' })],
-      removeGroup: [required({ topic: 't', group: 'g' })],
-      prepareGroup: BROKER_CALLS,
-      sweep: NOTHING,
-      stats: NOTHING,
-    },
-  },
-  {
     name: 'memory broker',
     open: () => memoryBroker(),
     rows: { ...BROKER_ROWS, unsettled: [must('t', 'a text'), must('g', 'a text')] },
@@ -217,11 +207,23 @@ const SUBJECTS: readonly Subject[] = [
       fill: new Exempt('the generator calls it on a hot path, with validated arguments'),
     },
   })),
-  ...[memoryCounter()].map((source) => ({
+  {
     name: 'counter',
-    open: () => source,
+    open: () => memoryCounter(),
     rows: { open: new Exempt('the generator calls it with a validated instance number') },
-  })),
+  },
+  {
+    name: 'id generator',
+    open: () => createIdGenerator(memoryCounter(), { instance: 0, permutation: feistel('public') }),
+    rows: {
+      next: NOTHING,
+      tryNext: NOTHING,
+      fill: [must(new BigUint64Array(1))],
+      decode: [must(1n)],
+      encode: [must({ instance: 0, sequence: 0n })],
+      close: NOTHING,
+    },
+  },
   {
     name: 'id type',
     open: () => defineIdType('ORD'),
@@ -252,16 +254,164 @@ const SUBJECTS: readonly Subject[] = [
     },
   },
   {
-    name: 'armed failpoint',
-    open: () => failpoints.arm('store.commit.after', 'pause'),
-    rows: { disarm: NOTHING, resume: NOTHING, hit: new Exempt('the failpoint calls it') },
+    name: 'database broker',
+    open: () => databaseBroker(real),
+    rows: {
+      ...BROKER_ROWS,
+      declare: [required({ topic: 't', group: 'g' })],
+      removeGroup: [required({ topic: 't', group: 'g' })],
+      prepareGroup: BROKER_CALLS,
+      sweep: NOTHING,
+      stats: NOTHING,
+    },
+  },
+  {
+    name: 'locks',
+    open: () => createLocks(hf),
+    rows: {
+      acquire: [must('n'), options()],
+      tryAcquire: [must('n'), options()],
+      withLock: [must('n'), FN, options()],
+      acquireShared: [must('n'), options()],
+      tryAcquireShared: [must('n'), options()],
+      acquirePermit: [must('n'), required({ permits: 1 })],
+      tryAcquirePermit: [must('n'), required({ permits: 1 })],
+      list: [options()],
+      show: [must('n')],
+      forceRelease: [must('n'), options()],
+      close: NOTHING,
+    },
+  },
+  {
+    name: 'lock',
+    open: () => createLocks(real).acquire('held'),
+    rows: {
+      ...LOCK_ROWS,
+      ...Object.fromEntries(
+        ['end', 'renewed', 'renewalFailed', 'onDue', 'onFreed', 'lostError'].map((name) => [name, INSIDE]),
+      ),
+    },
+  },
+  {
+    name: 'rows in a transaction',
+    open: () => ({
+      lockRows: (given: never) => real.transaction((open) => lockRows(real, open, 't', { id: 1 }, given)),
+    }),
+    rows: { lockRows: [options()] },
+  },
+  { name: 'lock set', open: () => createLocks(real).acquire(['one', 'two']), rows: LOCK_ROWS },
+  {
+    name: 'leader',
+    open: () => defineLeader(hf, 'l', async () => {}),
+    rows: { leader: NOTHING, observe: [options()], handOver: [options()] },
+  },
+  {
+    name: 'replica',
+    open: () => createReplica(hf, REPLICA),
+    rows: {
+      put: [TX, must('notes'), must('k'), anything({}), options()],
+      update: [TX, must('notes'), must('k'), FN, options()],
+      delete: [TX, must('notes'), must('k'), options()],
+      get: [must('notes'), must('k'), options()],
+      confirmed: [must({ id: 'i' }), required({ writtenBy: 1 })],
+      answer: [must({ ask: 'sums', set: 'default', from: 'b' })],
+      replication: [required({ broker: () => broker })],
+      staleness: NOTHING,
+      status: NOTHING,
+      conflicts: [options()],
+      conflict: [must('i', 'a text')],
+    },
+  },
+  {
+    name: 'replication',
+    open: () => createReplica(hf, REPLICA).replication({ broker: () => broker }),
+    rows: { pull: [must('b')], stats: NOTHING },
+  },
+  {
+    name: 'two-phase coordinator',
+    open: () => createTwoPhase(hf, { a: hf }),
+    rows: {
+      transaction: [FN, options()],
+      check: NOTHING,
+      recover: [options()],
+      forget: [must(['a'], 'an array')],
+      decisions: [options()],
+      prepared: [options()],
+    },
+  },
+  { name: 'Thrift server', open: () => serveThrift(real, { port: 0 }), rows: BACKGROUND },
+  {
+    name: 'admin',
+    open: () => createAdmin(hf),
+    rows: {
+      ...Object.fromEntries(
+        'database now delivery gaveUp sagaGroups workers schedules history blockers fences twoPhase replicas'
+          .split(' ')
+          .map((name) => [name, NOTHING]),
+      ),
+      ...Object.fromEntries(
+        'find message deadLetter saga conflict'.split(' ').map((name) => [name, [must('i', 'a text')]]),
+      ),
+      locks: [may('n', 'a text')],
+      messages: [required({ filter: { state: 'waiting' } })],
+      events: [required({ key: 'k' })],
+      deadLetters: [options()],
+      sagas: [options()],
+      conflicts: [options()],
+      audit: [options()],
+      run: [{ ...required(ACTION), alias: 'reset' }, required({ actor: 'ada' })],
+      plan: [{ ...required(ACTION), alias: 'reset' }, required({ actor: 'ada' })],
+      act: [must({ id: 'i', action: ACTION.action }), required({ actor: 'ada' })],
+    },
+  },
+  {
+    name: 'saga context',
+    open: sagaContext,
+    rows: {
+      step: step([WORK], options()),
+      transaction: step([WORK], options()),
+      twoPhase: step([createTwoPhase(real, { a: real }), WORK], options()),
+      tcc: step([], required({ try: WORK, confirm: WORK, cancel: WORK })),
+      http: step([], required({ url: 'http://localhost:1/' }, 'input', 'headers')),
+      thrift: step([], required({ url: 'thrift://localhost:1/step' }, 'input')),
+      message: step([real.topic('t', TOPIC), 'paid', {}], options()),
+      child: step([CHILD, 1], options()),
+      pivot: step([WORK], options()),
+      receive: step([], options()),
+      sleep: NO_OPTIONS,
+      patched: NO_OPTIONS,
+      all: NO_OPTIONS,
+      race: NO_OPTIONS,
+      now: NOTHING,
+      random: NOTHING,
+      id: NOTHING,
+    },
   },
 ]
 
+/** Returns an object with the methods of `s`. Each call runs in a saga of its own. */
+async function sagaContext(): Promise<object> {
+  const uses = new Map<number, (s: SagaContext) => Promise<void>>()
+  const saga = real.saga('calls', async (s, id: number) => uses.get(id)?.(s))
+  await real.worker([saga, CHILD]).start()
+  const inSaga = (use: (s: never) => unknown) =>
+    new Promise((resolve, reject) => {
+      uses.set(uses.size, (s) => (async () => use(s as never))().then(resolve, reject))
+      saga.start(real, uses.size - 1).catch(reject)
+    })
+  const names = (await inSaga(methodsOf)) as string[]
+  const method =
+    (name: string) =>
+    (...given: never[]) =>
+      inSaga((s: Methods) => s[name]?.(...given))
+  return Object.fromEntries(names.map((name) => [name, method(name)]))
+}
+
+type Methods = Record<string, (...given: never[]) => unknown>
+
 describe.each(SUBJECTS)('$name', ({ open, rows }) => {
   it('has a row for each method, and each method rejects invalid arguments', async () => {
-    const subject = (await open()) as Record<string, (...given: never[]) => unknown> &
-      Partial<AsyncDisposable>
+    const subject = (await open()) as Methods & Partial<AsyncDisposable>
     try {
       const names = methodsOf(subject)
       expect(names.filter((name) => rows[name] === undefined)).toEqual([])
@@ -269,12 +419,12 @@ describe.each(SUBJECTS)('$name', ({ open, rows }) => {
       const problems: Record<string, string[]> = {}
       for (const [name, row] of Object.entries(rows)) {
         if (row instanceof Exempt || row.length === 0) continue
-        const found = await findValidationGaps((...given) => subject[name]?.(...given), row)
+        const found = await findValidationGaps(name, (...given) => subject[name]?.(...given), row)
         if (found.length > 0) problems[name] = found
       }
       expect(problems).toEqual({})
     } finally {
-      if ((subject as unknown) !== store) await subject[Symbol.asyncDispose]?.()
+      await subject[Symbol.asyncDispose]?.()
     }
   })
 })

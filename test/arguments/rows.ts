@@ -1,5 +1,5 @@
 /** Generates invalid calls of a function from a row that describes its valid arguments. */
-import { isHoldfastError } from '../../packages/holdfast/src/core/errors/errors.ts'
+import { type HoldfastError, isHoldfastError } from 'holdfast'
 
 /** The values to try for each argument. `left out` omits the argument and all later arguments. */
 export const WRONG = {
@@ -20,8 +20,13 @@ export type Wrong = keyof typeof WRONG
 export interface Argument {
   readonly valid: unknown
   readonly accepts: readonly Wrong[]
-  /** Set for an options object. Each option is also tested, unless it is listed in `anything`. */
+  /**
+   * Set for an options object. Each option is also tested, unless it is listed in `anything`. List there the
+   * options that take any value, or an object with any keys. Write a nested option as `outer.inner`.
+   */
   readonly options?: { readonly anything: readonly string[] }
+  /** A second name under which the options may be refused, such as the kind of a step. */
+  readonly alias?: string
 }
 
 /** A required argument. */
@@ -75,32 +80,15 @@ export interface Call {
 export function invalidCalls(args: readonly Argument[]): Call[] {
   const calls: Call[] = []
   const validValues = args.map((arg) => arg.valid)
-  for (const [i, { accepts, valid, options }] of args.entries()) {
+  for (const [i, { accepts }] of args.entries()) {
     const at = `argument ${i + 1}`
     for (const [name, value] of Object.entries(WRONG) as [Wrong, unknown][]) {
       if (accepts.includes(name)) continue
       const given = name === 'left out' ? validValues.slice(0, i) : validValues.with(i, value)
       calls.push({ title: `${at} is ${name}`, given })
     }
-    if (options !== undefined)
-      calls.push({
-        title: `${at} has an unknown option`,
-        given: validValues.with(i, { ...(valid as object), noSuchOption: 1 }),
-      })
   }
   return calls
-}
-
-/** Returns one call for each option in `known`, with an invalid value for that option. */
-export function invalidOptionCalls(args: readonly Argument[], i: number, known: readonly string[]): Call[] {
-  const { valid, options } = args[i] as Argument
-  const validValues = args.map((arg) => arg.valid)
-  return known
-    .filter((name) => !options?.anything.includes(name))
-    .map((name) => ({
-      title: `option ${name} is a symbol`,
-      given: validValues.with(i, { ...(valid as object), [name]: Symbol('wrong') }),
-    }))
 }
 
 const TIME_MS = 3_000
@@ -130,33 +118,77 @@ export async function outcomeOf(
   }
 }
 
-/** Extracts the valid option names from an "unknown option" error. */
-export function knownOptions(error: Error | undefined): string[] {
-  const [, list] = /unknown option "noSuchOption" \(known: ([^)]*)\)/.exec(error?.message ?? '') ?? []
-  return list === undefined ? [] : list.split(', ').filter((name) => name !== '')
-}
-
-/** Runs all invalid calls, and describes each call that was not rejected correctly. */
+/** Runs all invalid calls of the function `name`, and describes each call that was not rejected correctly. */
 export async function findValidationGaps(
+  name: string,
   call: (...given: never[]) => unknown,
   args: readonly Argument[],
 ): Promise<string[]> {
   const problems: string[] = []
-  const run = async ({ title, given }: Call): Promise<Error | undefined> => {
-    const { verdict, error } = await outcomeOf(() => call(...(given as never[])))
+  for (const { title, given } of invalidCalls(args)) {
+    const { verdict } = await outcomeOf(() => call(...(given as never[])))
     if (verdict !== 'refused') problems.push(`${title}: ${verdict}`)
-    return error
   }
-  for (const invalid of invalidCalls(args)) await run(invalid)
-  for (const [i, { options, valid }] of args.entries()) {
+  for (const [i, { options, valid, alias }] of args.entries()) {
     if (options === undefined) continue
-    const given = args.map((arg) => arg.valid).with(i, { ...(valid as object), noSuchOption: 1 })
-    const { error } = await outcomeOf(() => call(...(given as never[])))
-    if (!/unknown (option|field) "noSuchOption"/.test(error?.message ?? ''))
-      problems.push(
-        `argument ${i + 1} has an unknown option, which the error does not name: ${error?.message}`,
-      )
-    for (const invalid of invalidOptionCalls(args, i, knownOptions(error))) await run(invalid)
+    const callWith = (path: readonly string[], value: unknown) => {
+      const given = args.map((arg) => arg.valid).with(i, withOption(valid, path, value))
+      return outcomeOf(() => call(...(given as never[])))
+    }
+    problems.push(
+      ...(await findOptionGaps(
+        { names: [name.split('.').at(-1), alias], callWith, anything: options.anything },
+        [],
+      )),
+    )
+  }
+  return problems
+}
+
+function withOption(options: unknown, [name, ...rest]: readonly string[], value: unknown): unknown {
+  if (name === undefined) return value
+  const own = (Object.getPrototypeOf(options ?? 0) === Object.prototype ? options : {}) as Record<
+    string,
+    unknown
+  >
+  return { ...own, [name]: withOption(own[name], rest, value) }
+}
+
+interface OptionsUnderTest {
+  readonly names: readonly (string | undefined)[]
+  readonly anything: readonly string[]
+  callWith(path: readonly string[], value: unknown): ReturnType<typeof outcomeOf>
+}
+
+/**
+ * Passes a misspelled option in the object at `path`. The call must refuse it under its own name. Then tries
+ * each option that the error lists as known, and looks for nested options in it.
+ */
+async function findOptionGaps(tested: OptionsUnderTest, path: readonly string[]): Promise<string[]> {
+  const { names, callWith, anything } = tested
+  const misspelled = [...path, 'noSuchOption']
+  const at = `option ${misspelled.join('.')}`
+  const { verdict, error } = await callWith(misspelled, 1)
+  if (verdict !== 'refused') return [`${at}: ${verdict}`]
+  const { message, details } = error as HoldfastError<'CONFIG_INVALID'>
+  const known = /unknown (?:option|field) "[\w.]*noSuchOption" \(known: ([^)]*)\)/.exec(message)?.[1]
+  // If a nested option does not take an object of options, the call refuses the whole value.
+  if (known === undefined && path.length > 0) return []
+  // A subject starts with the name, and can have a receiver: `locks.acquire`, `start of saga "checkout"`.
+  const called = /^(?:\w+\.)?(\w+)/.exec(details?.subject)?.[1] ?? ''
+  if (!names.includes(called)) return [`${at}: the error has another name: ${message}`]
+  if (known === undefined) return [`${at}: the error does not list the options: ${message}`]
+
+  const problems: string[] = []
+  for (const option of known.split(', ').filter((one) => one !== '')) {
+    const inner = [...path, option]
+    const dotted = inner.join('.')
+    const { verdict, error } = await callWith(inner, Symbol('wrong'))
+    if (/unknown (option|field)/.test(error?.message ?? ''))
+      problems.push(`option ${dotted} is listed and refused`)
+    else if (anything.includes(dotted)) continue
+    else if (verdict !== 'refused') problems.push(`option ${dotted} is a symbol: ${verdict}`)
+    else problems.push(...(await findOptionGaps(tested, inner)))
   }
   return problems
 }

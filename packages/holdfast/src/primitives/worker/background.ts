@@ -171,11 +171,7 @@ export class BackgroundPart implements Background {
   }
 
   stop(options: { readonly drainTimeoutMs?: number } = {}): Promise<void> {
-    const drainTimeoutMs = resolveDrainTimeoutMs(
-      `${this.#options.name}.stop`,
-      options,
-      this.#options.drainTimeoutMs,
-    )
+    const drainTimeoutMs = resolveDrainTimeoutMs('stop', options, this.#options.drainTimeoutMs)
     const setsLimit = this.#stopped === undefined || options.drainTimeoutMs !== undefined
     this.#stopped ??= this.#stop()
     if (setsLimit) this.#abortAfter(drainTimeoutMs)

@@ -396,6 +396,12 @@ describe.each(setups)('$version $name on $driver', (setup) => {
     })
   }
 
+  it('refuses a misspelled option', () => {
+    expect(() => db.connect({ ...on.options, shema: 'a' } as never)).toThrow(
+      /^holdfast: unknown option "shema"/,
+    )
+  })
+
   it('works with a second holdfast() after a hot reload, and refuses the tx of the first', async () => {
     const reloaded = db.connect(on.options)
     const { trip } = define(reloaded)

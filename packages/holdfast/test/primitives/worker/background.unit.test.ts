@@ -239,7 +239,7 @@ describe('a background part', () => {
   it('rejects a negative drainTimeoutMs', () => {
     const part = start(untilStopped)
     expect(() => part.stop({ drainTimeoutMs: -1 })).toThrow(
-      /relay.stop: drainTimeoutMs must be a number of milliseconds/,
+      /^stop: drainTimeoutMs must be a number of milliseconds/,
     )
     return part.stop()
   })
