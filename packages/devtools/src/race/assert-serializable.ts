@@ -22,10 +22,10 @@ function testMs(): number {
  * Runs the search within the test's time limit, because a test that times out does not print the report.
  * Remedies are tried in the remaining time.
  */
-async function exploreInTest(race: Race, given: RaceOptions): Promise<RaceReport> {
-  checkRace('explore', race, given)
+async function exploreInTest(subject: string, race: Race, given: RaceOptions): Promise<RaceReport> {
+  checkRace(subject, race, given)
   const limit = (testMs() * SEARCH_FRACTION) / 1_000
-  const options = resolveRaceOptions({ seconds: limit, ...race.definition.options, ...given })
+  const options = resolveRaceOptions(subject, { seconds: limit, ...race.definition.options, ...given })
   const report = await exploreWithin(race, options, limit)
   if (report.finding === undefined && !report.ok)
     throw new HoldfastError('RACE_UNTESTED', { text: renderReport(report), report })
@@ -44,7 +44,7 @@ async function exploreInTest(race: Race, given: RaceOptions): Promise<RaceReport
  * ```
  */
 export async function assertSerializable(race: Race, options: RaceOptions = {}): Promise<RaceReport> {
-  const report = await exploreInTest(race, options)
+  const report = await exploreInTest('assertSerializable', race, options)
   if (!report.ok) throw new HoldfastError('RACE_FOUND', { text: renderReport(report), report })
   return report
 }
@@ -55,7 +55,7 @@ export async function assertSerializable(race: Race, options: RaceOptions = {}):
  */
 export const raceMatchers = {
   async toBeSerializable(received: unknown, options: RaceOptions = {}) {
-    const report = await exploreInTest(received as Race, options)
+    const report = await exploreInTest('toBeSerializable', received as Race, options)
     return { pass: report.ok, message: () => renderReport(report) }
   },
 }

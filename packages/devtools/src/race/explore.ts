@@ -22,7 +22,7 @@ import { ScheduleRunner } from './search/schedule-runner.ts'
  */
 export async function explore(race: Race, overrides: RaceOptions = {}): Promise<RaceReport> {
   checkRace('explore', race, overrides)
-  return exploreWithin(race, resolveRaceOptions({ ...race.definition.options, ...overrides }))
+  return exploreWithin(race, resolveRaceOptions('explore', { ...race.definition.options, ...overrides }))
 }
 
 /**
@@ -46,7 +46,7 @@ export async function exploreWithin(
 }
 
 export async function exploreOnce(race: Race, given: RaceOptions, trial?: Trial): Promise<Exploration> {
-  const options = resolveRaceOptions(given)
+  const options = resolveRaceOptions('explore', given)
   return afterEarlierSearches(race.name, options.seconds * 1_000, async () => {
     const backend = await openPgBackend(race, options, trial)
     try {

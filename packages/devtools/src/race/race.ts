@@ -180,12 +180,12 @@ export interface Race {
  */
 export function defineRace(name: string, definition: RaceDefinition): Race {
   checkArguments(
-    'race',
+    'defineRace',
     isName('name', name),
     isObject('definition', definition),
     isObject('tasks', definition?.tasks),
   )
-  resolveOptions(`race "${name}"`, RaceDefinitionSchema, definition)
+  resolveOptions(`defineRace "${name}"`, RaceDefinitionSchema, definition)
   return { name, definition }
 }
 
@@ -206,6 +206,6 @@ export function checkRace(subject: string, race: Race, options: RaceOptions): vo
 export type ResolvedOptions = Required<Omit<RaceOptions, 'replay' | 'signal'>> & RaceOptions
 
 /** @throws CONFIG_INVALID with a list of all problems */
-export function resolveRaceOptions(given: RaceOptions): ResolvedOptions {
-  return resolveOptions('race options', RaceOptionsSchema, given) as ResolvedOptions
+export function resolveRaceOptions(subject: string, given: RaceOptions): ResolvedOptions {
+  return resolveOptions(subject, RaceOptionsSchema, given) as ResolvedOptions
 }
