@@ -41,6 +41,7 @@ const Options = v.object({
     ),
   ),
 } satisfies EntriesOf<CallThriftStepOptions<unknown>>)
+export const TlsOption = v.pick(Options, ['tls'])
 
 /**
  * Calls one phase of a step at `thrift://HOST:PORT/ACTION`, or with TLS at `thrifts://`. Makes one attempt.

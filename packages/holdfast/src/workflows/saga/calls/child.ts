@@ -1,7 +1,9 @@
+import * as v from 'valibot'
 import { errorJson } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
+import { resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { WORK } from '../../../core/validation/private-keys.ts'
 import type { Transaction } from '../../../store/store.ts'
 import { resolvePolicy } from '../attempts/retry-policy.ts'
@@ -21,11 +23,14 @@ import {
   compensateFirst,
   mayBegin,
   STEP_TIMEOUT_MS,
+  StepSchema,
   settledAs,
   wrapCompensation,
 } from './perform.ts'
 import { type Child, reverseChild } from './reverse-child.ts'
 import { nextSignal } from './wait.ts'
+
+const Compensation = v.pick(StepSchema, ['compensateRetry', 'compensateLater'])
 
 /** Starts a child saga in the same commit as the call's row. The child's end arrives as a signal. */
 export function callChild(
@@ -39,7 +44,8 @@ export function callChild(
     const { run } = branch
     const { saga, owner } = definition?.[WORK] ?? {}
     checkNames(`child "${name}"`, options, ['compensate', 'compensateRetry', 'compensateLater'])
-    const { compensate = !branch.forward } = options
+    const { compensate = !branch.forward, compensateRetry, compensateLater = false } = options
+    resolveOptions(`child "${name}"`, Compensation, { compensateRetry, compensateLater })
     checkArguments(
       `child "${name}"`,
       saga !== undefined || 'the child must be a result of hf.saga',
@@ -55,9 +61,9 @@ export function callChild(
     if (!branch.isSameInput(call, hashValue(text))) return never()
     const instead = typeof compensate === 'function' ? wrapCompensation(compensate, input) : undefined
     run.reversals.set(call.position, {
-      policy: resolvePolicy(options.compensateRetry, COMPENSATION_ATTEMPTS),
+      policy: resolvePolicy(compensateRetry, COMPENSATION_ATTEMPTS),
       timeoutMs: STEP_TIMEOUT_MS,
-      compensateLater: options.compensateLater ?? false,
+      compensateLater,
       lacksBarrier: false,
       phase: 'compensate',
       compensate: async (context, result, row) => instead?.(context, result, row),

@@ -1,7 +1,8 @@
+import { resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { callStep } from '../../participant/http/call-step.ts'
 import { encodeHeader } from '../../participant/http/wire.ts'
 import type { StepCall } from '../../participant/step.ts'
-import { callThriftStep } from '../../participant/thrift/call-thrift-step.ts'
+import { callThriftStep, TlsOption } from '../../participant/thrift/call-thrift-step.ts'
 import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { HttpCall, ThriftCall } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
@@ -32,9 +33,12 @@ function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>
   options: Options,
   send: (options: Options, phase: Phase, context: AttemptContext) => Promise<unknown>,
 ): Promise<unknown> {
-  return branch.begin(kind, name, async (call) =>
-    perform(branch, call, {
-      ...commonSpec(name, options, encodeSagaResult(`input of step "${name}"`, options.input), NAMES[kind]),
+  return branch.begin(kind, name, async (call) => {
+    const input = encodeSagaResult(`input of step "${name}"`, options.input)
+    const common = commonSpec(name, options, input, NAMES[kind], 'boolean')
+    if ('tls' in options) resolveOptions(`step "${name}"`, TlsOption, { tls: options.tls })
+    return perform(branch, call, {
+      ...common,
       attempt: (context) => send(options, { phase: 'do' }, context),
       compensate: options.compensate
         ? async (context, _result, { outcome }) => {
@@ -42,8 +46,8 @@ function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>
             return undefined
           }
         : undefined,
-    }),
-  )
+    })
+  })
 }
 
 async function sendHttp(http: HttpCall<unknown>, phase: Phase, context: AttemptContext): Promise<unknown> {

@@ -13,7 +13,7 @@
 import * as v from 'valibot'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { errorJson } from '../../../core/error-record.ts'
-import { checkArguments, isObject } from '../../../core/validation/arguments.ts'
+import { checkArguments, isObject, show } from '../../../core/validation/arguments.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { durationMs, flag, resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { takeAttempt } from '../attempts/late-attempts.ts'
@@ -68,16 +68,17 @@ interface CommonOptions {
   readonly compensateRetry?: RetryPolicy
   readonly compensateLater?: boolean
   readonly timeoutMs?: number
+  readonly compensate?: unknown
 }
 
-const Options = v.object({
+export const StepSchema = v.object({
   retry: v.optional(retryPolicy),
   compensateRetry: v.optional(retryPolicy),
   compensateLater: flag,
   timeoutMs: durationMs(),
 })
 
-const COMMON_NAMES = Object.keys(Options.entries)
+const COMMON_NAMES = Object.keys(StepSchema.entries)
 
 /** Refuses unknown options, because a misspelled `compensate` would silently keep the effect of a call. */
 export function checkNames(subject: string, options: object, known: readonly string[]): void {
@@ -92,16 +93,19 @@ export function commonSpec(
   options: CommonOptions,
   input: string | null,
   others: readonly string[],
+  typeOfCompensate: 'function' | 'boolean' = 'function',
 ): Pick<StepSpec, 'hash' | 'doPolicy' | 'policy' | 'compensateLater' | 'timeoutMs' | 'lacksBarrier'> {
   checkNames(`step "${name}"`, options, [...others, ...COMMON_NAMES])
-  const { retry, compensateRetry, compensateLater = false, timeoutMs = STEP_TIMEOUT_MS } = options
+  const { compensate, retry, compensateRetry, compensateLater = false, timeoutMs = STEP_TIMEOUT_MS } = options
+  if (compensate !== undefined && typeof compensate !== typeOfCompensate)
+    checkArguments(`step "${name}"`, `compensate must be a ${typeOfCompensate}, got ${show(compensate)}`)
   if (
     retry !== undefined ||
     compensateRetry !== undefined ||
     compensateLater !== false ||
     timeoutMs !== STEP_TIMEOUT_MS
   )
-    resolveOptions(`step "${name}"`, Options, { retry, compensateRetry, compensateLater, timeoutMs })
+    resolveOptions(`step "${name}"`, StepSchema, { retry, compensateRetry, compensateLater, timeoutMs })
   return {
     hash: hashValue(input),
     doPolicy: retry === undefined ? STEP_POLICY : resolvePolicy(retry, ATTEMPTS),

@@ -1,13 +1,18 @@
+import { checkArguments, isFunction } from '../../../core/validation/arguments.ts'
 import type { Tcc } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
 import { commonSpec, perform, wrapCompensation } from './perform.ts'
+
+const PHASES = ['try', 'confirm', 'cancel'] as const
 
 /** Runs the `try` phase. The `confirm` or `cancel` phase runs later, in compensate.ts. */
 export function callTcc(branch: BranchPosition, name: string, phases: Tcc<unknown>): Promise<unknown> {
   return branch.begin('tcc', name, async (call) => {
     branch.assertRoot('tcc', name)
+    const common = commonSpec(name, phases, null, PHASES)
+    checkArguments(`step "${name}"`, ...PHASES.map((phase) => isFunction(phase, phases[phase])))
     return perform(branch, call, {
-      ...commonSpec(name, phases, null, ['try', 'confirm', 'cancel']),
+      ...common,
       lacksBarrier: true,
       attempt: async (context) => phases.try(context),
       compensate: wrapCompensation(phases.cancel as never, undefined),
