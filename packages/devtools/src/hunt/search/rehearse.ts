@@ -43,7 +43,7 @@ export async function withSerialRuns<T>(
   race: Race,
   use: (run: (order: number[]) => Promise<SerialRun>) => Promise<T>,
 ): Promise<T> {
-  const options = resolveRaceOptions({ stallTimeoutMs: STALL_MS })
+  const options = resolveRaceOptions('hunt', { stallTimeoutMs: STALL_MS })
   const [a, b] = Object.keys(race.definition.tasks)
   const backend = await openPgBackend(race, options)
   try {

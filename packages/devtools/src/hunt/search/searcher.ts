@@ -112,7 +112,7 @@ export class Searcher {
 
   async search(search: Search): Promise<PairVerdict> {
     const { blocked } = this.#application
-    const endMs = realNow() + resolveRaceOptions(search.options).seconds * 1_000
+    const endMs = realNow() + resolveRaceOptions('hunt', search.options).seconds * 1_000
     const verdicts: Partial<Record<Setting, PairVerdict>> = {}
     let apart: PairVerdict | undefined
     const used = new Set<string>()
@@ -233,7 +233,7 @@ export class Searcher {
     const race = await this.#prepare(scenario, setting)
     const needed = await rehearse(race, search, setting === 'no cache', used)
     if (typeof needed !== 'number') return needed
-    const options = resolveRaceOptions({
+    const options = resolveRaceOptions('hunt', {
       schedules: needed,
       stallTimeoutMs: STALL_MS,
       signal: this.#application.signal,
