@@ -60,7 +60,7 @@ export interface WorkerDrainOptions {
   readonly signal?: AbortSignal | undefined
 }
 
-const Options = v.object({
+export const WorkerSchema = v.object({
   owner: v.optional(storedName(OWNER_LABEL_MAX)),
   ttlMs: v.optional(leaseTtlMs),
   relay: v.optional(RelayOptions, {}),
@@ -81,7 +81,7 @@ export const DrainOptions = v.object({
 
 /** @throws CONFIG_INVALID with all problems */
 export function resolveWorkerOptions(all: readonly DefinedWork[], given?: WorkerOptions) {
-  const options = resolveOptions('hf.worker', Options, given)
+  const options = resolveOptions('hf.worker', WorkerSchema, given)
   const sagas = {
     ...options.sagas,
     owner: options.owner,

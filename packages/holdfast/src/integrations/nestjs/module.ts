@@ -11,6 +11,7 @@
  * Within a phase, NestJS orders modules by their distance from the root module. A global module would start
  * first and stop last, so this module overrides its distance.
  */
+
 import type { DynamicModule, FactoryProvider, ModuleMetadata } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
 import * as v from 'valibot'
@@ -18,7 +19,8 @@ import type { Holdfast } from '../../api/holdfast.ts'
 import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from '../../api/internals.ts'
 import type { Worker } from '../../api/worker.ts'
 import type { WorkerOptions } from '../../api/worker-options.ts'
-import { checkArguments, isObject } from '../../core/validation/arguments.ts'
+import { WorkerSchema } from '../../api/worker-options.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
 import {
   durationMs,
   type EntriesOf,
@@ -56,7 +58,7 @@ export interface HoldfastModuleAsyncOptions extends WorkerSettings {
 const Settings = v.object({
   autostart: v.optional(flag, true),
   drainTimeoutMs: v.optional(durationMs({ min: 0 }), 5_000),
-  worker: v.optional(valueThat<WorkerOptions>('an object', (value) => isObject('worker', value) === true)),
+  worker: v.optional(WorkerSchema),
 } satisfies EntriesOf<WorkerSettings>)
 const Options = v.object({
   hf: valueThat<AnyHoldfast>('the result of holdfast(db)', (hf) => INTERNALS in Object(hf)),
@@ -91,21 +93,20 @@ export class HoldfastModule {
   /** @throws CONFIG_INVALID */
   static forRoot(options: HoldfastModuleOptions): DynamicModule {
     const { hf, ...settings } = resolveOptions('HoldfastModule.forRoot', Options, options)
-    return moduleOf({ ...settings, imports: [], inject: [], useFactory: () => hf })
+    return moduleOf({ ...settings, imports: [], inject: [], useFactory: () => hf }, options.worker)
   }
 
   /** @throws CONFIG_INVALID */
   static forRootAsync(options: HoldfastModuleAsyncOptions): DynamicModule {
-    return moduleOf(resolveOptions('HoldfastModule.forRootAsync', AsyncOptions, options))
+    return moduleOf(resolveOptions('HoldfastModule.forRootAsync', AsyncOptions, options), options.worker)
   }
 }
 
-function moduleOf({
-  imports,
-  inject,
-  useFactory,
-  ...settings
-}: v.InferOutput<typeof AsyncOptions>): DynamicModule {
+/** `worker` is the option as it was given, because `hf.worker` fills in the defaults itself. */
+function moduleOf(
+  { imports, inject, useFactory, ...settings }: v.InferOutput<typeof AsyncOptions>,
+  worker: WorkerOptions | undefined,
+): DynamicModule {
   return {
     module: HoldfastModule,
     global: true,
@@ -115,7 +116,7 @@ function moduleOf({
       {
         provide: LIFECYCLE,
         inject: [HOLDFAST, ModulesContainer],
-        useFactory: (hf, modules) => createLifecycle(hf, modules, settings),
+        useFactory: (hf, modules) => createLifecycle(hf, modules, { ...settings, worker }),
       },
       { provide: HOLDFAST_WORKER, inject: [LIFECYCLE], useFactory: ({ worker }) => worker },
       {
