@@ -196,7 +196,9 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   'holdfast/sequelize': { holdfast: LIBRARY },
   'holdfast/sqlite': { holdfast: LIBRARY },
   'holdfast/typeorm': { holdfast: LIBRARY },
-  'holdfast/kafka': { kafkaBroker: [must(driver), required({ bootstrapBrokers: ['localhost:9092'] })] },
+  'holdfast/kafka': {
+    kafkaBroker: [must(driver), required({ bootstrapBrokers: ['localhost:9092'] }, 'connection')],
+  },
   'holdfast/nats': { natsBroker: [must({ jetstream: driver, headers: () => {} }), options()] },
   'holdfast/rabbitmq': { rabbitmqBroker: [must(driver), options()] },
   'holdfast/prometheus': { createMetrics: [HF, options()] },
@@ -207,7 +209,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   'holdfast/nestjs': {
     HoldfastHealthIndicator: new Exempt('the module creates it'),
     HoldfastModule: NOTHING,
-    'HoldfastModule.forRoot': [required({ hf })],
+    'HoldfastModule.forRoot': [required({ hf }, 'hf')],
     'HoldfastModule.forRootAsync': [required({ useFactory: () => hf })],
   },
 }

@@ -11,7 +11,7 @@ export function isTransaction(tx: unknown): Check {
   const given = tx as { query?: unknown; store?: unknown } | null | undefined
   return (
     (typeof given?.query === 'function' && typeof given.store === 'object' && 'joined' in given) ||
-    `tx must be the transaction that store.transaction passes to its callback, got ${show(tx)}`
+    `tx must be the transaction that hf.transaction passes to its callback, got ${show(tx)}`
   )
 }
 

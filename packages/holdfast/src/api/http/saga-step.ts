@@ -1,5 +1,5 @@
 import * as v from 'valibot'
-import { checkArguments } from '../../core/validation/arguments.ts'
+import { checkArguments, isObject } from '../../core/validation/arguments.ts'
 import {
   count,
   durationMs,
@@ -55,6 +55,7 @@ export function sagaStep<Tx, Input = unknown, Result = unknown>(
   step: HttpStep<Input, NoInfer<Tx>, Result>,
 ): (request: Request) => Promise<Response> {
   const owner = internalsOf('sagaStep', hf)
+  checkArguments('sagaStep', isObject('step', step))
   resolveOptions('sagaStep', Options, step)
   checkArguments(
     'sagaStep',

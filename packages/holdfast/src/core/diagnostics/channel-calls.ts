@@ -43,9 +43,9 @@ export interface ChannelCalls {
     readonly group: string
     readonly topic: string
     readonly messages: readonly TracedMessage[]
-    /** The broker's name. Undefined if the application calls `inbox.handle` directly. */
+    /** The broker's name. Undefined if the application calls `consumer.handle` directly. */
     readonly broker: string | undefined
-    /** The attempt number, starting at 1. Undefined if the application calls `inbox.handle` directly. */
+    /** The attempt number, starting at 1. Undefined if the application calls `consumer.handle` directly. */
     readonly attempt: number | undefined
   }
   'holdfast:saga:step': Call & {

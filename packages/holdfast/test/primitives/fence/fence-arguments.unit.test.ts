@@ -1,18 +1,13 @@
+import { fence } from 'holdfast/lock'
 import { describe, expect, it } from 'vitest'
-import { fence } from '../../../../../test/support/on-store.ts'
+import { hf, tx } from '../../../../../test/arguments/stubs.ts'
 import { fencingHeader } from '../../../src/primitives/fence/http.ts'
 
 const lock = { mode: 'exclusive', name: 'invoice:42', token: 7n, holder: 'host:1/3' } as const
 
-/** Validation must fail before these stubs are called. */
-const tx = { query: unreached, store: {} }
 const GUARDS = {
-  fence: (given: unknown) => fence(tx as never, given as never),
+  fence: (given: unknown) => fence(hf, tx, given as never),
   fencingHeader: async (given: unknown) => fencingHeader(given as never),
-}
-
-function unreached(): never {
-  throw new Error('the stub must not be called')
 }
 
 describe.each(Object.entries(GUARDS))('%s', (_name, show) => {
