@@ -8,7 +8,10 @@ import {
 import { type Lease, toLease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
 import { ownerInProcess, uniqueOwner } from '../../../packages/holdfast/src/primitives/lease/owner.ts'
 import { pollLeases } from '../../../packages/holdfast/src/primitives/lease/renew.ts'
-import { type Background, background } from '../../../packages/holdfast/src/primitives/worker/background.ts'
+import {
+  type Background,
+  BackgroundPart,
+} from '../../../packages/holdfast/src/primitives/worker/background.ts'
 import type { Store } from '../../../packages/holdfast/src/store/store.ts'
 
 export interface KeepLeasesOptions extends Partial<KeptLeasesOptions> {
@@ -16,7 +19,6 @@ export interface KeepLeasesOptions extends Partial<KeptLeasesOptions> {
   readonly names: readonly string[]
   readonly autostart?: boolean | undefined
   readonly log?: Logger | undefined
-  readonly signal?: AbortSignal | undefined
 }
 
 export interface LeaseKeeper extends Background {
@@ -27,7 +29,7 @@ export interface LeaseKeeper extends Background {
 /** Runs one keeper until it is stopped. */
 export function keepLeases(
   store: Store,
-  { log, autostart, signal, ...given }: KeepLeasesOptions,
+  { log, autostart = true, ...given }: KeepLeasesOptions,
 ): LeaseKeeper {
   const options = {
     ttlMs: 10_000,
@@ -38,14 +40,15 @@ export function keepLeases(
   }
   const { drainTimeoutMs, owner } = options
   let kept: KeptLeases | undefined
-  const part = background(
-    { name: 'lease keeper', clock: store.clock, log: toLog(log), drainTimeoutMs, autostart, signal },
+  const part = new BackgroundPart(
+    { name: 'lease keeper', clock: store.clock, log: toLog(log), drainTimeoutMs },
     (life) => {
       kept = new KeptLeases(life, store, options)
       return kept.run()
     },
   )
-  return Object.defineProperties(part, {
+  if (autostart) part.start()
+  return Object.defineProperties<Background>(part, {
     owner: { value: owner },
     held: { get: () => kept?.held ?? [] },
   }) as LeaseKeeper

@@ -103,9 +103,8 @@ export class Candidate extends BackgroundPart {
   constructor(election: Election) {
     const { locks, lockName } = election
     const about = { name: 'candidate', fields: { election: lockName }, clock: locks.engine.clock }
-    super(
-      { ...about, log: locks[INTERNALS].log, drainTimeoutMs: DRAIN_TIMEOUT_MS, autostart: false },
-      (life) => this.#run(life),
+    super({ ...about, log: locks[INTERNALS].log, drainTimeoutMs: DRAIN_TIMEOUT_MS }, (life) =>
+      this.#run(life),
     )
     this.#election = election
   }

@@ -5,7 +5,7 @@ import { idempotencyTables } from '../../primitives/idempotency/tables.ts'
 import { uniqueOwner } from '../../primitives/lease/owner.ts'
 import { runPartitions } from '../../primitives/lease/run-partitions.ts'
 import { leaseTables } from '../../primitives/lease/tables.ts'
-import { type Background, background, type Life } from '../../primitives/worker/background.ts'
+import { type Background, BackgroundPart, type Life } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import { requireRevision } from '../../store/migrations/migration-runner.ts'
@@ -70,14 +70,13 @@ export function createConsumer(
   const totals: HandlerTotals = { handled: 0, duplicates: 0, retries: 0, deadLetters: 0 }
   let run: ConsumerRun | undefined
   let runner: HandlerRunner | undefined
-  const worker = background(
+  const worker = new BackgroundPart(
     {
       name: 'consumer',
       fields: { group },
       clock: store.clock,
       log,
       drainTimeoutMs: DRAIN_MS,
-      autostart: false,
     },
     async (life) => {
       await requireTables(store, life.stopping)

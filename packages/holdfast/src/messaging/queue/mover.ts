@@ -4,7 +4,7 @@ import { aborted } from '../../core/time/abort.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import { KeptLeases } from '../../primitives/lease/keeper-loop.ts'
 import { uniqueOwner } from '../../primitives/lease/owner.ts'
-import { type Background, background } from '../../primitives/worker/background.ts'
+import { type Background, BackgroundPart } from '../../primitives/worker/background.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import type { Store } from '../../store/store.ts'
 import { outboxSource } from '../dead-letters/source.ts'
@@ -43,9 +43,8 @@ export function createMover(
     clock: store.clock,
     log,
     drainTimeoutMs: 1_000,
-    autostart: false,
   }
-  return background(about, async (life) => {
+  return new BackgroundPart(about, async (life) => {
     const moving = life.activity('move messages to the queue')
     const failed = deferred<never>()
     const report = (error: unknown): void => {

@@ -36,7 +36,7 @@ export interface Background extends AsyncDisposable {
   readonly ready: Promise<void>
   /** Resolves after `stop`. Rejects if the worker fails with an error that a retry cannot fix. */
   readonly done: Promise<void>
-  /** Starts a worker that was created with `autostart: false`. Does nothing after a `start` or `stop`. */
+  /** Starts the worker. Does nothing after a `start` or `stop`. */
   start(): void
   health(): Health
   /**
@@ -55,9 +55,6 @@ interface BackgroundOptions {
   readonly log: Log
   /** The `drainTimeoutMs` that `stop` uses by default. */
   readonly drainTimeoutMs: number
-  readonly autostart?: boolean | undefined
-  /** Aborting this signal stops the worker. */
-  readonly signal?: AbortSignal | undefined
 }
 
 /** The abort signals, clock and log of a running background worker. */
@@ -94,14 +91,14 @@ export interface Activity {
 
 export const RETRY_BACKOFF: Backoff = { initialDelayMs: 50, maxDelayMs: 5_000 }
 
+/** Creates a part and starts it. */
 export function background(options: BackgroundOptions, run: (life: Life) => Promise<void>): Background {
-  return new BackgroundPart(options, run)
+  const part = new BackgroundPart(options, run)
+  part.start()
+  return part
 }
 
-/**
- * Extend this class to add methods to a worker. Pass `autostart: false` to `super`, and call `start` at the
- * end of your constructor. This keeps `run` from starting before your fields exist.
- */
+/** A part that does nothing before `start`. Extend this class to add methods to a worker. */
 export class BackgroundPart implements Background {
   readonly #life: Life
   readonly #options: BackgroundOptions
@@ -125,7 +122,7 @@ export class BackgroundPart implements Background {
   #health: Health
 
   constructor(options: BackgroundOptions, run: (life: Life) => Promise<void>) {
-    const { clock, log, fields, signal, autostart = true } = options
+    const { clock, log, fields } = options
     this.#life = {
       stopping: this.#stopping.signal,
       aborting: this.#aborting.signal,
@@ -146,12 +143,6 @@ export class BackgroundPart implements Background {
     this.#runs = this.#activity(`run the ${options.name}`)
     // Every partition, handler and sleep adds a listener, so Node's leak warning would be a false alarm.
     setMaxListeners(0, this.#stopping.signal, this.#aborting.signal)
-    if (signal?.aborted) void this.stop()
-    else {
-      const listener = { once: true, signal: this.#stopping.signal }
-      signal?.addEventListener('abort', () => void this.stop(), listener)
-      if (autostart) this.start()
-    }
   }
 
   get ready(): Promise<void> {

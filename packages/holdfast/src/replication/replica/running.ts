@@ -11,7 +11,7 @@ import { readBacklog } from '../../messaging/outbox/publish-statements.ts'
 import { createRelay, type Relay } from '../../messaging/outbox/relay/relay.ts'
 import { RelayOptions } from '../../messaging/outbox/relay/relay-options.ts'
 import type { RelayStats } from '../../messaging/outbox/relay/stats.ts'
-import { type Background, background, type Life } from '../../primitives/worker/background.ts'
+import { type Background, BackgroundPart, type Life } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
 import { backgroundGroup } from '../../primitives/worker/group.ts'
 import type { Health } from '../../primitives/worker/health.ts'
@@ -60,7 +60,7 @@ export class RunningReplica implements Background {
       )
     const { id, log } = replica.options
     const about = { name: 'replica', fields: { replica: id }, clock: replica.store.clock, log }
-    this.#part = background({ ...about, drainTimeoutMs: 10_000, autostart: false }, (life) => this.#run(life))
+    this.#part = new BackgroundPart({ ...about, drainTimeoutMs: 10_000 }, (life) => this.#run(life))
     this.ready = this.#part.ready.then(async () => {
       await Promise.all([this.#relay?.ready, this.#consumer?.ready])
     })

@@ -1,4 +1,4 @@
-import { type Background, background } from '../../primitives/worker/background.ts'
+import { type Background, BackgroundPart } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
 import type { RecoveryOptions } from './options.ts'
 import type { TwoPhase } from './two-phase.ts'
@@ -15,7 +15,7 @@ export function backgroundRecovery(
     fields: { twoPhase: name },
     clock: twoPhase.decisionStore.clock,
   }
-  return background({ ...about, log, drainTimeoutMs: 5_000, autostart: false }, (life) => {
+  return new BackgroundPart({ ...about, log, drainTimeoutMs: 5_000 }, (life) => {
     const finishing = life.activity('finish all two-phase transactions')
     return every(life, { name: 'recover two-phase transactions', intervalMs }, async () => {
       const last = await twoPhase.recover({ ...limits, signal: life.aborting })

@@ -245,18 +245,19 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     await holds(b, 8)
   })
 
-  it('stops and releases its leases when its signal is aborted', async () => {
-    const stop = new AbortController()
-    const a = keep({ signal: stop.signal })
+  it('releases its leases when it is stopped', async () => {
+    const a = keep({})
     await holds(a, 8)
-    stop.abort()
+    void a.stop()
     await a.done
     expect((await listLeases(store)).filter((lease) => lease.running)).toEqual([])
     await a.stop()
   })
 
-  it('holds no leases if its signal was aborted before the start', async () => {
-    const a = keep({ signal: AbortSignal.abort() })
+  it('holds no leases if it was stopped before the start', async () => {
+    const a = keep({ autostart: false })
+    void a.stop()
+    a.start()
     await a.done
     expect((await listLeases(store)).filter((lease) => lease.running)).toEqual([])
   })

@@ -1,9 +1,13 @@
-import { getEventListeners } from 'node:events'
 import { beforeEach, describe, expect, it } from 'vitest'
 import type { Log } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
-import { type Background, background, type Life } from '../../../src/primitives/worker/background.ts'
+import {
+  type Background,
+  BackgroundPart,
+  background,
+  type Life,
+} from '../../../src/primitives/worker/background.ts'
 import { every } from '../../../src/primitives/worker/every.ts'
 import { backgroundGroup } from '../../../src/primitives/worker/group.ts'
 import { ManualClock } from './manual-clock.ts'
@@ -22,12 +26,9 @@ const log = Object.fromEntries(
 ) as unknown as Log
 const UNAVAILABLE = new HoldfastError('STORE_UNAVAILABLE', { reason: 'PostgreSQL could not be reached' })
 
-function start(run: (life: Life) => Promise<void>, more: object = {}): Background {
-  return background(
-    { name: 'relay', fields: { outbox: 'a' }, clock, log, drainTimeoutMs: 5_000, ...more },
-    run,
-  )
-}
+const about = () => ({ name: 'relay', fields: { outbox: 'a' }, clock, log, drainTimeoutMs: 5_000 })
+const start = (run: (life: Life) => Promise<void>): Background => background(about(), run)
+const create = (run: (life: Life) => Promise<void>): Background => new BackgroundPart(about(), run)
 const untilStopped = (life: Life): Promise<void> =>
   new Promise((resolve) => life.stopping.addEventListener('abort', () => resolve()))
 const isSettled = (promise: Promise<unknown>): Promise<boolean> =>
@@ -148,13 +149,13 @@ describe('a background part', () => {
     expect(events).toEqual(['stopping', 'aborting'])
   })
 
-  it('does nothing before `start` with `autostart: false`, and can be stopped without a start', async () => {
+  it('does nothing before `start`, and can be stopped without a start', async () => {
     let runs = 0
     const run = async (life: Life): Promise<void> => {
       runs++
       await untilStopped(life)
     }
-    const [part, unused] = [start(run, { autostart: false }), start(run, { autostart: false })]
+    const [part, unused] = [create(run), create(run)]
     await clock.pass(1_000)
     expect(runs).toBe(0)
     part.start()
@@ -163,16 +164,6 @@ describe('a background part', () => {
     await Promise.all([part.stop(), unused.stop()])
     unused.start()
     expect(runs).toBe(1)
-  })
-
-  it('stops with its signal, and leaves no listener on it', async () => {
-    const life = new AbortController()
-    await start(untilStopped, { signal: life.signal }).stop()
-    expect(getEventListeners(life.signal, 'abort')).toEqual([])
-    const part = start(untilStopped, { signal: life.signal })
-    life.abort()
-    await part.done
-    await start(untilStopped, { signal: life.signal }).done
   })
 
   it.each([Object.create(null), undefined])('survives and reports a thrown %o', async (thrown) => {
@@ -286,7 +277,7 @@ describe('periodic work', () => {
 
 describe('a group', () => {
   const part = (state: { run: (life: Life) => Promise<void> }): Background =>
-    start((life) => state.run(life), { autostart: false })
+    create((life) => state.run(life))
 
   it('starts all parts, reports the worst state, and stops in reverse order', async () => {
     const stops: string[] = []

@@ -1,6 +1,6 @@
 import { uniqueOwner } from '../../../primitives/lease/owner.ts'
 import { leaseTables } from '../../../primitives/lease/tables.ts'
-import { type Background, background } from '../../../primitives/worker/background.ts'
+import { type Background, BackgroundPart } from '../../../primitives/worker/background.ts'
 import { requireRevision } from '../../../store/migrations/migration-runner.ts'
 import type { Store } from '../../../store/store.ts'
 import { deadLetterTables } from '../../dead-letters/tables.ts'
@@ -27,14 +27,13 @@ export function createRelay(store: Store, outbox: string, options: ResolvedRelay
   const counts = { relayed: 0, retries: 0, deadLetters: 0, reads: 0, emptyReads: 0 }
   const owner = uniqueOwner(options.owner)
   let loop: RelayLoop | undefined
-  const worker = background(
+  const worker = new BackgroundPart(
     {
       name: 'relay',
       fields: { outbox },
       clock: store.clock,
       log,
       drainTimeoutMs: RELAY_DRAIN_MS,
-      autostart: false,
     },
     async (life) => {
       await store.transaction(

@@ -66,9 +66,8 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
 
   constructor(store: Store, options: ResolvedRunner) {
     const { log } = options
-    super(
-      { name: 'saga runner', clock: store.clock, log, drainTimeoutMs: DRAIN_MS, autostart: false },
-      (life) => this.#run(life),
+    super({ name: 'saga runner', clock: store.clock, log, drainTimeoutMs: DRAIN_MS }, (life) =>
+      this.#run(life),
     )
     this.#store = store
     this.#options = options
