@@ -53,7 +53,7 @@ function isId(name: string, id: unknown): Check {
   )
 }
 
-export function isInstance(name: string, instance: unknown): Check {
+function isInstance(name: string, instance: unknown): Check {
   return (
     (Number.isInteger(instance) && (instance as number) >= 0 && (instance as number) <= INSTANCE_MAX) ||
     `${name} must be a whole number from 0 to ${INSTANCE_MAX}, got ${show(instance)}`
