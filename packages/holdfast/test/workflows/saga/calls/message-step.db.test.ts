@@ -1,7 +1,9 @@
 /** Tests `s.message` end to end through outbox, broker and inbox, with the embedded broker and with NATS. */
 
 import { randomBytes } from 'node:crypto'
+import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
+import { freshHoldfast } from '../../../../../../test/support/fresh-holdfast.ts'
 import { createOutbox, storeQueue } from '../../../../../../test/support/message-engines.ts'
 import { describeWith, natsServer } from '../../../../../../test/support/servers.ts'
 import { until } from '../../../../../../test/support/wait.ts'
@@ -144,28 +146,32 @@ describeWith(await natsServer(), 'with a server', (url) => {
   describeMessages('NATS', () => openWorld(postgres, () => openBroker(url)))
 })
 
-describe.each(stores)('message validation on $name', ({ open }) => {
+describe.each(stores)('message validation on $name', ({ name, open }) => {
   it('an invalid message fails its step before it is sent, without blocking other sagas', async () => {
-    await using opened = await open()
-    const { store } = opened
-    const outbox = createOutbox(store, {
+    await using database = await freshHoldfast(name)
+    const { hf } = database
+    const Dish = v.object({ key: v.string(), name: v.string() })
+    const dishes = hf.topic('dishes', {
+      events: { sent: Dish },
+      key: ({ key }) => key,
       maxPayloadBytes: 1_000,
     })
     const undone: string[] = []
-    const ask = saga('ask', async (s, what: { topic: string; payload: unknown; key?: string }) => {
+    const bad = {
+      schema: { key: 'k', name: 1 as never },
+      key: { key: 'k', name: 'soup' },
+      size: { key: 'k', name: 'x'.repeat(2_000) },
+    }
+    const long = hf.topic('long', { events: { sent: Dish }, key: () => 'k'.repeat(3_000) })
+    const ask = hf.saga('ask', async (s, dish: v.InferInput<typeof Dish>) => {
       await s.step('before', () => {}, { compensate: () => void undone.push(s.sagaId) })
-      await s.message('send', commands(outbox, what.topic, what.key), 'sent', what.payload)
+      await s.message('send', s.sagaId === 'key' ? long : dishes, 'sent', dish)
       return 'sent'
     })
-    await using _runner = await startRunner(store, [ask])
-    const bad = {
-      topic: { topic: '', payload: 'soup' },
-      key: { topic: 'dishes', payload: 'soup', key: 'k'.repeat(3_000) },
-      size: { topic: 'dishes', payload: 'x'.repeat(2_000) },
-    }
+    await hf.worker([ask]).start()
     const handles = await Promise.all([
-      ...Object.entries(bad).map(([id, what]) => ask.start(store, what, { id })),
-      ask.start(store, { topic: 'dishes', payload: 'soup' }, { id: 'good' }),
+      ...Object.entries(bad).map(([id, dish]) => ask.start(hf, dish, { id })),
+      ask.start(hf, { key: 'k', name: 'soup' }, { id: 'good' }),
     ])
     expect(await handles.at(-1)?.result()).toBe('sent')
     for (const handle of handles.slice(0, -1))
