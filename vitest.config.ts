@@ -24,6 +24,14 @@ const shared = {
   pool: 'forks',
 } as const
 
+/**
+ * If NODE_EXTRA_CA_CERTS is set, Node loads all certificates when it starts, which can take a quarter of a
+ * second. The tests start thousands of processes, and only those that download packages need the certificates.
+ */
+const offline = {
+  env: { NODE_EXTRA_CA_CERTS: '', HOLDFAST_TEST_CA_CERTS: process.env.NODE_EXTRA_CA_CERTS ?? '' },
+}
+
 /** Starts fault and e2e tests first. They take longest, and would otherwise run alone at the end. */
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
@@ -49,21 +57,24 @@ function system(name: string, include: string, options: Options = {}) {
       server: { deps: { inline: ['drizzle-orm'] } },
       include: [include],
       globalSetup: SERVERS,
+      setupFiles: 'test/support/setup-file.ts',
       ...options,
       name,
     },
   }
 }
 
-/** `npm test` runs `unit` and `db`, and `npm run test:long` runs `long`. */
+/**
+ * `npm test` runs `unit` and `db`, and `npm run test:long` runs `long`. The files of `unit` and of `db` share
+ * processes and loaded modules. Loading them again for each file took a third of the processor time.
+ */
 const usual = [
   {
     resolve: { alias },
-    // Tests of pure code can share loaded modules. Loading them again took a third of the processor time.
-    test: { ...shared, name: 'unit', include: [`${TESTS}/*.unit.test.ts`], isolate: false },
+    test: { ...shared, ...offline, name: 'unit', include: [`${TESTS}/*.unit.test.ts`], isolate: false },
   },
-  system('db', `${TESTS}/*.db.test.ts`, { exclude }),
-  system('long', `${TESTS}/*.{fault,e2e}.test.ts`, { exclude }),
+  system('db', `${TESTS}/*.db.test.ts`, { ...offline, exclude, isolate: false }),
+  system('long', `${TESTS}/*.{fault,e2e}.test.ts`, { ...offline, exclude }),
 ]
 
 const twoWorkers = { maxWorkers: 2, sequence: { groupOrder: 1 } }
@@ -77,7 +88,7 @@ const further = [
   system('saga-programs', 'packages/holdfast/test/workflows/saga/programs.fault.test.ts', {
     env: { HOLDFAST_SAGA_PROGRAMS: process.env.HOLDFAST_SAGA_PROGRAMS ?? '375' },
   }),
-  system('studio', 'packages/holdfast/test/admin/studio/{browser,incidents}.test.ts'),
+  system('studio', 'packages/holdfast/test/admin/studio/{browser,incidents}.test.ts', offline),
   system('kafka', `${KAFKA}/*.test.ts`, { ...twoWorkers, globalSetup: `${KAFKA}/global-setup.ts` }),
   system('python', 'test/python/*.test.ts', {
     ...twoWorkers,
@@ -85,7 +96,11 @@ const further = [
   }),
   system('readme', 'test/docs/readme.test.ts', { globalSetup: [], testTimeout: 600_000 }),
   system('apps', 'test/apps/apps.test.ts', { hookTimeout: 600_000 }),
-  system('demo-histories', 'test/demo/histories.test.ts', { globalSetup: [], testTimeout: 600_000 }),
+  system('demo-histories', 'test/demo/histories.test.ts', {
+    ...offline,
+    globalSetup: [],
+    hookTimeout: 600_000,
+  }),
   system('hunt-toolchains', 'packages/devtools/test/cli/hunt/toolchains.test.ts', { testTimeout: 600_000 }),
   // A run that never ends, which test/interrupted kills.
   system('endless', 'test/interrupted/endless.ts'),

@@ -10,6 +10,9 @@ import { root } from '../support/checkout.ts'
 import { tempFolder } from '../support/files.ts'
 import { INSTALL_MS, nodeBinary } from '../support/node-binary.ts'
 
+// This file downloads packages. See `offline` in vitest.config.ts.
+process.env.NODE_EXTRA_CA_CERTS = process.env.HOLDFAST_TEST_CA_CERTS ?? ''
+
 const { version, exports } = JSON.parse(readFileSync(join(root, 'packages/holdfast/package.json'), 'utf8'))
 
 /**

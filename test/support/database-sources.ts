@@ -1,45 +1,92 @@
-import { randomBytes } from 'node:crypto'
+/**
+ * Template databases. Migrating a database takes ten times as long as copying one, so each set of tables is
+ * migrated once per test run, by the first test that needs it.
+ */
+import { createHash, randomBytes } from 'node:crypto'
 import pg from 'pg'
-import { allTables, migrate } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { allTables, migrate, type TableSet } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { DEFAULT_SCHEMA } from '../../packages/holdfast/src/store/migrations/private-schema.ts'
 import { postgres } from './store-engines.ts'
 
-/** The initial contents of a test database. 'all tables' is the result of `migrate(store, allTables)`. */
-export type Contents = 'empty' | 'all tables'
+/**
+ * The initial contents of a test database. 'migrated' is the result of `hf.migrate()`. A list is the result of
+ * `migrate(store, list)`, and 'all tables' stands for `allTables`.
+ */
+export type Contents = 'empty' | 'migrated' | 'all tables' | readonly TableSet[]
 
-/** The CREATE DATABASE options that produce each kind of contents. */
-export type DatabaseSources = Readonly<Record<Contents, string>>
+export interface DatabaseSources {
+  /** The superuser URL of the server. */
+  readonly url: string
+  /** Starts the name of each template of this run. */
+  readonly prefix: string
+  /** The options of CREATE DATABASE that make it copy files. */
+  readonly strategy: string
+}
 
-/** Creates a template database with all tables on the test server at `url`. */
+/** Prepares a test run on the server at `url`. `remove` drops the templates of the run. */
 export async function prepareDatabaseSources(
   url: string,
 ): Promise<{ sources: DatabaseSources; remove(): Promise<void> }> {
-  const server = new pg.Client({ connectionString: url })
-  await server.connect()
-  const template = `template_${randomBytes(6).toString('hex')}`
-  await server.query(`create database ${template} template template0`)
-  const templateUrl = new URL(url)
-  templateUrl.pathname = `/${template}`
-  const pool = new pg.Pool({ connectionString: templateUrl.href })
-  try {
-    await migrate(postgres(pool), allTables)
-  } finally {
-    await pool.end()
-  }
-  // PostgreSQL cannot copy a database that has open connections.
-  await server.query(`alter database ${template} allow_connections false`)
-  const { rows } = await server.query<{ has_strategy: boolean }>(
-    `select current_setting('server_version_num')::int >= 150000 as has_strategy`,
+  const prefix = `template_${randomBytes(6).toString('hex')}_`
+  const { rows } = await connected(url, (server) =>
+    server.query(`select current_setting('server_version_num')::int >= 150000 as has_strategy`),
   )
   // Since PostgreSQL 15, the default strategy copies every page through the WAL. Older versions copy files.
   const strategy = rows[0]?.has_strategy ? ' strategy file_copy' : ''
-  return {
-    sources: {
-      empty: `template template0${strategy}`,
-      'all tables': `template ${template}${strategy}`,
-    },
-    async remove() {
-      await server.query(`drop database if exists ${template}`)
-      await server.end()
-    },
+  const remove = () =>
+    connected(url, async (server) => {
+      const made = await server.query('select datname from pg_database where starts_with(datname, $1)', [
+        prefix,
+      ])
+      for (const { datname } of made.rows) await server.query(`drop database ${datname} with (force)`)
+    })
+  return { sources: { url, prefix, strategy }, remove }
+}
+
+const ready = new Set<string>()
+
+/** Returns the name of the template with `contents`, and creates it if no worker has done so yet. */
+export async function templateOf(
+  { url, prefix, strategy }: DatabaseSources,
+  contents: Contents,
+): Promise<string> {
+  if (contents === 'empty') return 'template0'
+  const tables = typeof contents === 'string' ? allTables : contents
+  const schema = contents === 'migrated' ? DEFAULT_SCHEMA : undefined
+  const key = JSON.stringify([schema, tables.map((set) => [set.capability, set.migrations.length])])
+  const name = prefix + createHash('sha256').update(key).digest('hex').slice(0, 12)
+  if (ready.has(name)) return name
+  await connected(url, async (server) => {
+    await server.query('select pg_advisory_lock(hashtext($1))', [name])
+    if ((await server.query('select from pg_database where datname = $1', [name])).rowCount === 1) return
+    await server.query(`create database ${name}_new template template0${strategy}`)
+    const pool = new pg.Pool({ connectionString: databaseUrl(url, `${name}_new`) })
+    try {
+      await migrate(postgres(pool, { schema }), tables)
+    } finally {
+      await pool.end()
+    }
+    // PostgreSQL cannot copy a database that has open connections.
+    await server.query(`alter database ${name}_new allow_connections false`)
+    await server.query(`alter database ${name}_new rename to ${name}`)
+  })
+  ready.add(name)
+  return name
+}
+
+/** Returns the URL of another database on the same server. */
+export function databaseUrl(serverUrl: string, name: string): string {
+  const url = new URL(serverUrl)
+  url.pathname = `/${name}`
+  return url.href
+}
+
+async function connected<T>(url: string, use: (server: pg.Client) => Promise<T>): Promise<T> {
+  const server = new pg.Client({ connectionString: url })
+  await server.connect()
+  try {
+    return await use(server)
+  } finally {
+    await server.end()
   }
 }

@@ -12,11 +12,12 @@ export interface FreshHoldfast extends AsyncDisposable {
 
 /** Creates and migrates a database as an application does. Disposing of the result drops the database. */
 export async function freshHoldfast(kind: StoreKind, options?: HoldfastOptions): Promise<FreshHoldfast> {
-  const database = kind === 'postgres' ? await freshDatabase() : undefined
+  const isCopied = kind === 'postgres' && options?.schema === undefined
+  const database = kind === 'postgres' ? await freshDatabase(isCopied ? 'migrated' : 'empty') : undefined
   const folder = database === undefined ? tempFolder('holdfast') : undefined
   const url = database?.url ?? `sqlite:${folder?.file('test.db')}`
   const hf = holdfast(url, options)
-  await hf.migrate()
+  if (!isCopied) await hf.migrate()
   return {
     hf,
     url,

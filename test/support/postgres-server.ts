@@ -33,6 +33,7 @@ const SETTINGS = {
   // fsync only protects against a crash of the whole machine. Tests only kill processes, so it would slow
   // them down for no benefit.
   fsync: 'off',
+  full_page_writes: 'off',
   log_min_messages: 'panic',
   log_min_error_statement: 'panic',
 }

@@ -1,7 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import pg from 'pg'
-import { afterAll, inject } from 'vitest'
-import type { Contents } from './database-sources.ts'
+import { inject } from 'vitest'
+import { afterEachFile } from './after-file.ts'
+import { type Contents, databaseUrl, templateOf } from './database-sources.ts'
 
 export { inTransaction } from './in-transaction.ts'
 
@@ -21,44 +22,31 @@ export interface FreshPool extends FreshDatabase {
 /**
  * Creates a database with a random name on the test server. Call `drop`, or declare it with `await using`.
  *
- * Creating a database takes longer than most tests, so each call also prepares a spare for the next call.
- * Requesting 'all tables' is faster than migrating an empty database.
+ * Requesting tables as `contents` is much faster than migrating an empty database.
  */
 export async function freshDatabase(contents: Contents = 'empty'): Promise<FreshDatabase> {
-  const made = spares.get(contents) ?? createDatabase(contents)
-  const spare = createDatabase(contents)
-  spare.catch(() => {}) // the next call awaits the spare and throws the error
-  spares.set(contents, spare)
-  const name = await made
-  const url = new URL(inject('postgresUrl'))
-  url.pathname = `/${name}`
+  const sources = inject('databaseSources')
+  const name = `t_${randomBytes(6).toString('hex')}`
+  await adminQuery(
+    `create database ${name} template ${await templateOf(sources, contents)}${sources.strategy}`,
+  )
   const drop = async () => {
     const dropped = dropDatabase(name)
-    dropped.catch(() => {}) // `afterAll` reports the error
+    dropped.catch(() => {}) // the cleanup below reports the error
     drops.push(dropped)
   }
-  return { url: url.href, drop, [Symbol.asyncDispose]: drop }
+  return { url: databaseUrl(sources.url, name), drop, [Symbol.asyncDispose]: drop }
 }
 
-const spares = new Map<Contents, Promise<string>>()
 const drops: Promise<void>[] = []
 /** The admin pool, opened on first use. It has two connections, so that a create and a drop can overlap. */
 let server: pg.Pool | undefined
 
-// Child processes of tests may also import this file, and they cannot register Vitest hooks.
-if ('__vitest_worker__' in globalThis) {
-  afterAll(async () => {
-    for (const spare of spares.values()) drops.push(spare.then(dropDatabase, () => {}))
-    await Promise.all(drops)
-    await server?.end()
-  })
-}
-
-async function createDatabase(contents: Contents): Promise<string> {
-  const name = `t_${randomBytes(6).toString('hex')}`
-  await adminQuery(`create database ${name} ${inject('databaseSources')[contents]}`)
-  return name
-}
+afterEachFile(async () => {
+  await Promise.all(drops.splice(0))
+  await server?.end()
+  server = undefined
+})
 
 function adminQuery<Row extends pg.QueryResultRow>(
   text: string,
@@ -75,9 +63,7 @@ async function dropDatabase(name: string): Promise<void> {
   )
   if (rows.length > 0) {
     // A prepared transaction can only be rolled back from its own database.
-    const url = new URL(inject('postgresUrl'))
-    url.pathname = `/${name}`
-    const inside = new pg.Client({ connectionString: url.href })
+    const inside = new pg.Client({ connectionString: databaseUrl(inject('postgresUrl'), name) })
     await inside.connect()
     for (const { gid } of rows) await inside.query(`rollback prepared ${inside.escapeLiteral(gid)}`)
     await inside.end()
@@ -86,8 +72,8 @@ async function dropDatabase(name: string): Promise<void> {
 }
 
 /** Creates a database and a pool for it. `drop` ends the pool first. */
-export async function freshPool(options: pg.PoolConfig = {}): Promise<FreshPool> {
-  const database = await freshDatabase()
+export async function freshPool(options: pg.PoolConfig = {}, contents?: Contents): Promise<FreshPool> {
+  const database = await freshDatabase(contents)
   const pool = new pg.Pool({ ...options, connectionString: database.url })
   pool.on('error', () => {}) // tests break idle connections on purpose
   let dropped: Promise<void> | undefined

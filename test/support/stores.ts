@@ -35,9 +35,8 @@ interface Place {
 
 async function freshPlace(kind: StoreKind, tables: readonly TableSet[]): Promise<Place> {
   if (kind === 'postgres') {
-    const contents = tables === allTables ? 'all tables' : 'empty'
-    const { url, drop } = await freshDatabase(contents)
-    return { at: url, contents, drop }
+    const { url, drop } = await freshDatabase(tables)
+    return { at: url, contents: tables, drop }
   }
   const folder = tempFolder('store')
   return { at: folder.file('store.db'), contents: 'empty', drop: async () => folder.remove() }

@@ -9,13 +9,18 @@ import { type HoldfastOptions, holdfast, type OwnTransaction, silentLog, sql } f
 export const Order = v.object({ id: v.string(), n: v.number() })
 
 /** Returns the address of an empty database, which is dropped after the test. */
-export async function emptyAddress(kind: StoreKind): Promise<string> {
+export function emptyAddress(kind: StoreKind): Promise<string> {
+  return freshAddress(kind, 'empty')
+}
+
+/** `contents` applies only to PostgreSQL, where a migration is slow. */
+async function freshAddress(kind: StoreKind, contents: 'empty' | 'migrated'): Promise<string> {
   if (kind === 'sqlite') {
     const folder = tempFolder()
     onTestFinished(folder.remove)
     return `sqlite:${folder.file('shop.db')}`
   }
-  const { url, drop } = await freshDatabase()
+  const { url, drop } = await freshDatabase(contents)
   onTestFinished(drop)
   return url
 }
@@ -35,7 +40,10 @@ export function openShop(url: string, options: HoldfastOptions = {}) {
 }
 
 export async function freshShop(kind: StoreKind, options?: HoldfastOptions) {
-  const shop = openShop(await emptyAddress(kind), options)
+  const shop = openShop(
+    await freshAddress(kind, options?.schema === undefined ? 'migrated' : 'empty'),
+    options,
+  )
   await shop.hf.migrate()
   const serial = kind === 'sqlite' ? 'integer' : 'serial'
   await shop.hf.transaction((tx) => tx.execute(`create table effect (at ${serial} primary key, what text)`))

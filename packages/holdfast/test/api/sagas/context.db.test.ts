@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { sql } from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/node-postgres'
-import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { createAdmin } from '../../../src/api/entries/admin.ts'
@@ -81,9 +81,12 @@ describe.each(storeKinds)('the async context on %s', (kind) => {
 })
 
 it('is empty even if Holdfast is first loaded during a request, or a callback enters a context', async () => {
-  vi.resetModules()
+  // The query makes Vitest evaluate the module again.
+  const path = '../../../src/core/diagnostics/async-context.ts?again'
   const load = () =>
-    import('../../../src/core/diagnostics/async-context.ts').then((module) => module.inEmptyContext)
+    import(path).then(
+      (module: typeof import('../../../src/core/diagnostics/async-context.ts')) => module.inEmptyContext,
+    )
   const inEmptyContext = await inRequest('first', load)
   inEmptyContext(() => tenant.enterWith('entered'))
   expect(await inRequest('second', () => inEmptyContext(() => Promise.resolve().then(current)))).toBe(

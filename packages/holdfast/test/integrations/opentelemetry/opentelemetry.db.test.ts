@@ -11,7 +11,7 @@ import {
   SimpleSpanProcessor,
 } from '@opentelemetry/sdk-trace-base'
 import { instrument } from 'holdfast/opentelemetry'
-import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
+import { afterAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest'
 import { createOutbox, startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { campaign, fence, locksOn, twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
@@ -44,6 +44,10 @@ api.metrics.setGlobalMeterProvider(new MeterProvider({ readers: [reader] }))
 const pgInstrumentation = new PgInstrumentation()
 // The instrumentation patches a module when it is required.
 for (const name of ['pg', 'pg-pool']) createRequire(import.meta.url)(name)
+// Later test files run in this process too.
+afterAll(() => {
+  for (const part of [pgInstrumentation, api.context, api.propagation, api.trace, api.metrics]) part.disable()
+})
 
 let store: Store
 let database: string

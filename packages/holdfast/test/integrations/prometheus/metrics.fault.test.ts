@@ -108,7 +108,8 @@ it('reads the store once for several scrapes', async () => {
   const transaction = vi.spyOn(db.store, 'transaction')
   await Promise.all([metrics(), metrics()])
   await metrics()
-  expect(transaction).toHaveBeenCalledOnce()
+  // One transaction lists the installed tables, and one reads the name of the database.
+  expect(transaction).toHaveBeenCalledTimes(2)
 })
 
 it('returns counters but no stale gauges while the database is unresponsive or down', async () => {

@@ -3,7 +3,7 @@
  * Use it only in tests that start no child processes and that leave all connections idle or closed.
  */
 
-import { afterAll } from 'vitest'
+import { afterEachFile } from '../../../../../test/support/after-file.ts'
 import { openStoreAt, type StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
@@ -16,8 +16,8 @@ interface Reused extends StoreAt {
 }
 
 const idle: Reused[] = []
-afterAll(async () => {
-  for (const database of idle) await database[Symbol.asyncDispose]()
+afterEachFile(async () => {
+  for (const database of idle.splice(0)) await database[Symbol.asyncDispose]()
 })
 
 const [sqlite, onPostgres] = stores as [(typeof stores)[number], (typeof stores)[number]]

@@ -16,7 +16,7 @@ afterEach(() => failpoints.reset())
 const HOUR_MS = 3_600_000
 
 async function setUp() {
-  const [orders, payments] = [await freshPool(), await freshPool()]
+  const [orders, payments] = [await freshPool({}, 'migrated'), await freshPool({}, 'migrated')]
   const urls = { orders: orders.url, payments: payments.url }
   const shop = openShop(urls)
   onTestFinished(async () => {

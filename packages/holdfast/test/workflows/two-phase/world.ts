@@ -27,8 +27,9 @@ export interface World extends AsyncDisposable {
 
 export async function openWorld(place: Place): Promise<World> {
   const folder = tempFolder('two-phase')
-  const databases = [await freshPool(), ...(place === 'sqlite' ? [] : [await freshPool()])]
-  const apart = place === 'apart' ? await freshPool() : undefined
+  const fresh = () => freshPool({}, [twoPhaseTables])
+  const databases = [await fresh(), ...(place === 'sqlite' ? [] : [await fresh()])]
+  const apart = place === 'apart' ? await fresh() : undefined
   const [payments, orders] = databases.map((d) => d.url)
   const at: Addresses = {
     place,

@@ -1,0 +1,13 @@
+/** Runs before each test file. Its hook runs after the file's own hooks. */
+import { afterAll, vi } from 'vitest'
+import { failpoints } from '../../packages/holdfast/src/api/testing/failpoints.ts'
+import { runFileCleanups } from './after-file.ts'
+
+afterAll(async () => {
+  // The next test file runs in this process too.
+  failpoints.reset()
+  vi.useRealTimers()
+  vi.restoreAllMocks()
+  vi.unstubAllEnvs()
+  await runFileCleanups()
+})
