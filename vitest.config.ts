@@ -45,7 +45,24 @@ const TESTS = '{test,packages/*/test}/**'
 const SERVERS = 'test/support/global-setup.ts'
 const KAFKA = 'packages/holdfast/test/messaging/broker/kafka'
 const LIBRARIES = 'packages/holdfast/test/integrations/libraries'
-const exclude = [...defaultExclude, 'test/python/**', `${KAFKA}/**`]
+
+/** `.ci/run` omits these files, by setting HOLDFAST_TEST_SHORT. `.ci/run --all` runs them. */
+const ONLY_IN_FULL_RUN = [
+  // Clusters and sick servers. The default path needs none of these servers.
+  '**/concurrency/lock/{clusters,sick-nodes,redis-failover,redis-servers}.fault.test.ts',
+  '**/messaging/broker/{servers-go-back,nats-loses-end,rabbitmq}.fault.test.ts',
+  // Other versions of Node.
+  'test/package/pack.e2e.test.ts',
+  // Long random runs.
+  '**/race/search/sleep-sets.e2e.test.ts',
+  '**/replication/replica/convergence.fault.test.ts',
+  // Without these files, Kafka, Python and the studio run in their short form.
+  `${KAFKA}/{leaders.fault,node.fault,secure.db}.test.ts`,
+  'test/python/{guides.e2e,hunt,thrift-steps.fault}.test.ts',
+  '**/admin/studio/incidents.test.ts',
+]
+const omitted = [...defaultExclude, ...(process.env.HOLDFAST_TEST_SHORT ? ONLY_IN_FULL_RUN : [])]
+const exclude = [...omitted, 'test/python/**', `${KAFKA}/**`]
 
 /** Declares a project whose tests use databases, brokers and processes. */
 function system(name: string, include: string, options: Options = {}) {
@@ -56,6 +73,7 @@ function system(name: string, include: string, options: Options = {}) {
       ...shared,
       server: { deps: { inline: ['drizzle-orm'] } },
       include: [include],
+      exclude: omitted,
       globalSetup: SERVERS,
       setupFiles: 'test/support/setup-file.ts',
       ...options,
@@ -85,9 +103,6 @@ const twoWorkers = { maxWorkers: 2, sequence: { groupOrder: 1 } }
  */
 const further = [
   system('libraries', `${LIBRARIES}/*.test.ts`, { globalSetup: [`${LIBRARIES}/global-setup.ts`, SERVERS] }),
-  system('saga-programs', 'packages/holdfast/test/workflows/saga/programs.fault.test.ts', {
-    env: { HOLDFAST_SAGA_PROGRAMS: process.env.HOLDFAST_SAGA_PROGRAMS ?? '375' },
-  }),
   system('studio', 'packages/holdfast/test/admin/studio/{browser,incidents}.test.ts', offline),
   system('kafka', `${KAFKA}/*.test.ts`, { ...twoWorkers, globalSetup: `${KAFKA}/global-setup.ts` }),
   system('python', 'test/python/*.test.ts', {
@@ -96,7 +111,7 @@ const further = [
   }),
   system('readme', 'test/docs/readme.test.ts', { globalSetup: [], testTimeout: 600_000 }),
   system('apps', 'test/apps/apps.test.ts', { hookTimeout: 600_000 }),
-  system('demo-histories', 'test/demo/histories.test.ts', {
+  system('demo', 'test/demo/histories.test.ts', {
     ...offline,
     globalSetup: [],
     hookTimeout: 600_000,

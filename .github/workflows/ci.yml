@@ -5,21 +5,31 @@ on:
     branches: [main]
   pull_request:
   workflow_call:
+    inputs:
+      all:
+        description: Run every suite, with `.ci/run --all`
+        type: boolean
+        default: false
 
 permissions:
   contents: read
 
 jobs:
-  all-suites:
+  suites:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: ${{ inputs.all && 120 || 45 }}
     container:
       image: node:20-bookworm
       # The cluster tests create network namespaces. The init process reaps the processes that tests kill.
       options: --privileged --init --shm-size 1g
     steps:
       - uses: actions/checkout@v5
-      - run: .ci/run
+      - if: inputs.all
+        uses: actions/setup-go@v6
+        with:
+          go-version-file: packages/devtools/test/cli/hunt/shops/go.mod
+          cache: false
+      - run: .ci/run ${{ inputs.all && '--all' || '' }}
 
   newer-node:
     runs-on: ubuntu-latest

@@ -1,5 +1,5 @@
 /**
- * Runs the demo under heavy faults, and builds two kinds of history by reading its databases directly:
+ * Runs `npm start` once under heavy faults, and builds two kinds of history by reading its databases directly:
  * - Bank: all balances, read repeatedly while processes are killed. The total must never change.
  * - Delivery: the payment service, the restaurant and the courier must each handle an order exactly once.
  *
@@ -9,9 +9,9 @@
 import { spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
-import { expect, it } from 'vitest'
+import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openReadOnly, type ReadOnly } from '../../examples/food-delivery/audit/read-only.ts'
+import { root } from '../support/checkout.ts'
 import { tempFolder } from '../support/files.ts'
 import { checkBank } from '../support/history/check-bank.ts'
 import { checkDelivery } from '../support/history/check-delivery.ts'
@@ -19,8 +19,30 @@ import type { HistoryEvent } from '../support/history/event.ts'
 import { describeVerdict, type Verdict } from '../support/history/verdict.ts'
 
 const ORDERS = '200'
-const demoMain = fileURLToPath(new URL('../../dist/examples/food-delivery/main.js', import.meta.url))
 const READ_EVERY_MS = 20
+const VERSIONS = ['naive', 'holdfast'] as const
+type Version = (typeof VERSIONS)[number]
+
+/** The reads of one version's accounts. `payment` is open as soon as the demo has created them. */
+interface Bank {
+  readonly reads: HistoryEvent[]
+  payment?: ReadOnly | undefined
+}
+
+const folder = tempFolder('histories')
+const banks: Record<Version, Bank> = { naive: { reads: [] }, holdfast: { reads: [] } }
+let exitCode: number | null
+beforeAll(async () => {
+  exitCode = await runDemo()
+})
+afterAll(async () => {
+  for (const version of VERSIONS) await banks[version].payment?.close()
+  folder.remove()
+})
+
+it('finds anomalies without Holdfast and none with it', () => {
+  expect(exitCode).toBe(0)
+})
 
 it('records only valid histories with Holdfast', async () => {
   const valid = { verdict: 'valid', types: [] }
@@ -33,23 +55,25 @@ it('records a wrong total, and lost or duplicated orders, without Holdfast', asy
   expect([...placed.types, ...dispatched.types]).toContainEqual(expect.stringMatching(/^(lost|duplicated)$/))
 })
 
-async function verdictsOf(version: 'holdfast' | 'naive') {
-  using folder = tempFolder('histories')
+async function verdictsOf(version: Version) {
   const { path } = folder
-  const { bank, total } = await runDemo(version, path)
+  const bank = banks[version]
+  bank.payment ??= await openReadOnly({ kind: 'sqlite', path: join(path, version, 'payment.db') })
+  await readBank(bank.payment, bank.reads)
+  const [opening] = await bank.payment.read<{ total: number }>(
+    'select sum(opening_cents) as total from account',
+  )
   return {
-    bank: summarize('bank', checkBank(bank, { total })),
+    bank: summarize('bank', checkBank(bank.reads, { total: Number(opening?.total) })),
     placed: summarize('orders placed', checkDelivery(await placed(path, version))),
     dispatched: summarize('orders dispatched', checkDelivery(await dispatched(path, version))),
   }
 }
 
-async function runDemo(
-  version: 'holdfast' | 'naive',
-  folder: string,
-): Promise<{ bank: HistoryEvent[]; total: number }> {
-  const args = ['--only', version, '--orders', ORDERS, '--faults', 'heavy', '--keep', folder]
-  const demo = spawn(process.execPath, [demoMain, ...args], { stdio: ['ignore', 'ignore', 'inherit'] })
+/** Reads the accounts of the version that is running, until the demo exits. Returns its exit code. */
+async function runDemo(): Promise<number | null> {
+  const args = ['--orders', ORDERS, '--faults', 'heavy', '--keep', folder.path]
+  const demo = spawn('npm', ['start', '--', ...args], { cwd: root, stdio: ['ignore', 'inherit', 'inherit'] })
   let ended = false
   const exit = new Promise<number | null>((resolve) =>
     demo.once('close', (code) => {
@@ -57,22 +81,14 @@ async function runDemo(
       resolve(code)
     }),
   )
-  const bank: HistoryEvent[] = []
-  let payment: ReadOnly | undefined
   while (!ended) {
-    payment ??= await openWhenReady(join(folder, version, 'payment.db'))
-    if (payment !== undefined) await readBank(payment, bank)
+    for (const version of VERSIONS)
+      banks[version].payment ??= await openWhenReady(join(folder.path, version, 'payment.db'))
+    const { payment, reads } = banks.holdfast.payment === undefined ? banks.naive : banks.holdfast
+    if (payment !== undefined) await readBank(payment, reads)
     await sleep(READ_EVERY_MS)
   }
-  const code = await exit
-  if (version === 'holdfast' && code !== 0) throw new Error(`the demo exited with status ${code}`)
-  payment ??= await openReadOnly({ kind: 'sqlite', path: join(folder, version, 'payment.db') })
-  await readBank(payment, bank)
-  const [{ total }] = (await payment.read<{ total: number }>(
-    'select sum(opening_cents) as total from account',
-  )) as [{ total: number }]
-  await payment.close()
-  return { bank, total: Number(total) }
+  return await exit
 }
 
 /** Opens the database, or returns undefined if the demo has not created the accounts yet. */
