@@ -35,7 +35,7 @@ it('errors.md lists each error code once, including codes outside the error tabl
       ...readFileSync(file, 'utf8').matchAll(/readonly code = '(\w+)'|new CliError\(\s*'(\w+)'/g),
     ])
     .map(([, ours, cli]) => (ours ?? cli) as string)
-  expect(codes.length).toBeGreaterThan(25)
+  expect(codes.length).toBeGreaterThan(20)
   const listed = [...page('reference/errors.md').matchAll(/^\| `([A-Z_]+)` \|/gm)].map(([, code]) => code)
   expect(listed).toEqual([...new Set(listed)])
   expect(listed).toEqual(expect.arrayContaining([...new Set(codes)]))

@@ -52,8 +52,8 @@ describe('the command line', () => {
       ['npm', 'test', '--json', '--help', '--', '-x'],
     ],
     ['hunt --no-remedies npm', { 'no-remedies': true }, ['npm']],
-    ['check - --no-independent', { 'no-independent': true }, ['-']],
-    ['check - --independent --initial=-1', { independent: true, initial: '-1' }, ['-']],
+    ['race - --no-remedies', { 'no-remedies': true }, ['-']],
+    ['race - --store=-1', { store: '-1' }, ['-']],
   ])('passes the arguments of "%s" unchanged', async (line, values, positionals) => {
     expect(await select(line)).toEqual({ command: expect.anything(), values, positionals })
   })
