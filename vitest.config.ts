@@ -75,7 +75,7 @@ function system(name: string, include: string, options: Options = {}) {
       include: [include],
       exclude: omitted,
       globalSetup: SERVERS,
-      setupFiles: 'test/support/setup-file.ts',
+      setupFiles: 'test/support/each-file/setup.ts',
       ...options,
       name,
     },

@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import pg from 'pg'
 import { inject } from 'vitest'
-import { afterEachFile } from './after-file.ts'
 import { type Contents, databaseUrl, templateOf } from './database-sources.ts'
+import { afterEachFile } from './each-file/cleanups.ts'
 
 export { inTransaction } from './in-transaction.ts'
 

@@ -3,7 +3,7 @@
  * Use it only in tests that start no child processes and that leave all connections idle or closed.
  */
 
-import { afterEachFile } from '../../../../../test/support/after-file.ts'
+import { afterEachFile } from '../../../../../test/support/each-file/cleanups.ts'
 import { openStoreAt, type StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { sql } from '../../../src/store/sql/sql.ts'

@@ -1,7 +1,7 @@
 /** Runs before each test file. Its hook runs after the file's own hooks. */
 import { afterAll, vi } from 'vitest'
-import { failpoints } from '../../packages/holdfast/src/api/testing/failpoints.ts'
-import { runFileCleanups } from './after-file.ts'
+import { failpoints } from '../../../packages/holdfast/src/api/testing/failpoints.ts'
+import { runFileCleanups } from './cleanups.ts'
 
 afterAll(async () => {
   // The next test file runs in this process too.
