@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import type { LockEngine, LockRequest } from '../../packages/holdfast/src/concurrency/lock/engine.ts'
 import type { Locks } from '../../packages/holdfast/src/concurrency/lock/locks.ts'
-import { checkLockSpans, type LockSpan } from '../support/lock-history.ts'
+import { checkLockSpans, type LockSpan } from '../support/history/lock-history.ts'
 import { locksOn } from '../support/on-store.ts'
 import { codeOf } from './code-of.ts'
 import { describeLockAdministration } from './lock-administration.ts'

@@ -9,9 +9,9 @@
  */
 import { randomUUID } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
-import type { Cluster } from '../../../../../test/support/cluster-node.ts'
-import { describeWithCluster } from '../../../../../test/support/clusters.ts'
-import { checkGuardedWrites } from '../../../../../test/support/lock-history.ts'
+import type { Cluster } from '../../../../../test/support/cluster/cluster-node.ts'
+import { describeWithCluster } from '../../../../../test/support/cluster/clusters.ts'
+import { checkGuardedWrites } from '../../../../../test/support/history/lock-history.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { type Fixture, startFixture } from '../../../../../test/support/process.ts'
 import { postgres } from '../../../../../test/support/store-engines.ts'

@@ -5,6 +5,8 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, openSync, writeFileSync } from 'node:fs'
 import { describe } from 'vitest'
+import { type TempFolder, tempFolder } from '../files.ts'
+import { undoIfInterrupted } from '../run-folder.ts'
 import {
   type Cluster,
   type ClusterKind,
@@ -13,9 +15,7 @@ import {
   leaderOf,
   untilListening,
 } from './cluster-node.ts'
-import { type TempFolder, tempFolder } from './files.ts'
 import { givenCluster } from './given-cluster.ts'
-import { undoIfInterrupted } from './run-folder.ts'
 
 const ZOOKEEPER_JAR = '/usr/share/java/zookeeper.jar'
 

@@ -1,7 +1,7 @@
 /** The interfaces through which fault tests control an etcd or ZooKeeper cluster. */
 import { connect } from 'node:net'
-import { isListening } from './ports.ts'
-import { until } from './wait.ts'
+import { isListening } from '../ports.ts'
+import { until } from '../wait.ts'
 
 export type ClusterKind = 'etcd' | 'zookeeper'
 
