@@ -69,14 +69,6 @@ export function hasMethods(name: string, value: unknown, what: string, ...method
   return `${name} must be ${what}, got ${show(value)}${lacking}`
 }
 
-/** Accepts a positive number of milliseconds, up to the longest delay that `setTimeout` supports. */
-export function isDuration(name: string, value: unknown): Check {
-  return (
-    (typeof value === 'number' && value > 0 && value <= 2_147_483_647) ||
-    `${name} must be a number of milliseconds above 0 and at most 2147483647, got ${show(value)}`
-  )
-}
-
 const TOKEN_END = 2n ** 63n
 
 /** Accepts a fencing token or an epoch: a non-negative bigint that fits in a signed 64-bit column. */
