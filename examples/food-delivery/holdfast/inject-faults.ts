@@ -1,6 +1,6 @@
 /** Injects faults into the transactions of a service, which does not know about them. */
 import type { OwnTransaction } from 'holdfast'
-import { failpoints } from '../fault-hooks.ts'
+import { failpoints, privateSideOf } from '../fault-hooks.ts'
 import type { Hf } from '../shared/open-holdfast.ts'
 
 /** Runs the work of a business transaction, possibly with another `tx`. */
@@ -69,7 +69,7 @@ export function injectLostCommits(losesCommit: (rateFactor: number) => 'before' 
   }
   return (tx: OwnTransaction): void => {
     const lost = losesCommit(1)
-    if (lost !== undefined) tx.beforeCommit(mark, lost)
+    if (lost !== undefined) privateSideOf(tx).beforeCommit(mark, lost)
   }
 }
 

@@ -1,4 +1,5 @@
 import type { Broker, OwnTransaction } from 'holdfast'
+import { privateSideOf } from '../fault-hooks.ts'
 import type { Hf } from '../shared/open-holdfast.ts'
 
 /** The mechanisms that `--without` can disable. */
@@ -15,44 +16,36 @@ export const PREVENTS = {
   version: 'outdatedPrice',
 } as const satisfies Record<Mechanism, string>
 
-/** An internal method of Holdfast's transactions that sends a statement without checking its text. */
-interface Unguarded {
-  runLast(statement: {
-    readonly text: string
-    readonly values: readonly []
-    readonly prepare: false
-  }): Promise<unknown>
-}
-
 /**
  * `--without transaction`: commits each statement separately, as if every query went directly to the pool.
  * `maybeDisconnect` runs after each statement and may throw to simulate a lost connection.
  */
 export function withAutocommit(tx: OwnTransaction, maybeDisconnect: () => void): OwnTransaction {
   // The public methods reject COMMIT and BEGIN inside a transaction. `runLast` bypasses that check.
-  const { runLast } = tx as unknown as Unguarded
-  const run = (text: string): Promise<unknown> => runLast.call(tx, { text, values: [], prepare: false })
+  const open = privateSideOf(tx)
+  const run = (text: string): Promise<unknown> => open.runLast({ text, values: [], prepare: false })
   const autocommit =
     <Arguments extends unknown[], Result>(perform: (...given: Arguments) => Promise<Result>) =>
     async (...given: Arguments): Promise<Result> => {
       const result = await perform(...given)
       await run('commit')
-      await run(tx.store.dialect.singleWriter ? 'begin immediate' : 'begin')
+      await run(open.store.dialect.singleWriter ? 'begin immediate' : 'begin')
       maybeDisconnect()
       return result
     }
-  return {
+  const wrapped: OwnTransaction & Pick<typeof open, 'joined' | 'store' | 'beforeCommit'> = {
     joined: false,
-    store: tx.store,
+    store: open.store,
     signal: tx.signal,
     attempt: tx.attempt,
     query: autocommit(tx.query.bind(tx)) as OwnTransaction['query'],
     execute: autocommit(tx.execute.bind(tx)) as OwnTransaction['execute'],
     lockRows: autocommit(tx.lockRows.bind(tx)) as OwnTransaction['lockRows'],
-    beforeCommit: tx.beforeCommit.bind(tx),
+    beforeCommit: open.beforeCommit.bind(tx),
     afterCommit: tx.afterCommit.bind(tx),
     transaction: (work) => work(withAutocommit(tx, maybeDisconnect)),
   }
+  return wrapped
 }
 
 /** `--without outbox`: sends the event after the commit. A crash between commit and send loses the event. */

@@ -1,5 +1,5 @@
 import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
-import type { OwnTransaction } from '../../../packages/holdfast/src/store/store.ts'
+import type { BegunTransaction } from '../../../packages/holdfast/src/store/store.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'
@@ -75,13 +75,13 @@ export function describeCommitAndRollback({ describe, it, expect }: TestKit, fix
     })
 
     it('rejects any use of tx after the transaction has ended', async () => {
-      let leaked: OwnTransaction | undefined
+      let leaked: BegunTransaction | undefined
       await fixture.store.transaction(async (tx) => {
         leaked = tx
       })
-      expect(await codeOf(put(leaked as OwnTransaction, 'late'))).toBe('TRANSACTION_STATE')
+      expect(await codeOf(put(leaked as BegunTransaction, 'late'))).toBe('TRANSACTION_STATE')
       expect(() => leaked?.afterCommit(() => {})).toThrow()
-      expect(await codeOf((leaked as OwnTransaction).transaction(async () => {}))).toBe('TRANSACTION_STATE')
+      expect(await codeOf((leaked as BegunTransaction).transaction(async () => {}))).toBe('TRANSACTION_STATE')
       expect(await ids()).toEqual([])
     })
 

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../../packages/holdfast/src/core/errors/errors.ts'
 import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../../../packages/holdfast/src/store/store.ts'
+import type { BegunTransaction, Store } from '../../../packages/holdfast/src/store/store.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'
@@ -43,8 +43,8 @@ export function describeRetries({ describe, it, expect }: TestKit, fixture: Stor
       await put(fixture.store, 'a')
       for (const fail of [
         () => Promise.reject(new Error('mine')),
-        (tx: OwnTransaction) => put(tx, 'a'),
-        (tx: OwnTransaction) => tx.query('selec'),
+        (tx: BegunTransaction) => put(tx, 'a'),
+        (tx: BegunTransaction) => tx.query('selec'),
       ]) {
         await fixture.store
           .transaction(async (tx) => {

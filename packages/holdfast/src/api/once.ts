@@ -11,7 +11,7 @@ import { storeRecordResult, writeIdempotencyRecord } from '../primitives/idempot
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
 import { sql } from '../store/sql/sql.ts'
-import type { OwnTransaction, TransactionOptions } from '../store/store.ts'
+import type { BegunTransaction, TransactionOptions } from '../store/store.ts'
 import { transactionEntries } from '../store/transaction/transaction-options.ts'
 import type { Internals } from './internals.ts'
 
@@ -131,7 +131,7 @@ function hashOf(input: unknown): string {
  * Takes an advisory lock on the key, and returns true if another transaction has it and has not committed
  * the key. Replays hold the lock too, so a committed key does not count. SQLite has only one writer.
  */
-async function isRunning(tx: OwnTransaction, key: string, scope: string): Promise<boolean> {
+async function isRunning(tx: BegunTransaction, key: string, scope: string): Promise<boolean> {
   if (tx.store.dialect.singleWriter) return false
   const name = JSON.stringify([RECORD_SCOPE, scope, key])
   const rows = await tx.query(

@@ -1,7 +1,7 @@
 import { checkArguments, isFunction, isObject } from '../core/validation/arguments.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
 import { applicationTx } from '../store/orm/application-tx.ts'
-import type { OwnTransaction, Store } from '../store/store.ts'
+import type { BegunTransaction, Store } from '../store/store.ts'
 import { backgroundRecovery } from '../workflows/two-phase/background-recovery.ts'
 import type { DecisionFilter, DecisionRow } from '../workflows/two-phase/decision-log.ts'
 import {
@@ -37,7 +37,7 @@ export interface TwoPhaseCoordinator<P extends TwoPhaseParticipants> {
      */
     select(names: readonly string[] | undefined): {
       readonly stores: readonly Store[]
-      named(open: readonly OwnTransaction[]): never
+      named(open: readonly BegunTransaction[]): never
     }
   }
   /**
@@ -121,7 +121,7 @@ export function createTwoPhase<const P extends TwoPhaseParticipants>(
     )
     return {
       stores: names.map((name) => stores[name] as Store),
-      named: (open: readonly OwnTransaction[]) =>
+      named: (open: readonly BegunTransaction[]) =>
         Object.fromEntries(open.map((tx, index) => [names[index], applicationTx(tx)])) as never,
     }
   }

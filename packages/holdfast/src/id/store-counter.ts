@@ -1,7 +1,7 @@
 import * as v from 'valibot'
 import { storedName } from '../core/validation/option-schemas.ts'
 import { sql } from '../store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../store/store.ts'
+import type { BegunTransaction, Store } from '../store/store.ts'
 import { sequenceNumber } from './layout.ts'
 import { checkFits, type SequenceSource } from './source.ts'
 
@@ -48,7 +48,7 @@ interface BlockRequest {
 
 /** The UPDATE locks the row, so no other generator can advance the counter before the SELECT reads it. */
 async function reserve(
-  tx: OwnTransaction,
+  tx: BegunTransaction,
   { name, instance, count, notBelow }: BlockRequest,
 ): Promise<number> {
   const table = tx.store.table('id_counter')

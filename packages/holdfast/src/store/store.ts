@@ -65,7 +65,7 @@ export interface Store extends AsyncDisposable {
    * @throws AFTER_COMMIT_FAILED (outcome `applied`) if an `afterCommit` hook fails
    */
   transaction<T>(
-    work: (tx: OwnTransaction, attempt: number) => Promise<T>,
+    work: (tx: BegunTransaction, attempt: number) => Promise<T>,
     options?: TransactionOptions,
   ): Promise<T>
 
@@ -121,9 +121,8 @@ export interface LockRowsOptions {
   readonly limit?: number | undefined
 }
 
-/** The members of every transaction, whether Holdfast began it or joined it. */
-export interface TransactionBase {
-  readonly store: Store
+/** The statements that every transaction can run. */
+interface TransactionStatements {
   /** Aborts on timeout or when the caller's signal aborts. Pass it to any operation that may wait. */
   readonly signal: AbortSignal
 
@@ -145,6 +144,11 @@ export interface TransactionBase {
    * option
    */
   lockRows<R extends object = Row>(table: string, where: Where, options?: LockRowsOptions): Promise<R[]>
+}
+
+/** The members of every transaction, whether Holdfast began it or joined it. */
+export interface TransactionBase extends TransactionStatements {
+  readonly store: Store
 
   /**
    * Batches writes: just before COMMIT, `flush` is called once with all items that were queued for it.
@@ -160,9 +164,8 @@ export interface TransactionBase {
 // biome-ignore lint/suspicious/noConfusingVoidType: most functions return nothing
 export type Flush<Item> = (tx: Transaction, items: readonly Item[]) => Promise<Sql | void>
 
-/** A transaction that Holdfast begins, commits and, if necessary, retries. */
-export interface OwnTransaction extends TransactionBase {
-  readonly joined: false
+/** The `tx` of an application without a database library. Holdfast begins, commits and, if necessary, retries it. */
+export interface OwnTransaction extends TransactionStatements {
   /** The number of the current attempt, starting at 1. */
   readonly attempt: number
 
@@ -178,12 +181,18 @@ export interface OwnTransaction extends TransactionBase {
   afterCommit(hook: () => void | Promise<void>): void
 }
 
+/** A transaction that Holdfast has begun, with the members that only the engines use. */
+export interface BegunTransaction extends OwnTransaction, TransactionBase {
+  readonly joined: false
+  transaction<T>(work: (tx: BegunTransaction) => Promise<T>): Promise<T>
+}
+
 /** The application's own transaction, usable during one callback. Holdfast neither commits nor retries it. */
 export interface JoinedTransaction extends TransactionBase {
   readonly joined: true
 }
 
-export type Transaction = OwnTransaction | JoinedTransaction
+export type Transaction = BegunTransaction | JoinedTransaction
 
 /** An open transaction of Holdfast or of the application's library. `callIn` checks it at run time. */
 export type AnyTransaction = Transaction | object
@@ -254,7 +263,7 @@ export interface PreparedTransactions {
    */
   prepare<Result>(
     gid: string,
-    work: (tx: OwnTransaction) => Promise<Result>,
+    work: (tx: BegunTransaction) => Promise<Result>,
     options: PrepareOptions,
   ): Promise<PreparedWork<Result>>
 

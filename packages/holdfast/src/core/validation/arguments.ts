@@ -23,13 +23,6 @@ export function isObject(name: string, value: unknown): Check {
   )
 }
 
-/** Like `isObject`, for options that are passed on together with `reserved` ones, which the caller sets. */
-export function isOptions(name: string, value: unknown, ...reserved: readonly string[]): Check {
-  if (isObject(name, value) !== true) return isObject(name, value)
-  const given = reserved.find((option) => option in (value as object))
-  return given === undefined || `unknown option "${given}"`
-}
-
 export function isList(name: string, value: unknown): Check {
   return Array.isArray(value) || `${name} must be an array, got ${show(value)}`
 }

@@ -7,7 +7,7 @@ import { after } from '../../core/time/timer.ts'
 import { count, durationMs, type EntriesOf, log } from '../../core/validation/option-schemas.ts'
 import { FailureLogLimiter } from '../../primitives/worker/failure-log-limiter.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../../store/store.ts'
+import type { BegunTransaction, Store } from '../../store/store.ts'
 import { type Labels, SeriesSet } from './series.ts'
 import { type Amount, GAUGES, type Gauge, SOURCES, type Source } from './sources.ts'
 
@@ -95,7 +95,7 @@ export class StoreGauges {
   }
 
   /** Runs a read-only transaction. Returns undefined if it fails. */
-  async #query<T>(signal: AbortSignal, work: (tx: OwnTransaction) => Promise<T>): Promise<T | undefined> {
+  async #query<T>(signal: AbortSignal, work: (tx: BegunTransaction) => Promise<T>): Promise<T | undefined> {
     const { timeoutMs, log } = this.#options
     const options = {
       readOnly: true,

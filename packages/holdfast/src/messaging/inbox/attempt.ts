@@ -5,7 +5,7 @@ import { isHoldfastError } from '../../core/errors/errors.ts'
 import { type Alarm, after } from '../../core/time/timer.ts'
 import { writeIdempotencyRecords } from '../../primitives/idempotency/record.ts'
 import type { Life } from '../../primitives/worker/background.ts'
-import type { OwnTransaction, Store } from '../../store/store.ts'
+import type { BegunTransaction, Store } from '../../store/store.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { claim } from '../queue/claim.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
@@ -103,7 +103,7 @@ export class Attempts {
   }
 
   async #handle(
-    tx: OwnTransaction,
+    tx: BegunTransaction,
     source: MessageSource,
     works: readonly Work[],
     evidence: Evidence,
@@ -141,7 +141,7 @@ export class Attempts {
    * waits for this transaction, and a process that has lost its lease fails before it does any work.
    */
   async #record(
-    tx: OwnTransaction,
+    tx: BegunTransaction,
     { lease }: MessageSource,
     works: readonly Work[],
   ): Promise<readonly Work[]> {
@@ -154,7 +154,7 @@ export class Attempts {
   }
 
   async #call(
-    tx: OwnTransaction,
+    tx: BegunTransaction,
     messages: readonly ReceivedMessage[],
     attempt: number,
     evidence: Evidence,

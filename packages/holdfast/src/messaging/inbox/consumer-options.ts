@@ -3,7 +3,7 @@ import type { Log } from '../../core/diagnostics/log.ts'
 import type { Check } from '../../core/validation/arguments.ts'
 import { count, durationMs, type EntriesOf, oneOf } from '../../core/validation/option-schemas.ts'
 import type { Isolation } from '../../store/sql/dialect.ts'
-import type { OwnTransaction } from '../../store/store.ts'
+import type { BegunTransaction } from '../../store/store.ts'
 import { isolation } from '../../store/transaction/transaction-options.ts'
 import type { Broker } from '../broker/broker.ts'
 import type { ReceivedMessage } from './received-message.ts'
@@ -24,14 +24,14 @@ export interface HandlerContext {
  * that you write or publish through `tx` takes effect only once.
  */
 export type Handler = (
-  tx: OwnTransaction,
+  tx: BegunTransaction,
   message: ReceivedMessage,
   context: HandlerContext,
 ) => Promise<unknown>
 
 /** Handles several messages in one transaction. Messages of one key are in order. */
 export type BatchHandler = (
-  tx: OwnTransaction,
+  tx: BegunTransaction,
   messages: readonly ReceivedMessage[],
   context: HandlerContext,
 ) => Promise<unknown>

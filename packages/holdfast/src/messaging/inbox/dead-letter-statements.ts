@@ -1,7 +1,7 @@
 import { writeIdempotencyRecord } from '../../primitives/idempotency/record.ts'
 import type { LeaseRef } from '../../primitives/lease/lease.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { OwnTransaction, Store, Transaction } from '../../store/store.ts'
+import type { BegunTransaction, Store, Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
 import { matching } from '../dead-letters/dead-letters.ts'
 import { errorColumns, putDeadLetter } from '../dead-letters/insert-dead-letter.ts'
@@ -64,7 +64,7 @@ export async function readDeadKeys(
 
 /** Records that these messages take effect before older dead letters of their keys. */
 export async function markOvertaken(
-  tx: OwnTransaction,
+  tx: BegunTransaction,
   group: string,
   deadKeys: Set<string>,
   works: readonly Work[],

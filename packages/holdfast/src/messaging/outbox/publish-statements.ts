@@ -86,7 +86,7 @@ export async function readBacklog(
  * Returns a subquery with the rows of `outbox` and `outbox_parked`, for use in a FROM clause. `attempts` is
  * null for messages that are not parked.
  */
-export function backlogRows(store: Store): Sql {
+function backlogRows(store: Store): Sql {
   return sql`(select name, partition_no, published_at_ms, attempts from ${store.table('outbox_parked')}
     union all select name, partition_no, published_at_ms, null from ${store.table('outbox')}) as backlog_rows`
 }

@@ -6,7 +6,7 @@ import { requireRevision } from '../../store/migrations/migration-runner.ts'
 import type { InsertColumn } from '../../store/sql/dialect.ts'
 import { replanned } from '../../store/sql/replanned.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
-import type { OwnTransaction, Store, Transaction } from '../../store/store.ts'
+import type { BegunTransaction, Store, Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
 import { partitionOfMessage } from '../broker/partition.ts'
 import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
@@ -111,7 +111,7 @@ const REGISTER_MS = 300_000
 export async function registerGroup(store: Store, wanted: NewGroup, signal: AbortSignal): Promise<bigint> {
   const find = sql`select id, partitions from ${store.table('queue_group')} where topic = ${wanted.topic} and group_name = ${wanted.group}`
   type Found = { id: string | bigint; partitions: number }
-  const create = async (tx: OwnTransaction): Promise<Found> => {
+  const create = async (tx: BegunTransaction): Promise<Found> => {
     await requireRevision(tx, queueTables)
     await lockTopic(tx, wanted.topic)
     return (

@@ -1,7 +1,7 @@
 import { HoldfastError, isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
 import { orAbort } from '../../core/time/abort.ts'
 import { presentAll } from '../../primitives/fence/fence.ts'
-import type { OwnTransaction, Store } from '../../store/store.ts'
+import type { BegunTransaction, Store } from '../../store/store.ts'
 import { runSteps } from '../../store/transaction/steps.ts'
 import type { Message, Publisher, PublishResult } from '../broker/broker.ts'
 import { checkMessage } from '../broker/check.ts'
@@ -102,7 +102,7 @@ export async function publishBatch(
     const origin = call.publisher?.origin
     const serverRun = origin && (await orAbort(target.origins.confirm(origin, leftMs()), call.signal))
     try {
-      const appendFenced = async (tx: OwnTransaction) => {
+      const appendFenced = async (tx: BegunTransaction) => {
         if (target.source !== undefined && call.publisher)
           await checkRelayEpoch(tx, target.source, call.publisher)
         await append(tx, messages, serverRun)
@@ -122,7 +122,7 @@ export async function publishBatch(
 
 /** Throws STALE_FENCE if another relay has taken over. The lease's epoch serves as the fencing token. */
 async function checkRelayEpoch(
-  tx: OwnTransaction,
+  tx: BegunTransaction,
   source: string,
   { scope, partition, epoch, owner }: Publisher,
 ): Promise<void> {

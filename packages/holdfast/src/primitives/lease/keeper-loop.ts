@@ -21,7 +21,7 @@ import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { isPermanent } from '../../core/errors/errors.ts'
 import { aborted } from '../../core/time/abort.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../../store/store.ts'
+import type { BegunTransaction, Store } from '../../store/store.ts'
 import type { Life } from '../worker/background.ts'
 import { acquireAll } from './acquire.ts'
 import { type HeldLease, KeptLease } from './held-lease.ts'
@@ -220,7 +220,7 @@ export class KeptLeases {
     }
   }
 
-  #write(work: (tx: OwnTransaction) => Promise<unknown>): Promise<unknown> {
+  #write(work: (tx: BegunTransaction) => Promise<unknown>): Promise<unknown> {
     return this.#store.transaction(work, {
       isolation: 'read-committed',
       urgent: true,

@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { type Control, controlOf } from '../sql/control.ts'
 import { refuseTransactionControl } from '../sql/forbidden-statements.ts'
-import type { OwnTransaction } from '../store.ts'
+import type { BegunTransaction } from '../store.ts'
 
 /** Maps each lent connection to the `BorrowedClient` that connects it to its Holdfast transaction. */
 export const borrowedClients = new WeakMap<object, BorrowedClient>()
@@ -18,7 +18,7 @@ interface Savepoint {
 }
 
 /** The transaction that a lent connection belongs to. */
-export interface ClientOwner extends OwnTransaction {
+export interface ClientOwner extends BegunTransaction {
   /** Throws if the transaction cannot run a statement now. */
   assertOpen(): void
   /** Runs a statement of the lent connection. */

@@ -3,7 +3,7 @@ import type { ClientOwner } from '../engine/borrowed-client.ts'
 import { BorrowedClient, borrowedClients } from '../engine/borrowed-client.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { Membership, Session } from '../engine/engine.ts'
-import type { OwnTransaction, Store } from '../store.ts'
+import type { BegunTransaction, Store } from '../store.ts'
 import { Scope } from './scope.ts'
 
 /** The `tx` of a transaction that Holdfast began. Each nested transaction has its own instance. */
@@ -101,7 +101,7 @@ export class OwnScope extends Scope implements ClientOwner {
     this.#inner?.end()
   }
 
-  async transaction<T>(work: (tx: OwnTransaction) => Promise<T>): Promise<T> {
+  async transaction<T>(work: (tx: BegunTransaction) => Promise<T>): Promise<T> {
     this.assertOpen()
     this.setNested(true)
     const savepoint = `holdfast_${this.#depth + 1}`

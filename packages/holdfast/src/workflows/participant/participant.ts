@@ -29,7 +29,7 @@ import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
 import { pruneIdempotencyRecords } from '../../primitives/idempotency/prune.ts'
-import type { OwnTransaction, Store, Transaction, TransactionOptions } from '../../store/store.ts'
+import type { BegunTransaction, Store, Transaction, TransactionOptions } from '../../store/store.ts'
 import { type BarrierVerdict, decideStepCall, stepRowsToInsert, verdictFromInserts } from './barrier-rules.ts'
 import { deleteStepRows, findPhaseRows, passGate, stepRowKey } from './gate.ts'
 import { encodeBarrierResult, encodeRefusal } from './result-encoding.ts'
@@ -86,7 +86,7 @@ export interface Participant {
    */
   transaction<Result>(
     call: StepCall,
-    work: (tx: OwnTransaction, context: StepContext) => Promise<Result>,
+    work: (tx: BegunTransaction, context: StepContext) => Promise<Result>,
     options?: Omit<TransactionOptions, 'readOnly'>,
   ): Promise<StepOutcome<Result>>
 
@@ -161,7 +161,7 @@ export function createParticipant(store: Store, name: string): Participant {
 
   async function transaction<Result>(
     call: StepCall,
-    work: (tx: OwnTransaction, context: StepContext) => Promise<Result>,
+    work: (tx: BegunTransaction, context: StepContext) => Promise<Result>,
     given: Omit<TransactionOptions, 'readOnly'> = {},
   ): Promise<StepOutcome<Result>> {
     try {

@@ -9,7 +9,7 @@ import type { SchemaInput, StandardSchemaV1 } from '../../core/validation/standa
 import type { OutboundMessage } from '../../messaging/outbox/message.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { ThriftClientTls } from '../../primitives/thrift/client-connection.ts'
-import type { OwnTransaction, Store } from '../../store/store.ts'
+import type { BegunTransaction, OwnTransaction, Store } from '../../store/store.ts'
 import type { RunOptions } from '../two-phase/options.ts'
 import type { TwoPhase } from '../two-phase/two-phase.ts'
 import type { RetryPolicy } from './attempts/retry-policy.ts'
@@ -101,7 +101,7 @@ export interface StepCoordinator<Txs> {
     readonly engine: TwoPhase
     select(names: readonly string[] | undefined): {
       readonly stores: readonly Store[]
-      named(open: readonly OwnTransaction[]): never
+      named(open: readonly BegunTransaction[]): never
     }
   }
   transaction(work: (transactions: Txs) => never): unknown

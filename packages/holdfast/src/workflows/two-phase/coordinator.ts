@@ -28,7 +28,7 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import type { Sql } from '../../store/sql/sql.ts'
-import type { OwnTransaction, PreparedWork, Store, Transaction } from '../../store/store.ts'
+import type { BegunTransaction, PreparedWork, Store, Transaction } from '../../store/store.ts'
 import { isRetriable } from '../../store/transaction/is-retriable.ts'
 import {
   type CommitDecision,
@@ -76,11 +76,11 @@ interface RunContext {
  */
 export async function runTwoPhase<Result>(
   members: readonly NamedStore[],
-  work: (txs: readonly OwnTransaction[]) => Promise<Result>,
+  work: (txs: readonly BegunTransaction[]) => Promise<Result>,
   context: RunContext,
 ): Promise<Result> {
   const attempt = new TwoPhaseAttempt(context)
-  const txs: OwnTransaction[] = []
+  const txs: BegunTransaction[] = []
   try {
     // Acquire connections one at a time, sorted by name. Otherwise two transactions could each hold the last
     // connection of one pool and wait for the other pool until they time out.
@@ -128,9 +128,9 @@ class TwoPhaseAttempt {
   }
 
   /** Opens the transaction of one participant. */
-  begin(member: NamedStore): Promise<OwnTransaction> {
+  begin(member: NamedStore): Promise<BegunTransaction> {
     const isLog = member.store === this.#context.logStore
-    const arrived = deferred<OwnTransaction>()
+    const arrived = deferred<BegunTransaction>()
     const running = isLog ? this.#runOnLog(arrived.resolve) : this.#runPreparing(member, arrived.resolve)
     running.catch((error: unknown) => this.#failed.reject(error))
     if (isLog) this.#deciding = running as Promise<void>
@@ -150,7 +150,7 @@ class TwoPhaseAttempt {
     return Promise.allSettled([...this.#preparing.map((p) => p.running), this.#deciding])
   }
 
-  #runPreparing(member: NamedStore, arrive: (tx: OwnTransaction) => void): Promise<PreparedWork<void>> {
+  #runPreparing(member: NamedStore, arrive: (tx: BegunTransaction) => void): Promise<PreparedWork<void>> {
     const { name: participant, store } = member
     const { prepared } = store
     if (prepared === undefined)
@@ -172,7 +172,7 @@ class TwoPhaseAttempt {
     return formatGid({ log: this.#context.identity.id, id: this.#id, participant: name })
   }
 
-  #runOnLog(arrive: (tx: OwnTransaction) => void): Promise<void> {
+  #runOnLog(arrive: (tx: BegunTransaction) => void): Promise<void> {
     return this.#context.logStore.transaction(
       async (tx) => {
         arrive(tx)
@@ -238,7 +238,7 @@ class TwoPhaseAttempt {
     })
   }
 
-  async #decideCommit(tx: OwnTransaction): Promise<void> {
+  async #decideCommit(tx: BegunTransaction): Promise<void> {
     if (this.#databases.size === 0) return
     await failpoint('two-phase.deciding')
     tx.beforeCommit(decideLast, this.#row())

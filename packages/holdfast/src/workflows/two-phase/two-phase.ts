@@ -3,7 +3,7 @@ import { consoleLog } from '../../core/diagnostics/log.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import type { RetryOptions } from '../../core/validation/retry-option.ts'
-import type { OwnTransaction, Store } from '../../store/store.ts'
+import type { BegunTransaction, Store } from '../../store/store.ts'
 import { DEFAULT_RETRY, DEFAULT_TIMEOUT_MS } from '../../store/transaction/transaction-options.ts'
 import { canRetryTwoPhase, isLateDecision, type NamedStore, runTwoPhase } from './coordinator.ts'
 import { DecisionFinisher } from './decision-finisher.ts'
@@ -32,7 +32,7 @@ import {
 import { checkCanPrepare, type LogIdentity, openLog } from './setup.ts'
 
 /** One transaction for each store, in the same order as the stores. */
-export type TransactionsOf<Stores extends readonly unknown[]> = { [I in keyof Stores]: OwnTransaction }
+export type TransactionsOf<Stores extends readonly unknown[]> = { [I in keyof Stores]: BegunTransaction }
 
 interface RunSettings extends Omit<RunOptions, 'retry'> {
   readonly retry?: RetryOptions

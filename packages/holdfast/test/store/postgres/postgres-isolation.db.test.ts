@@ -5,7 +5,7 @@ import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Isolation } from '../../../src/store/sql/dialect.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../../../src/store/store.ts'
+import type { BegunTransaction, Store } from '../../../src/store/store.ts'
 
 let database: FreshPool
 let store: Store
@@ -24,17 +24,17 @@ const balances = async (): Promise<Record<string, number>> => {
   const rows = await store.query<{ id: string; balance: string }>('select id, balance from account')
   return Object.fromEntries(rows.map((row) => [row.id, Number(row.balance)]))
 }
-const read = async (tx: OwnTransaction, id: string): Promise<number> => {
+const read = async (tx: BegunTransaction, id: string): Promise<number> => {
   const [row] = await tx.query<{ balance: string }>(sql`select balance from account where id = ${id}`)
   return Number(row?.balance)
 }
-const write = (tx: OwnTransaction, id: string, balance: number): Promise<number> =>
+const write = (tx: BegunTransaction, id: string, balance: number): Promise<number> =>
   tx.execute(sql`update account set balance = ${balance} where id = ${id}`)
 
 /** Both transactions read before either writes; the second writes after the first has committed. */
 async function race(
   isolation: Isolation,
-  work: (tx: OwnTransaction, who: 0 | 1, bothRead: () => Promise<void>) => Promise<void>,
+  work: (tx: BegunTransaction, who: 0 | 1, bothRead: () => Promise<void>) => Promise<void>,
 ): Promise<PromiseSettledResult<void>[]> {
   let arrived = 0
   let open!: () => void
@@ -57,7 +57,7 @@ async function race(
   return Promise.allSettled([first, second])
 }
 
-const withdraw = (tx: OwnTransaction, bothRead: () => Promise<void>): Promise<void> =>
+const withdraw = (tx: BegunTransaction, bothRead: () => Promise<void>): Promise<void> =>
   read(tx, 'a').then(async (balance) => {
     await bothRead()
     await write(tx, 'a', balance - 30)
@@ -65,7 +65,7 @@ const withdraw = (tx: OwnTransaction, bothRead: () => Promise<void>): Promise<vo
 
 /** Each transaction checks that a + b >= 100 will still hold, and then empties a different account. */
 const withdrawIfCovered = async (
-  tx: OwnTransaction,
+  tx: BegunTransaction,
   who: 0 | 1,
   bothRead: () => Promise<void>,
 ): Promise<void> => {

@@ -5,7 +5,7 @@ import { postgres } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import type { LockStrength } from '../../../src/store/sql/dialect.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../../../src/store/store.ts'
+import type { BegunTransaction, Store } from '../../../src/store/store.ts'
 
 let database: FreshPool
 let store: Store
@@ -22,7 +22,7 @@ beforeEach(async () => {
 
 /** Locks the rows in a new transaction. Returns a function that releases them. */
 async function hold(
-  where: Parameters<OwnTransaction['lockRows']>[1],
+  where: Parameters<BegunTransaction['lockRows']>[1],
   strength: LockStrength = 'update',
 ): Promise<() => Promise<void>> {
   let release!: () => void

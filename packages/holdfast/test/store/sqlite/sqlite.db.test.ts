@@ -7,7 +7,7 @@ import { sqlite } from '../../../../../test/support/store-engines.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { SqliteDatabaseLike } from '../../../src/store/sqlite/sqlite-client.ts'
-import type { JoinedTransaction, OwnTransaction, Store } from '../../../src/store/store.ts'
+import type { BegunTransaction, JoinedTransaction, Store } from '../../../src/store/store.ts'
 import { join } from '../orm/join.ts'
 
 type Options = Partial<Parameters<typeof sqlite>[0]>
@@ -243,7 +243,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
         await tx.lockRows('item', sql`1 = 1`)
         await within()
       })
-    const lock = (tx: OwnTransaction, wait: 'nowait' | { waitTimeoutMs: number }) =>
+    const lock = (tx: BegunTransaction, wait: 'nowait' | { waitTimeoutMs: number }) =>
       tx.lockRows('item', { id: 'a' }, { wait })
 
     it('applies nowait and waitTimeoutMs within one store and between two stores', async () => {

@@ -10,7 +10,7 @@ import { toNodeHandler } from '../../../src/api/http/to-node-handler.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { idempotencyTables } from '../../../src/primitives/idempotency/tables.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../../../src/store/store.ts'
+import type { BegunTransaction, Store } from '../../../src/store/store.ts'
 import { type HttpStep, stepRoute } from '../../../src/workflows/participant/http/answer-step.ts'
 import { createParticipant, type Participant } from '../../../src/workflows/participant/participant.ts'
 import { serve as serveHono } from './hono-server.ts'
@@ -31,7 +31,7 @@ export async function prepareAccounts(store: Store): Promise<void> {
 }
 
 async function change(
-  tx: OwnTransaction,
+  tx: BegunTransaction,
   { account, outcome }: Input,
   by: { balance?: number; held?: number; applied?: number },
 ): Promise<{ balance: number }> {

@@ -6,7 +6,7 @@ import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, isName } from '../../../core/validation/arguments.ts'
 import { changeDeadLetters, matching } from '../../../messaging/dead-letters/dead-letters.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
-import type { OwnTransaction } from '../../../store/store.ts'
+import type { BegunTransaction } from '../../../store/store.ts'
 import { forceCompensate, fork, retrySaga, skipStep } from '../../../workflows/saga/admin/operator-actions.ts'
 import { sagaHandle } from '../../../workflows/saga/handle.ts'
 import { SAGA_ID_LENGTH_MAX } from '../../../workflows/saga/journal/rows.ts'
@@ -170,7 +170,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
   }
 }
 
-function applyToSaga(tx: OwnTransaction, request: SagaRequest, id: string): Promise<unknown> {
+function applyToSaga(tx: BegunTransaction, request: SagaRequest, id: string): Promise<unknown> {
   if (request.action === 'sagas.signal')
     return sendSignal(tx.store, id, request.name, request.payload, { tx })
   if (request.action === 'sagas.cancel') return sagaHandle(tx.store, id).cancel({ tx })

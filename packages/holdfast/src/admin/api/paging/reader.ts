@@ -2,7 +2,7 @@ import { asOwnWork } from '../../../core/diagnostics/channels.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { replanned } from '../../../store/sql/replanned.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../../../store/store.ts'
+import type { BegunTransaction, Store } from '../../../store/store.ts'
 import type { Count, Redact } from '../model.ts'
 import type { ResolvedAdmin } from '../options.ts'
 
@@ -61,7 +61,7 @@ export function createContext(store: Store, options: ResolvedAdmin): Context {
 
 /** Returns a reader that runs in `tx`, or null if the tables of `part` are not installed. */
 export async function readerIn(
-  tx: OwnTransaction,
+  tx: BegunTransaction,
   part: string,
   timeoutMs: number,
 ): Promise<BoundedReader | null> {
@@ -89,7 +89,7 @@ function settings({ dialect }: Store, timeoutMs: number): Sql {
  * Returns a store that runs its reads and transactions inside `tx`. Functions that expect a `Store` then
  * share the time limit and the row locks of `tx`.
  */
-export function storeIn(tx: OwnTransaction): Store {
+export function storeIn(tx: BegunTransaction): Store {
   const query: Store['query'] = (statement, values) =>
     tx.query(typeof statement === 'string' ? statement : replanned(statement), values)
   return { ...tx.store, transaction: (work) => work(tx, 1), read: query, query }

@@ -5,13 +5,13 @@ import { encodeResult } from '../../../core/validation/codec.ts'
 import { readBody } from '../../../core/validation/read-body.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
 import { applicationTx } from '../../../store/orm/application-tx.ts'
-import type { OwnTransaction } from '../../../store/store.ts'
+import type { BegunTransaction } from '../../../store/store.ts'
 import type { Participant, StepContext } from '../participant.ts'
 import { isForward, type StepPhase } from '../step.ts'
 import { answerOfError, invalidCall, readStepHeaders, STEP_HEADERS } from './wire.ts'
 
 /** Runs one phase of a step. The handler must make all its changes through `tx`. */
-export type StepHandler<Input, Tx = OwnTransaction, Result = unknown, Forward = undefined> = (
+export type StepHandler<Input, Tx = BegunTransaction, Result = unknown, Forward = undefined> = (
   tx: Tx,
   input: Input,
   context: StepContext<Forward>,
@@ -23,7 +23,7 @@ export type StepHandler<Input, Tx = OwnTransaction, Result = unknown, Forward = 
  * The input of `compensate`, `confirm` and `cancel` is not validated, because these calls must eventually
  * succeed.
  */
-export interface HttpStep<Input = unknown, Tx = OwnTransaction, Result = unknown> {
+export interface HttpStep<Input = unknown, Tx = BegunTransaction, Result = unknown> {
   /** If set, the endpoint rejects calls with any other step name. */
   readonly step?: string
   /** Validates the input of `do` and `try`. Invalid input is rejected with STEP_INVALID. */
@@ -43,7 +43,7 @@ export interface HttpStep<Input = unknown, Tx = OwnTransaction, Result = unknown
  * Returns a route that reads the headers, runs the phase through the barrier, and responds. It never rejects.
  * `log` receives the errors that cause 5xx responses, which do not reveal these errors to the caller.
  */
-export function stepRoute<Input, Tx = OwnTransaction, Result = unknown>(
+export function stepRoute<Input, Tx = BegunTransaction, Result = unknown>(
   participant: Participant,
   given: HttpStep<Input, Tx, Result>,
   log?: Logger,

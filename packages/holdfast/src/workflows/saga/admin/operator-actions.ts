@@ -3,7 +3,7 @@
 import { parseError } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../../../store/store.ts'
+import type { BegunTransaction, Store } from '../../../store/store.ts'
 import type { CompensationCause } from '../execution/cancellation.ts'
 import type { StuckReason } from '../execution/saga-run.ts'
 import { insertCalls, insertDecision, readCalls } from '../journal/call-statements.ts'
@@ -43,7 +43,7 @@ export function retrySaga(store: Store, id: string): Promise<void> {
  * Runs a failed saga again under its id, as a new incarnation without a time limit. The calls that were
  * compensated or have ended the saga run again. All other calls keep their outcome.
  */
-async function restart(tx: OwnTransaction, saga: Found): Promise<void> {
+async function restart(tx: BegunTransaction, saga: Found): Promise<void> {
   const calls = await callsOf(tx, saga)
   const { during } = parseError(saga.reason ?? '')
   const failed = calls.find(({ step }) => during === `step "${step}"`)
@@ -78,7 +78,11 @@ async function restart(tx: OwnTransaction, saga: Found): Promise<void> {
 }
 
 /** Deletes the children of these calls with their descendants, so that their ids can be used again. */
-async function removeChildren(tx: OwnTransaction, parent: SagaRow, calls: readonly CallRow[]): Promise<void> {
+async function removeChildren(
+  tx: BegunTransaction,
+  parent: SagaRow,
+  calls: readonly CallRow[],
+): Promise<void> {
   for (const id of childIdsOf(parent, calls)) {
     const child = await findSagaRow(tx, id)
     if (child?.parentId !== parent.id) continue
@@ -184,7 +188,7 @@ export function fork(
 
 /** Inserts a saga that continues `saga` with the calls `kept`. Returns its incarnation. */
 async function insertCopy(
-  tx: OwnTransaction,
+  tx: BegunTransaction,
   saga: Found,
   id: string,
   calls: readonly CallRow[],
@@ -221,7 +225,7 @@ async function insertCopy(
   return incarnation
 }
 
-async function callsOf(tx: OwnTransaction, { incarnation }: SagaRow): Promise<CallRow[]> {
+async function callsOf(tx: BegunTransaction, { incarnation }: SagaRow): Promise<CallRow[]> {
   return (await readCalls(tx, [incarnation])).get(incarnation) ?? []
 }
 
@@ -233,7 +237,7 @@ function childIdsOf(parent: SagaRow, calls: readonly CallRow[]): string[] {
 
 /** Makes a fork the parent of the children whose calls it has copied, and passes on the news of their ends. */
 async function adoptChildren(
-  tx: OwnTransaction,
+  tx: BegunTransaction,
   original: SagaRow,
   { id, incarnation }: Pick<SagaRow, 'id' | 'incarnation'>,
   copies: readonly CallRow[],
@@ -251,17 +255,17 @@ async function adoptChildren(
   )
 }
 
-const change = (store: Store, work: (tx: OwnTransaction) => Promise<void>): Promise<void> =>
+const change = (store: Store, work: (tx: BegunTransaction) => Promise<void>): Promise<void> =>
   store.transaction(work, { isolation: 'read-committed' })
 
-async function lockSagaRow(tx: OwnTransaction, id: string): Promise<Found> {
+async function lockSagaRow(tx: BegunTransaction, id: string): Promise<Found> {
   const saga = await findSagaRow(tx, id)
   if (saga === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
   return saga
 }
 
 /** Locks the saga's row if it exists. */
-async function findSagaRow(tx: OwnTransaction, id: string): Promise<Found | undefined> {
+async function findSagaRow(tx: BegunTransaction, id: string): Promise<Found | undefined> {
   const { table, dialect } = tx.store
   const [row] = await tx.query<
     StoredSaga & { reason: string | null; input_hash: string | null; ended_at_ms: unknown; cause: unknown }
@@ -278,21 +282,21 @@ async function findSagaRow(tx: OwnTransaction, id: string): Promise<Found | unde
   }
 }
 
-async function isUnfinished(tx: OwnTransaction, id: string): Promise<boolean> {
+async function isUnfinished(tx: BegunTransaction, id: string): Promise<boolean> {
   const rows = await tx.query(
     sql`select 1 from ${tx.store.table('saga')} where id = ${id} and ended_at_ms is null`,
   )
   return rows.length > 0
 }
 
-async function lockStuck(tx: OwnTransaction, id: string): Promise<Found> {
+async function lockStuck(tx: BegunTransaction, id: string): Promise<Found> {
   const saga = await lockSagaRow(tx, id)
   if (saga.state !== 'stuck')
     throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" is ${saga.state}, not stuck` })
   return saga
 }
 
-async function resume(tx: OwnTransaction, { id, incarnation }: Found): Promise<void> {
+async function resume(tx: BegunTransaction, { id, incarnation }: Found): Promise<void> {
   const { table } = tx.store
   await tx.execute(
     sql`update ${table('saga_call')} set attempts = 0, failures = 0, due_at_ms = null where incarnation = ${incarnation} and attempts > 0`,

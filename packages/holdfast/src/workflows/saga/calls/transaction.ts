@@ -1,7 +1,7 @@
 import { checkArguments, isFunction } from '../../../core/validation/arguments.ts'
 import { INTERNALS } from '../../../core/validation/private-keys.ts'
 import { applicationTx } from '../../../store/orm/application-tx.ts'
-import type { OwnTransaction, Store } from '../../../store/store.ts'
+import type { BegunTransaction, Store } from '../../../store/store.ts'
 import { checkStepCall } from '../../participant/call-options.ts'
 import type { Participant } from '../../participant/participant.ts'
 import type { StepCall } from '../../participant/step.ts'
@@ -18,7 +18,7 @@ import { type CallRow, STAGE } from '../journal/rows.ts'
 import { encodeSagaResult } from '../journal/value.ts'
 import { commonSpec, perform, RecordedByAttempt, settledAs } from './perform.ts'
 
-type TransactionFunction = (tx: OwnTransaction, context: AttemptContext) => Promise<unknown>
+type TransactionFunction = (tx: BegunTransaction, context: AttemptContext) => Promise<unknown>
 
 /**
  * Runs a transaction that takes effect exactly once. On the store of the saga's journal, the

@@ -1,6 +1,6 @@
 import { checkArguments, isFunction, isOneOf } from '../../../core/validation/arguments.ts'
 import { INTERNALS } from '../../../core/validation/private-keys.ts'
-import type { OwnTransaction, Store } from '../../../store/store.ts'
+import type { BegunTransaction, Store } from '../../../store/store.ts'
 import { ISOLATION_LEVELS } from '../../../store/transaction/transaction-options.ts'
 import { checkStepCall } from '../../participant/call-options.ts'
 import type { Participant } from '../../participant/participant.ts'
@@ -11,7 +11,7 @@ import type { BranchPosition } from '../execution/branch-position.ts'
 import { commonSpec, perform } from './perform.ts'
 
 type TwoPhaseFunction = (
-  txs: readonly OwnTransaction[],
+  txs: readonly BegunTransaction[],
   context: AttemptContext,
   forward: unknown,
 ) => Promise<unknown>
@@ -120,7 +120,7 @@ async function decideOnce(
     withLog,
     (txs) =>
       barrier.run(
-        txs[withLog.indexOf(log)] as OwnTransaction,
+        txs[withLog.indexOf(log)] as BegunTransaction,
         { saga, step, phase, epoch, applied },
         ({ forward }) => {
           signal.throwIfAborted()

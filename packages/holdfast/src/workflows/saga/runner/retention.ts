@@ -1,7 +1,7 @@
 import type { Life } from '../../../primitives/worker/background.ts'
 import { every } from '../../../primitives/worker/every.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../../../store/store.ts'
+import type { BegunTransaction, Store } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
 import type { Barriers } from '../execution/barriers.ts'
 
@@ -89,7 +89,7 @@ export interface EndedSaga {
   readonly incarnation: unknown
 }
 
-export async function removeSagas(tx: OwnTransaction, sagas: readonly EndedSaga[]): Promise<void> {
+export async function removeSagas(tx: BegunTransaction, sagas: readonly EndedSaga[]): Promise<void> {
   if (sagas.length === 0) return
   const { isOneOf } = tx.store.dialect
   const { table } = tx.store
