@@ -126,8 +126,7 @@ export function describeCommitAndRollback({ describe, it, expect }: TestKit, fix
       expect(await ids()).toContain('c; commit')
     })
 
-    it('rejects a callback or hook that is not a function, and commits nothing', async () => {
-      expect(await codeOf(fixture.store.transaction(undefined as never))).toBe('CONFIG_INVALID')
+    it('rejects a hook that is not a function, and commits nothing', async () => {
       const failed = fixture.store.transaction(async (tx) => {
         await put(tx, 'a')
         tx.afterCommit(undefined as never)

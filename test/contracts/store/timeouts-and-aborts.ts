@@ -1,5 +1,4 @@
 import { HoldfastError } from '../../../packages/holdfast/src/core/errors/errors.ts'
-import type { Isolation } from '../../../packages/holdfast/src/store/sql/dialect.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'
@@ -82,18 +81,6 @@ export function describeTimeoutsAndAborts({ describe, it, expect }: TestKit, fix
       await new Promise(setImmediate)
       process.off('warning', listen)
       expect(warnings).toEqual([])
-    })
-
-    it('reports all invalid options in one error', async () => {
-      const options = {
-        timeoutMs: -1,
-        retry: { maxAttempts: 1.5 },
-        isolation: 'chaos' as Isolation,
-        timeout: 5,
-      }
-      const error = await fixture.store.transaction(async () => {}, options).catch((e) => e)
-      expect(error).toMatchObject({ code: 'CONFIG_INVALID', outcome: 'not-applied' })
-      expect(error.details.problems).toHaveLength(4)
     })
   })
 }

@@ -39,7 +39,7 @@ it('does not use reserved words as column names', async () => {
   expect(columns.filter(({ name }) => RESERVED.has(name)).map(({ place }) => place)).toEqual([])
 })
 
-it('accepts effect keys up to 768 characters, which are 3,072 bytes, and refuses longer ones', async () => {
+it('accepts keys of idempotency records up to 768 characters, which are 3,072 bytes', async () => {
   await using opened = await freshStore('sqlite')
   const { store } = opened
   const key = {
@@ -49,10 +49,4 @@ it('accepts effect keys up to 768 characters, which are 3,072 bytes, and refuses
   }
   expect((key.scope + key.id + key.phase).length * 4).toBeLessThanOrEqual(3_072)
   expect(await store.transaction((tx) => writeIdempotencyRecord(tx, key))).toEqual({ kind: 'first' })
-  for (const part of ['scope', 'id', 'phase'] as const) {
-    const longer = { ...key, [part]: `${key[part]}x` }
-    await expect(store.transaction((tx) => writeIdempotencyRecord(tx, longer))).rejects.toMatchObject({
-      code: 'CONFIG_INVALID',
-    })
-  }
 })

@@ -126,3 +126,21 @@ it('refuses bad definitions and lists', () => {
   ]
   for (const [message, define] of cases) expect(define).toThrow(message)
 })
+
+it('reports all invalid options of a call in one error', async () => {
+  const { hf } = openShop('sqlite:never-opened.db')
+  const relay = { batchsize: 1, retry: { max: 1 }, minPollIntervalMs: 0 } as never
+  expect(() => hf.worker([], { relay })).toThrow(
+    /^hf.worker: unknown option "relay.batchsize".*unknown option "relay.retry.max".*relay.minPollIntervalMs must be/s,
+  )
+  const options = { timeoutMs: -1, retry: { maxAttempts: 1.5 }, isolation: 'chaos', timeout: 5 } as never
+  const error = await hf.transaction(() => {}, options).catch((thrown) => thrown)
+  expect(error).toMatchObject({ code: 'CONFIG_INVALID', outcome: 'not-applied' })
+  expect(error.details.problems).toHaveLength(4)
+})
+
+it('refuses a key or a scope of once that is too long for the table', async () => {
+  const { hf } = openShop('sqlite:never-opened.db')
+  for (const request of [{ key: 'k'.repeat(401) }, { key: 'k', scope: 's'.repeat(161) }])
+    await expect(hf.once(request, () => {})).rejects.toThrow(/^hf.once: (key|scope) must/)
+})

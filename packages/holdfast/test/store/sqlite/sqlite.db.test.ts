@@ -364,13 +364,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     expect(await ids()).toBe('ac')
   })
 
-  it('reports an invalid connection or parameter as a Holdfast error', async () => {
-    expect(() => sqlite(undefined as never)).toThrow(/open must be a function/)
-    // @ts-expect-error: the options argument is required
-    expect(() => sqlite()).toThrow(/open must be a function/)
-    const none = make({ open: () => undefined as never })
-    expect(await none.query('select 1').catch((e) => e)).toMatchObject({ code: 'CONFIG_INVALID' })
-    await none.close()
+  it('reports an invalid parameter as a Holdfast error', async () => {
     for (const value of [{ a: 1 }, 2n ** 70n]) {
       const failed = await put(store, value as never).catch((e: unknown) => e)
       expect(failed).toMatchObject({ outcome: 'not-applied', code: 'STATEMENT_FAILED' })

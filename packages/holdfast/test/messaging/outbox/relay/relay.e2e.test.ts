@@ -447,12 +447,4 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(seen).toEqual(['"for b"'])
     expect((await a.stats()).backlog).toBe(1)
   })
-
-  it('reports all invalid options in one error', () => {
-    const outbox = createOutbox(store)
-    const wrong = { broker: {}, minPollIntervalMs: -1, batchsize: 5, retry: { max: 3 } } as never
-    expect(() => outbox.relay(wrong)).toThrow(
-      /unknown option "batchsize".*unknown option "retry.max".*broker must be.*minPollIntervalMs must be/s,
-    )
-  })
 })
