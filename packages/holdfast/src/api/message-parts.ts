@@ -8,7 +8,6 @@ import { isPermanent } from '../core/errors/errors.ts'
 import { orAbort } from '../core/time/abort.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
 import { type Consumer, createConsumer } from '../messaging/inbox/consumer.ts'
-import type { ResolvedConsumer } from '../messaging/inbox/consumer-options.ts'
 import { repartition } from '../messaging/inbox/parked-rows.ts'
 import { createRelay } from '../messaging/outbox/relay/relay.ts'
 import type { ResolvedRelayOptions } from '../messaging/outbox/relay/relay-options.ts'
@@ -39,9 +38,12 @@ interface MessagePartsOptions {
   readonly consumers: readonly DefinedConsumer[]
   readonly relay: Omit<ResolvedRelayOptions, 'broker' | 'log'>
   /** The worker's own options, which each consumer receives. */
-  readonly shared: Pick<ResolvedConsumer, 'ttlMs' | 'retentionMs'> & {
+  readonly shared: {
     readonly owner: string | undefined
-  } & Partial<Pick<ResolvedConsumer, 'deadLetterPollIntervalMs'>>
+    readonly ttlMs: number
+    readonly retentionMs: number
+    readonly deadLetterPollIntervalMs?: number
+  }
   /** Starts a part, and adds it to the worker under this name. Without a part, removes the name. */
   setPart(name: string, part?: Background): void
 }

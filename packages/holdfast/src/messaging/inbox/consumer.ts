@@ -59,7 +59,8 @@ const PRUNE_MAX = 1_000
  * Guarantee: messages of one key are handled one after the other, in the order of delivery, by one process at a
  * time. A message that keeps failing becomes a dead letter in the same store.
  *
- * `owner` is its label in `holdfast status`, and need not be unique. The consumer works as soon as the store, its tables and the broker are available, and retries until then.
+ * The consumer works as soon as the store, its tables and the broker are available, and retries until then.
+ * `owner` is its label in `holdfast status`, and need not be unique.
  */
 export function createConsumer(
   store: Store,

@@ -1,7 +1,10 @@
 import type { ChannelCalls } from '../../core/diagnostics/channel-calls.ts'
 import { channels } from '../../core/diagnostics/channels.ts'
 
-/** Runs one attempt and reports it on the tracing channel `holdfast:handle`. `run` returns the number of new messages. */
+/**
+ * Runs one attempt and reports it on the tracing channel `holdfast:handle`. `run` returns the number of new
+ * messages.
+ */
 export function traceHandling(
   call: ChannelCalls['holdfast:handle'],
   run: () => Promise<number>,

@@ -72,8 +72,8 @@ export interface RecordedIds {
 }
 
 /**
- * Writes several idempotency records, each with the guarantee of `writeIdempotencyRecord`. Sends one statement, and a
- * second statement if some idempotency records were already recorded.
+ * Writes several idempotency records, each with the guarantee of `writeIdempotencyRecord`. Sends one
+ * statement, and a second statement if some idempotency records were already recorded.
  * @throws STALE_EPOCH if the lease or one of the idempotency records has a newer epoch
  */
 export async function writeIdempotencyRecords(
@@ -102,8 +102,8 @@ export async function writeIdempotencyRecords(
 }
 
 /**
- * Stores the result of an idempotency record, so that `writeIdempotencyRecord` can return it for duplicates. Call this
- * function only after `writeIdempotencyRecord` has returned `first`, in the same transaction.
+ * Stores the result of an idempotency record, so that `writeIdempotencyRecord` can return it for duplicates.
+ * Call this function only after that function has returned `first`, in the same transaction.
  */
 export async function storeRecordResult(
   tx: Transaction,
