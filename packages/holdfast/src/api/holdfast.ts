@@ -229,6 +229,29 @@ export const HoldfastOptions = v.object({
   context: v.optional(objectWith<ContextCarrier>('an object with capture and restore', 'capture', 'restore')),
 } satisfies EntriesOf<HoldfastOptions>)
 
+/**
+ * Resolves the options of a `holdfast` function. `refusals` has the reason for each option that this database or
+ * library cannot use, so that no error lists such an option as known.
+ */
+export function resolveHoldfastOptions<Schema extends v.ObjectSchema<v.ObjectEntries, undefined>>(
+  subject: string,
+  schema: Schema,
+  given: unknown = {},
+  refusals: Readonly<Record<string, string | false>> = {},
+): v.InferOutput<Schema> {
+  checkArguments(subject, isObject('options', given))
+  const [usable, entries] = [{ ...(given as Record<string, unknown>) }, { ...schema.entries }]
+  for (const [name, reason] of Object.entries(refusals)) {
+    if (reason === false) continue
+    checkArguments(subject, usable[name] === undefined || reason)
+    delete usable[name]
+    delete entries[name]
+  }
+  return resolveOptions(subject, v.object(entries), usable)
+}
+
+export const NEEDS_SCHEMAS = 'the option schema needs PostgreSQL'
+
 /** `onClose` ends the connections that the caller opened for this object. */
 export function assembleHoldfast<Tx>(
   engine: Engine,
@@ -236,9 +259,7 @@ export function assembleHoldfast<Tx>(
   onClose?: () => Promise<void>,
 ): Holdfast<Tx> {
   const { log } = options
-  const hasSchemas = engine.dialect.name === 'postgres'
-  const { schema = hasSchemas ? DEFAULT_SCHEMA : undefined } = options
-  checkArguments('holdfast', schema === undefined || hasSchemas || 'the option schema needs PostgreSQL')
+  const { schema = engine.dialect.name === 'postgres' ? DEFAULT_SCHEMA : undefined } = options
   const store = createStore(engine, { schema, context: options.context })
   const internals: Internals = {
     store,

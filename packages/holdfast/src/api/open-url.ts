@@ -3,19 +3,19 @@ import { join } from 'node:path'
 import * as v from 'valibot'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { checkArguments } from '../core/validation/arguments.ts'
-import {
-  count,
-  durationMs,
-  type EntriesOf,
-  oneOf,
-  resolveOptions,
-} from '../core/validation/option-schemas.ts'
+import { count, durationMs, type EntriesOf, oneOf } from '../core/validation/option-schemas.ts'
 import type { PgPoolLike } from '../store/postgres/postgres-client.ts'
 import { PostgresEngine } from '../store/postgres/postgres-engine.ts'
 import type { SqliteDatabaseLike } from '../store/sqlite/sqlite-client.ts'
 import { SqliteEngine, type SqliteOptions } from '../store/sqlite/sqlite-engine.ts'
 import type { OwnTransaction } from '../store/store.ts'
-import { assembleHoldfast, type Holdfast, HoldfastOptions } from './holdfast.ts'
+import {
+  assembleHoldfast,
+  type Holdfast,
+  HoldfastOptions,
+  NEEDS_SCHEMAS,
+  resolveHoldfastOptions,
+} from './holdfast.ts'
 
 export interface UrlOptions extends HoldfastOptions, Pick<SqliteOptions, 'synchronous' | 'busyTimeoutMs'> {
   /** PostgreSQL only. The size of the pool. Default 10. */
@@ -44,10 +44,16 @@ export function holdfast(
   const [url, options = {}] = given.length === 0 ? ['sqlite:holdfast.db'] : given
   // The message never repeats the address, which may contain a password.
   checkArguments('holdfast', isAddress(url))
-  const { maxConnections, synchronous, busyTimeoutMs, ...rest } = resolveOptions('holdfast', Options, options)
-  if (url?.startsWith('sqlite:')) {
+  const isSqlite = (url as string).startsWith('sqlite:')
+  const { maxConnections, synchronous, busyTimeoutMs, ...rest } = resolveHoldfastOptions(
+    'holdfast',
+    Options,
+    options,
+    { schema: isSqlite && NEEDS_SCHEMAS },
+  )
+  if (isSqlite) {
     const Database = loadSqliteDriver()
-    const open = () => new Database(url.slice('sqlite:'.length))
+    const open = () => new Database((url as string).slice('sqlite:'.length))
     return assembleHoldfast(new SqliteEngine({ open, synchronous, busyTimeoutMs }), rest)
   }
   const { Pool } = load<{ Pool: new (options: object) => OwnPool }>('pg', 'PostgreSQL needs the package pg')

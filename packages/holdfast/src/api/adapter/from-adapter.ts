@@ -1,15 +1,16 @@
 import * as v from 'valibot'
 import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
-import {
-  type EntriesOf,
-  functionOf,
-  resolveOptions,
-  valueThat,
-} from '../../core/validation/option-schemas.ts'
+import { type EntriesOf, functionOf, valueThat } from '../../core/validation/option-schemas.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
 import { CommitGate } from '../../store/orm/gate.ts'
 import type { DetectedTransaction } from '../../store/orm/link.ts'
-import { assembleHoldfast, type Holdfast, HoldfastOptions } from '../holdfast.ts'
+import {
+  assembleHoldfast,
+  type Holdfast,
+  HoldfastOptions,
+  NEEDS_SCHEMAS,
+  resolveHoldfastOptions,
+} from '../holdfast.ts'
 import type { Adapter, AdapterOptions, BuiltInAdapter } from './adapter.ts'
 import { AdapterEngine } from './adapter-engine.ts'
 import { sendThrough } from './library-session.ts'
@@ -78,14 +79,12 @@ export function connect<Tx>(
   given?: AdapterOptions<Tx>,
   subject = 'holdfast',
 ): Holdfast<Tx> {
-  const { pool, transaction, ...options } = resolveOptions(subject, Options, given)
-  checkArguments(
-    subject,
-    pool === undefined || adapter.database === 'postgres' || 'the option pool needs a PostgreSQL server',
-    transaction === undefined ||
-      adapter.query !== undefined ||
-      `${adapter.name} on SQLite does not support the option transaction`,
-  )
+  const options = resolveHoldfastOptions(subject, Options, given, {
+    schema: adapter.database === 'sqlite' && NEEDS_SCHEMAS,
+    pool: adapter.database !== 'postgres' && 'the option pool needs a PostgreSQL server',
+    transaction:
+      adapter.query === undefined && `${adapter.name} on SQLite does not support the option transaction`,
+  })
   const engine = new AdapterEngine(adapter, given ?? {}, options.log)
   const hf = assembleHoldfast<Tx>(engine, options)
   const internals = hf[INTERNALS]

@@ -144,3 +144,9 @@ it('refuses a key or a scope of once that is too long for the table', async () =
   for (const request of [{ key: 'k'.repeat(401) }, { key: 'k', scope: 's'.repeat(161) }])
     await expect(hf.once(request, () => {})).rejects.toThrow(/^hf.once: (key|scope) must/)
 })
+
+it('does not suggest an option that SQLite cannot use', () => {
+  const open = (options: object) => () => openShop('sqlite:never-opened.db', options)
+  expect(open({ schema: 'a' })).toThrow('holdfast: the option schema needs PostgreSQL')
+  expect(open({ shema: 'a' })).toThrow(/^holdfast: unknown option "shema" \(known: once, /)
+})

@@ -397,9 +397,8 @@ describe.each(setups)('$version $name on $driver', (setup) => {
   }
 
   it('refuses a misspelled option', () => {
-    expect(() => db.connect({ ...on.options, shema: 'a' } as never)).toThrow(
-      /^holdfast: unknown option "shema"/,
-    )
+    const connect = (options: object) => () => db.connect({ ...on.options, ...options })
+    expect(connect({ shema: 'a' })).toThrow(/^(holdfast|fromAdapter): unknown option "shema"/)
   })
 
   it('works with a second holdfast() after a hot reload, and refuses the tx of the first', async () => {
