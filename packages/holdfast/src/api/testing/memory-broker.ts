@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import * as v from 'valibot'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
+import { checkArguments, isName, isObject, isText } from '../../core/validation/arguments.ts'
 import { count, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
 import type {
   Broker,
@@ -69,6 +69,7 @@ export function memoryBroker(
     async publish(batch, { signal }) {
       if (signal.aborted) throw signal.reason
       if (closed) throw new HoldfastError('BROKER_CLOSED', { broker: name })
+      checkArguments('broker.publish', ...batch.map(({ key, id }) => isText('the key or id', key ?? id)))
       const touched = new Set<string>()
       for (const message of batch) {
         const partition = partitionOf(message.key ?? message.id, partitions)

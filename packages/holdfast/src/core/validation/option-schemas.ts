@@ -66,6 +66,8 @@ function fail(subject: string, problems: readonly string[]): never {
 function problemOf(issue: v.BaseIssue<unknown>, schema: AnySchema): string {
   const path = v.getDotPath(issue)
   if (path === null) return issue.message
+  if (issue.type === 'object' && issue.message.startsWith('Invalid type'))
+    return `${path} must be an object, got ${show(issue.input)}`
   // valibot's message for a missing entry is generic. The entry's own schema has a more helpful message.
   const isMissing = issue.type === 'object' && issue.input === undefined
   const entry = isMissing ? path.split('.').reduce(entryOf, schema as AnySchema | undefined) : undefined
@@ -83,6 +85,9 @@ function unknownNames(entries: Entries, given: object, prefix: string): string[]
     if (schema === undefined)
       return [`unknown option "${prefix}${name}" (known: ${Object.keys(entries).join(', ')})`]
     const nested = entriesOf(schema)
+    // valibot accepts an array as an object.
+    if (nested !== undefined && Array.isArray(value))
+      return [`${prefix}${name} must be an object, got an array`]
     return nested !== undefined && isRecord(value) ? unknownNames(nested, value, `${prefix}${name}.`) : []
   })
 }
@@ -203,7 +208,7 @@ export function isAtMost<Options extends Readonly<Record<string, unknown>>>(
   maxName: keyof Options & string,
 ) {
   return v.rawCheck<Options>(({ dataset, addIssue }) => {
-    const values = dataset.value as Readonly<Record<string, unknown>>
+    const values = (dataset.value ?? {}) as Readonly<Record<string, unknown>>
     const [value, max] = [values[name], values[maxName]]
     if (typeof value !== 'number' || typeof max !== 'number' || value <= max) return
     addIssue({ message: `${name} (${value}) must be at most ${maxName} (${max})` })

@@ -56,7 +56,14 @@ export class RunningReplica implements Background {
     if (given.broker !== undefined)
       checkArguments(
         'replica.replication',
-        hasMethods('the result of broker()', this.#broker, 'a broker', 'publish'),
+        hasMethods(
+          'the result of broker()',
+          this.#broker,
+          'a broker',
+          'publish',
+          'subscribe',
+          'partitionsOf',
+        ),
       )
     const { id, log } = replica.options
     const about = { name: 'replica', fields: { replica: id }, clock: replica.store.clock, log }

@@ -76,7 +76,7 @@ export function replyAddressOf(headers: Message['headers']): string | undefined 
   return topic && JSON.stringify([topic, headers[MESSAGE_HEADERS.saga], headers[MESSAGE_HEADERS.step]])
 }
 
-const ReplyAddress = v.tuple([storedName(), v.string(), v.string()])
+const ReplyAddress = v.tuple([storedName(), storedName(Number.POSITIVE_INFINITY), v.string()])
 
 /** @throws CONFIG_INVALID if `replyTo` is not a result of `replyAddressOf`; PAYLOAD_INVALID */
 export function replyMessage(replyTo: string, reply: unknown): OutboundMessage {

@@ -119,6 +119,13 @@ it('refuses bad definitions and lists', () => {
     ['another holdfast()', () => openShop('sqlite:never-opened.db').hf.worker([consumer])],
     ['entry 1 must be', () => hf.worker([consumer, orders as never])],
     ['batchSize must be', () => hf.worker([], { relay: { batchSize: 0 } })],
+    ['relay must be an object, got null', () => hf.worker([], { relay: null as never })],
+    ['queue must be an object, got an array', () => hf.worker([], { queue: [] as never })],
+    ['sagas must be an object, got 5', () => hf.worker([], { sagas: 5 as never })],
+    [
+      'retry must be an object, got null',
+      () => orders.consumer('c', { placed() {} }, { retry: null as never }),
+    ],
     ['inbox.retentionMs must be', () => hf.worker([], { inbox: { retentionMs: -1 } })],
     ['retentionMs must be', () => hf.worker([], { queue: { retentionMs: -1 } })],
     ['unknown option "relay.autostart"', () => hf.worker([], { relay: { autostart: true } as never })],

@@ -108,8 +108,7 @@ it('reads the store once for several scrapes', async () => {
   const transaction = vi.spyOn(db.store, 'transaction')
   await Promise.all([metrics(), metrics()])
   await metrics()
-  // One transaction lists the installed tables, and one reads the name of the database.
-  expect(transaction).toHaveBeenCalledTimes(2)
+  expect(transaction).toHaveBeenCalledOnce()
 })
 
 it('returns counters but no stale gauges while the database is unresponsive or down', async () => {

@@ -1,0 +1,31 @@
+import { replyToSaga } from 'holdfast'
+import { createReplica } from 'holdfast/replica'
+import { memoryBroker } from 'holdfast/testing'
+import { expect, it } from 'vitest'
+import { freshShop } from './shop.ts'
+
+it('refuses a broker for a replica that can only publish', async () => {
+  const { hf } = await freshShop('sqlite')
+  const replica = createReplica(hf, {
+    id: 'a',
+    members: ['a', 'b'],
+    collections: { cart: { merge: 'multi-value' } },
+  })
+  const { publish, close } = memoryBroker()
+  const worker = hf.worker([replica.replication({ broker: () => ({ publish, close }) as never })])
+  await expect(worker.start()).rejects.toThrow(/^replica.replication: .*without subscribe/)
+})
+
+it('refuses a reply address without a saga', async () => {
+  const { hf } = await freshShop('sqlite')
+  const replying = hf.transaction((tx) => replyToSaga(hf, tx, '["replies","","step"]', 1))
+  await expect(replying).rejects.toThrow('replyTo must come from the context of sagaHandler')
+})
+
+it('refuses a key that is not a string in the memory broker', async () => {
+  await using broker = memoryBroker()
+  const message = { id: 'a', key: 5 as never, topic: 't', headers: {}, payload: '1', publishedAtMs: 1 }
+  await expect(broker.publish([message], { signal: AbortSignal.timeout(5_000) })).rejects.toMatchObject({
+    code: 'CONFIG_INVALID',
+  })
+})
