@@ -16,7 +16,7 @@ export interface MetricsOptions {
   readonly timeoutMs?: number | undefined
   /** How long gauge values are cached. Default 5,000. */
   readonly refreshIntervalMs?: number | undefined
-  /** The maximum number of rows that are counted per group, such as a saga name. Default 10,000. */
+  /** The number of rows up to which a query counts. Large groups, such as saga names, share it. Default 10,000. */
   readonly maxRows?: number | undefined
   /** The maximum number of label combinations per metric. Default 200. */
   readonly maxSeries?: number | undefined
@@ -84,7 +84,9 @@ export class StoreGauges {
         if (!tables.some(({ capability }) => capability === (source.capability ?? capability))) continue
         const counted = await this.#query(timeout.signal, async (tx) => {
           const reader = await readerIn(tx, ANY_PART, timeoutMs)
-          return reader === null ? undefined : source.read({ ...reader, maxCount: maxRows })
+          return reader === null
+            ? undefined
+            : source.read({ ...reader, maxCount: maxRows, maxTotalCount: maxRows })
         })
         results.set(source, counted)
       }

@@ -50,7 +50,7 @@ interface Counted<Column extends string> {
 const VALUES_MAX = 200
 const GROUPS_MAX = 1_000
 const SMALL_TABLE = 500
-/** One round of counting reads at most this many times `maxCount` rows. */
+/** By default, one round of counting reads at most this many times `maxCount` rows. */
 const BUDGET = 4
 
 const counted = new WeakMap<BoundedReader, Map<object, unknown>>()
@@ -74,7 +74,7 @@ async function countGroupsUncached<Column extends string>(
   reader: BoundedReader,
   grouping: Grouping<Column>,
 ): Promise<Counted<Column>> {
-  const { maxCount } = reader
+  const { maxCount, maxTotalCount = BUDGET * maxCount } = reader
   if (reader.isExact || !hasIndex(reader, grouping)) return countFirst(reader, grouping, maxCount)
   const small = await countFirst(reader, grouping, Math.min(SMALL_TABLE, maxCount))
   if (!small.hasMore) return small
@@ -82,7 +82,7 @@ async function countGroupsUncached<Column extends string>(
   let groups = await countEach(reader, grouping, keys, Math.min(100, maxCount))
   for (const max of [1_000, 10_000].filter((rows) => rows < maxCount).concat(maxCount)) {
     const large = groups.filter(({ count }) => count.isCapped).map(({ key }) => key)
-    const limit = Math.min(max, Math.floor((BUDGET * maxCount) / large.length))
+    const limit = Math.min(max, Math.floor(maxTotalCount / large.length))
     if (large.length === 0 || (limit < max && totalOf(reader, groups).value >= maxCount)) break
     groups = [
       ...groups.filter(({ count }) => !count.isCapped),

@@ -14,6 +14,8 @@ export interface BoundedReader {
   readonly nowMs: number
   /** The maximum number of rows that a count or a search reads. */
   readonly maxCount: number
+  /** The number of rows that one statement may read to count several groups. Default: a few times `maxCount`. */
+  readonly maxTotalCount?: number
   readonly redact: Redact | undefined
   /** True if nothing is cut off or withheld because of its size. */
   readonly isExact?: boolean
