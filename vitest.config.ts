@@ -50,12 +50,23 @@ const LIBRARIES = 'packages/holdfast/test/integrations/libraries'
 const ONLY_IN_FULL_RUN = [
   // Clusters and sick servers. The default path needs none of these servers.
   '**/concurrency/lock/{clusters,sick-nodes,redis-failover,redis-servers}.fault.test.ts',
-  '**/messaging/broker/{servers-go-back,nats-loses-end,rabbitmq}.fault.test.ts',
+  '**/messaging/broker/{servers-go-back,nats,nats-loses-end,rabbitmq}.fault.test.ts',
+  '**/workflows/two-phase/killed-and-down.fault.test.ts',
+  '**/cli/locks-engines.e2e.test.ts',
   // Other versions of Node.
   'test/package/pack.e2e.test.ts',
   // Long random runs.
   '**/race/search/sleep-sets.e2e.test.ts',
   '**/replication/replica/convergence.fault.test.ts',
+  '**/workflows/saga/model/model.e2e.test.ts',
+  // The long searches of the tools. The tests of their verdicts stay.
+  '**/cli/hunt/{command,proxy,spellings}.e2e.test.ts',
+  '**/race/{own-code,variants,withdraw,isolation,remedy/remedies,search/replay}.e2e.test.ts',
+  '**/race/sandbox/{async-work,http}.e2e.test.ts',
+  // Further examples, and the cleanup after an interrupted test run.
+  'test/demo/{saga,two-phase,replicas}-flow.e2e.test.ts',
+  'test/examples/bank.e2e.test.ts',
+  'test/interrupted/interrupted.fault.test.ts',
   // Without these files, Kafka, Python and the studio run in their short form.
   `${KAFKA}/{leaders.fault,node.fault,secure.db}.test.ts`,
   'test/python/{guides.e2e,hunt,thrift-steps.fault}.test.ts',
