@@ -129,7 +129,7 @@ describe.each(storeKinds)('on %s', (kind) => {
 
   it('drops a message that Python has handled', async () => {
     expect(await peer.commit('handle(db, Event("t", "e", 1, "é"), str, consumer="default")')).toBe(true)
-    const hf = holdfast(url, kind === 'postgres' ? { schema: store.schema ?? 'public' } : {})
+    const hf = holdfast(url)
     onTestFinished(() => hf.close())
     const handled: string[] = []
     const consumer = hf

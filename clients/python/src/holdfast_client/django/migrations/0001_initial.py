@@ -7,7 +7,7 @@ from django.db import migrations
 from holdfast_client import migrate
 
 # The number of table revisions in tables.json when this migration was written. A test compares them.
-REVISIONS = 14
+REVISIONS = 13
 
 
 def upgrade(apps: object, schema_editor: Any) -> None:
