@@ -7,11 +7,8 @@ import { tempFolder } from './files.ts'
 import { freshDatabase } from './postgres.ts'
 import { openStoreAt, type StoreAt } from './store-at.ts'
 
-export type StoreKind = 'sqlite' | 'postgres'
-
-/** The stores for a test that is the same on each. `npm test` uses only PostgreSQL, and `.ci/run` uses both. */
-export const storeKinds: readonly StoreKind[] =
-  process.env.HOLDFAST_TEST_STORES === 'postgres' ? ['postgres'] : ['sqlite', 'postgres']
+export const storeKinds = ['sqlite', 'postgres'] as const
+export type StoreKind = (typeof storeKinds)[number]
 
 /** Creates a database with `tables` and opens a store on it. Disposing of the result drops the database. */
 export async function freshStore(

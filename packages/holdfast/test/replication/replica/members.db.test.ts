@@ -3,7 +3,6 @@ import { silentLog } from 'holdfast'
 import { createReplica, defineCollection } from 'holdfast/replica'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
-import { storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { holdfast as command } from '../../cli/run.ts'
 
@@ -12,7 +11,7 @@ interface Peer {
   readonly link: { ask(request: object): Promise<object> }
 }
 
-describe.each(storeKinds)('members on %s', (kind) => {
+describe.each(['sqlite', 'postgres'] as const)('members on %s', (kind) => {
   async function open(id: string, members: string[]) {
     const opened = await freshHoldfast(kind, { log: silentLog })
     onTestFinished(() => opened[Symbol.asyncDispose]() as Promise<void>)

@@ -1,16 +1,18 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
 import { startReplication } from '../../../../../test/support/on-store.ts'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import type { StoreKind } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
 import { decodeContext, encodeContext } from '../../../src/replication/replica/context.ts'
 import { PRUNE_MARGIN_MS, pruneBefore } from '../../../src/replication/replica/prune.ts'
 import { openSite, type Site } from './world.ts'
 
+const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
+
 const links = (...sites: readonly Site[]) => Object.fromEntries(sites.map((site) => [site.id, site.link]))
 
-describe.each(storeKinds)('a running replica on %s', (kind) => {
+describe.each(KINDS)('a running replica on %s', (kind) => {
   it('sends, receives and confirms a change, and reports its staleness', async () => {
     await using berlin = await openSite('berlin', kind)
     await using oslo = await openSite('oslo', kind)
