@@ -389,7 +389,7 @@ const SUBJECTS: readonly Subject[] = [
   },
 ]
 
-/** Returns an object with the methods of `s`. Each call runs in a saga of its own. */
+/** Returns an object with the methods of `s`. Each call runs in a separate saga. */
 async function sagaContext(): Promise<object> {
   const uses = new Map<number, (s: SagaContext) => Promise<void>>()
   const saga = real.saga('calls', async (s, id: number) => uses.get(id)?.(s))

@@ -84,7 +84,7 @@ export function fitsWithTopic(group: string, topic: string): Check {
   )
 }
 
-/** What a consumer does. It has either `handler` or `batchHandler`. */
+/** The work of a consumer. It has either `handler` or `batchHandler`. */
 export interface ConsumerDefinition extends v.InferOutput<typeof ConsumerOptions> {
   readonly topic: string
   /** Processes of one group share the messages. Each message takes effect once per group. */
