@@ -14,6 +14,7 @@ const sagas = [
   refuse,
   hf.saga('parent', (s) => s.child('child', refuse, undefined)),
   hf.saga('echo', async (s, input) => ({ input, signal: await s.receive('go') })),
+  hf.saga('index', async (_, page) => page, { debounce: { key: (page) => page.id, periodMs: 2_000 } }),
   hf.saga('broken', async () => {
     throw new Error(new Error('sold out').stack)
   }),

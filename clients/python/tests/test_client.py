@@ -77,6 +77,16 @@ def test_starts_signals_and_reads_a_saga(typescript):
     assert not client.signal_saga("a", "go")
 
 
+def test_debounces_a_saga(typescript):
+    first, other, last = (typescript.start_saga("index", {"id": id, "n": n}) for n, id in enumerate("aba"))
+    assert first == last != other
+    assert typescript.result(first, wait_timeout_ms=60_000) == {"id": "a", "n": 2}
+    with fails("CONFIG_INVALID"):
+        typescript.start_saga("index", {"id": "a"}, id="a")
+    with fails("CONFIG_INVALID"):
+        typescript.start_saga("echo", 1)
+
+
 def test_reports_a_failed_saga_without_its_stack(typescript):
     typescript.start_saga("broken", id="broken")
     saga = typescript.read_saga("broken", wait_timeout_ms=60_000)

@@ -143,12 +143,14 @@ class Calls:
                 raise pending
             await self._pause(0.25, deadline)  # a crowded server answers without waiting
 
-    async def start_saga(self, name: str, input: Json = None, *, id: str) -> None:
-        """Starts a saga that a TypeScript process offers with `serveThrift`. It is idempotent by `id`."""
-        check("start_saga", is_name("name", name, 150), is_name("id", id, 380))
-        await self.call(
-            "startSaga", name=name, id=id, inputJson=encode_json("input", input, _VALUE_LIMIT_BYTES)
-        )
+    async def start_saga(self, name: str, input: Json = None, *, id: str | None = None) -> str:
+        """Starts a saga that a TypeScript process offers with `serveThrift`, and returns the saga's id.
+
+        The call is idempotent by `id`. Omit `id` if and only if the saga has `debounce`.
+        """
+        check("start_saga", is_name("name", name, 150), id is None or is_name("id", id, 380))
+        text = encode_json("input", input, _VALUE_LIMIT_BYTES)
+        return str(await self.call("startSaga", name=name, id=id, inputJson=text))
 
     async def read_saga(self, id: str, *, wait_timeout_ms: int = 0) -> Saga:
         """Returns the state of a saga. First waits up to `wait_timeout_ms` for it to end or become stuck."""

@@ -104,8 +104,9 @@ service Holdfast {
   /**
    * Starts a saga. Repeating the call with the same `id` does not start a second saga. `holdfast serve` offers the saga
    * "transaction", whose input is {"steps": [{"service", "action", "input", "kind": "compensated", "final" or "tcc"}]}.
+   * Returns the saga's id. Omit `id` if and only if the saga has `debounce`.
    */
-  void startSaga(1: string name, 2: string id, 3: string inputJson) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+  string startSaga(1: string name, 2: string id, 3: string inputJson) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict)
   /** Returns the state of a saga. First waits up to `waitTimeoutMs` for the saga to end or become stuck. */
   Saga readSaga(1: string id, 2: i32 waitTimeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,

@@ -3,6 +3,7 @@
 import { unreadInQueue } from '../messaging/queue/route.ts'
 import { PAUSED } from '../primitives/lease/pause.ts'
 import { type Sql, sql } from '../store/sql/sql.ts'
+import { isFirstOfKey } from '../workflows/saga/journal/debounce.ts'
 import { partitionsOf, scopeOf } from '../workflows/saga/journal/rows.ts'
 import { IS_IN_FLIGHT } from '../workflows/saga/journal/tables.ts'
 import { begunInWindow } from '../workflows/saga/runner/rates.ts'
@@ -56,7 +57,7 @@ function dueRows({ store, outbox, brokers }: Internals, all: readonly DefinedWor
       // A saga behind its rate is not due before the next window.
       const soonRate = rate && { ...rate, perMs: rate.perMs - SOON_MS }
       return sql`select 1 from ${table('saga')} as s where name = ${name} and ${IS_IN_FLIGHT} and (held_epoch is not null
-        or (poll_at_ms <= ${soon} and (begun + cancel > 0 or ${begunInWindow(store, name, soonRate, sql`s.flow_key`)} < ${rate?.limit ?? 1})))`
+        or (poll_at_ms <= ${soon} and ${isFirstOfKey(store)} and (begun + cancel > 0 or ${begunInWindow(store, name, soonRate, sql`s.flow_key`)} < ${rate?.limit ?? 1})))`
     }),
     ...all.flatMap(({ consumer }) => {
       if (consumer === undefined) return []

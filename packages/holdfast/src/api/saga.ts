@@ -9,6 +9,7 @@ import {
   functionOf,
   resolveOptions,
   storedName,
+  TEN_YEARS_MS,
   valueThat,
 } from '../core/validation/option-schemas.ts'
 import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
@@ -41,6 +42,20 @@ export interface SagaOptions<Input> {
   readonly concurrencyPerKey?: number
   /** At most `limit` sagas per key begin in each window of `perMs`. Default: no limit. */
   readonly rate?: { readonly limit: number; readonly perMs: number }
+  /**
+   * Runs one saga for a burst of starts. A start replaces the input of the waiting saga with the same key,
+   * returns that saga's handle, and begins its delay again. If the saga has begun, a new saga waits until it
+   * has ended. Default: each start runs its own saga.
+   * @see https://www.inngest.com/docs/guides/debounce
+   */
+  readonly debounce?: {
+    /** Returns 1 to 400 characters, such as the id of a document. Default: one key for all starts. */
+    readonly key?: (input: Input) => string
+    /** The saga is due when its key has had no start for this time. */
+    readonly periodMs: number
+    /** The saga is due at the latest this long after its first start. Default: no limit. */
+    readonly timeoutMs?: number
+  }
 }
 
 const limitSize = count(1, 1_000_000)
@@ -56,6 +71,16 @@ const SagaSchema = v.object({
   key: v.optional(functionOf<(input: never) => string>()),
   concurrencyPerKey: v.optional(limitSize),
   rate: v.optional(v.object({ limit: limitSize, perMs }, 'must be { limit, perMs }')),
+  debounce: v.optional(
+    v.object(
+      {
+        key: v.optional(functionOf<(input: never) => string>()),
+        periodMs: count(1, TEN_YEARS_MS),
+        timeoutMs: v.optional(count(1, TEN_YEARS_MS)),
+      },
+      'must be { key, periodMs, timeoutMs }',
+    ),
+  ),
 } satisfies EntriesOf<SagaOptions<unknown>>)
 
 const StartSchema = v.object({
@@ -74,6 +99,8 @@ export interface SagaDefinition<Tx, Input, Output> extends WorkDefinition {
    *
    * A repeated start with the same `id` and input changes nothing. The input can hold JSON values, dates,
    * bigints, bytes, Map and Set, up to 1 MiB.
+   *
+   * With `debounce`, the start takes no `id` or `delayMs`, and locks its key until `tx` ends.
    *
    * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written
    * @throws SAGA_ID_TAKEN if a saga with this id has another definition or input
@@ -110,6 +137,8 @@ export function defineSaga<Tx, Input, Output>(
 ): SagaDefinition<Tx, Input, Stored<Output>> {
   checkArguments('hf.saga', isName('the name', name, 150), isFunction('the code', code))
   const resolved = resolveOptions('hf.saga', SagaSchema, options)
+  const { periodMs = 0, timeoutMs = periodMs } = resolved.debounce ?? {}
+  checkArguments('hf.saga', timeoutMs >= periodMs || 'debounce.timeoutMs must be at least debounce.periodMs')
   const isLimited = (resolved.concurrency ?? resolved.concurrencyPerKey ?? resolved.rate) !== undefined
   const saga: AnySaga = { name, options: resolved, isLimited, code: code as never }
   const { store } = owner
@@ -127,8 +156,7 @@ export function defineSaga<Tx, Input, Output>(
       if (target) return startOn(target, input, given)
       return stepsIn(tx as AnyTransaction, { subject, store }, function* (open) {
         const row = yield* wait(prepareStart(store, saga, input, resolveOptions(subject, StartSchema, given)))
-        yield* startSteps(open, row)
-        return handleOf(row.id)
+        return handleOf(yield* startSteps(open, row))
       })
     },
     run: async (input, given) => (await startOn(owner, input, given, `run of saga "${name}"`)).result(),
@@ -176,6 +204,7 @@ export function defineCron<Tx>(
     given === undefined ||
       (step.retry ?? step.timeoutMs) === undefined ||
       'set retry and timeoutMs on the steps of the saga',
+    given?.saga?.options.debounce === undefined || 'a schedule cannot start a saga that has debounce',
     canParse(cron, timezone) || `cannot read the cron expression ${show(cron)} or the timezone`,
   )
   const run = work as (tx: unknown, tick: Date) => unknown

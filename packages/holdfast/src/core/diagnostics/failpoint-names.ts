@@ -66,6 +66,8 @@ export const failpointNames: readonly string[] = [
   'store-queue.sweep.deleted',
   // After a group's new NATS consumer is created, while the old consumer still exists.
   'nats.subscribe.created',
+  // After due sagas are picked, before the same transaction claims them.
+  'saga.picked',
   // After sagas are claimed, before they run.
   'saga.claimed',
   // After signals and cancellations for sagas in memory are read, before they are marked as read.

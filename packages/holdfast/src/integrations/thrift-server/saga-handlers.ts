@@ -48,8 +48,10 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
     handler(startSaga, async ({ name, id, inputJson }) => {
       const saga = byName.get(name)
       checkArguments('startSaga', saga !== undefined || `the server does not offer the saga ${show(name)}`)
-      checkArguments('startSaga', isName('id', id, SAGA_ID_LENGTH_MAX))
-      await startAlone(store, saga as AnySaga, parseOptionalJson('input', inputJson), { id })
+      // The id makes a repeated call harmless. With debounce, the key does that.
+      if (saga?.options.debounce === undefined)
+        checkArguments('startSaga', isName('id', id, SAGA_ID_LENGTH_MAX))
+      return startAlone(store, saga as AnySaga, parseOptionalJson('input', inputJson), { id })
     }),
     handler(readSaga, async ({ id, waitTimeoutMs = 0 }, signal) => {
       checkArguments('readSaga', isCount('waitTimeoutMs', waitTimeoutMs, 0, DURATION_MAX_MS))

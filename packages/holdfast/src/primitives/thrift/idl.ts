@@ -95,7 +95,8 @@ export const authenticate = method('authenticate', struct({}, { token: [1, strin
 export const health = method('health', struct({}), bool)
 export const startSaga = method(
   'startSaga',
-  struct({ name: [1, string], id: [2, string] }, { inputJson: [3, string] }),
+  struct({ name: [1, string] }, { id: [2, string], inputJson: [3, string] }),
+  string,
 )
 export const readSaga = method(
   'readSaga',

@@ -32,6 +32,13 @@ export interface ResolvedSagaOptions {
   readonly key?: ((input: never) => string) | undefined
   readonly concurrencyPerKey?: number | undefined
   readonly rate?: { readonly limit: number; readonly perMs: number } | undefined
+  readonly debounce?:
+    | {
+        readonly key?: ((input: never) => string) | undefined
+        readonly periodMs: number
+        readonly timeoutMs?: number | undefined
+      }
+    | undefined
 }
 
 export interface StartOptions {

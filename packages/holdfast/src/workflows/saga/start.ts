@@ -3,6 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { captureContext } from '../../core/context/carrier.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
+import { checkArguments, isName } from '../../core/validation/arguments.ts'
 import { checkSchema } from '../../core/validation/standard-schema.ts'
 import { partitionOf } from '../../messaging/broker/partition.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
@@ -10,6 +11,7 @@ import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { query, runSteps, type Steps } from '../../store/transaction/steps.ts'
 import type { AnySaga } from './definition.ts'
+import { startDebounced } from './journal/debounce.ts'
 import type { Guard } from './journal/journal-statements.ts'
 import { ownedLeases } from './journal/owned-leases.ts'
 import { incarnationOfChild, isReady, type NewSaga, newIncarnation, SAGA_PARTITIONS } from './journal/rows.ts'
@@ -60,19 +62,33 @@ export function newSaga(
 
 /**
  * Validates the input, and builds the row. Returns a promise only if the schema is async.
- * @throws PAYLOAD_INVALID
+ * @throws PAYLOAD_INVALID, or CONFIG_INVALID if the start does not fit the saga's `debounce`
  */
 export function prepareStart(
   store: Store,
   saga: AnySaga,
   given: unknown,
-  { id = randomUUID(), ...options }: ResolvedStart,
+  { id, ...options }: ResolvedStart,
 ): NewSaga | Promise<NewSaga> {
-  const { schema, key } = saga.options
+  const { schema, key, debounce } = saga.options
   const subject = `input of saga "${saga.name}"`
   const context = captureContext(store.context)
-  const make = (input: unknown): NewSaga =>
-    newSaga(saga, id, encodeSagaValue(subject, input), { ...options, key: key?.(input as never), context })
+  function make(input: unknown): NewSaga {
+    const text = encodeSagaValue(subject, input)
+    const row = newSaga(saga, id ?? randomUUID(), text, { ...options, key: key?.(input as never), context })
+    if (debounce === undefined) return row
+    const debounceKey = debounce.key === undefined ? saga.name : debounce.key(input as never)
+    checkArguments(
+      `start of saga "${saga.name}"`,
+      (id ?? options.delayMs) === undefined || 'a saga with debounce takes no id or delayMs',
+      isName('the result of debounce.key', debounceKey, 400),
+    )
+    return {
+      ...row,
+      delayMs: debounce.periodMs,
+      debounce: { key: debounceKey, timeoutMs: debounce.timeoutMs },
+    }
+  }
   if (schema === undefined) return make(given)
   const checked = checkSchema(subject, schema, given)
   return checked instanceof Promise ? checked.then(make) : make(checked)
@@ -81,22 +97,24 @@ export function prepareStart(
 /**
  * Starts a saga in the caller's transaction. If a local runner has capacity, the saga is assigned to that
  * runner and begins right after the commit. If the after-commit hook never runs, the runner's periodic
- * cleanup finds the saga.
+ * cleanup finds the saga. Returns the saga's id.
  */
-export function* startSteps(tx: Transaction, row: NewSaga): Steps<void> {
+export function* startSteps(tx: Transaction, row: NewSaga): Steps<string> {
+  if (row.debounce !== undefined) return yield* startDebounced(tx, row, row.debounce)
   const guard = tx.joined ? undefined : roomFor(tx.store, row)
   const saga = guard === undefined ? row : { ...row, partition: guard.partition, heldEpoch: guard.epoch }
   const startedAtMs = yield* insertSaga(tx, saga)
   if (startedAtMs === undefined) {
     const [found] = yield* query<Existing>(tx, existing(tx.store, saga.id))
     assertSameSaga(saga, found)
-    return
+    return row.id
   }
   if (tx.joined) wakeAfter(tx, () => wakeRunners(tx.store))
   else
     tx.afterCommit(() => {
       for (const runner of runnersOf(tx.store)) runner.offer({ ...saga, startedAtMs }, guard)
     })
+  return row.id
 }
 
 /**
@@ -110,7 +128,8 @@ export async function startAlone(
   options: ResolvedStart,
 ): Promise<string> {
   const row = await prepareStart(store, saga, input, options)
-  for (const runner of runnersOf(store)) {
+  const isDebounced = row.debounce !== undefined
+  for (const runner of isDebounced ? [] : runnersOf(store)) {
     const guard = runner.holds(row.name)
     if (guard === undefined) continue
     const outcome = await runner.startSaga(row, guard)
@@ -119,10 +138,11 @@ export async function startAlone(
     break
   }
   if (store.dialect.singleWriter) await ownTurn(store)
-  await store.transaction(async (tx) => {
-    await runSteps(startSteps(tx, row))
-  })
-  return row.id
+  // At a higher isolation level, concurrent starts of one key would fail each other.
+  return store.transaction(
+    async (tx) => runSteps(startSteps(tx, row)),
+    isDebounced ? { isolation: 'read-committed' } : {},
+  )
 }
 
 const lastTurns = new WeakMap<Store, Promise<void>>()

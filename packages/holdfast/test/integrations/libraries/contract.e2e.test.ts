@@ -44,6 +44,9 @@ describe.each(setups)('$version $name on $driver', (setup) => {
     return {
       topic: hf.topic('t', { events: { plain: z.string(), slow }, key: String, order: 'commit' }),
       trip: hf.saga('trip', async () => {}),
+      index: hf.saga('index', async (_, _n: number) => {}, {
+        debounce: { periodMs: 1_000, timeoutMs: 9_000 },
+      }),
     }
   }
   const publish = (tx: Foreign, text = 'k') => defined.topic.publish(tx, 'plain', text)
@@ -108,6 +111,16 @@ describe.each(setups)('$version $name on $driver', (setup) => {
         expect(await counts(TABLES)).toEqual([0, 0, 0, 0, 0])
         await withItem(everything)
         expect(await counts(TABLES)).toEqual([1, 1, 1, 1, 1])
+      })
+
+      it('replaces the input of a debounced saga only if the transaction commits', async () => {
+        const inputs = () => on.read(`select id, input from ${table('saga')}`)
+        const { id } = await defined.index.start(hf, 1)
+        const replace = async (tx: Foreign) => expect((await defined.index.start(tx, 2)).id).toBe(id)
+        await expect(open((tx) => replace(tx).then(fail))).rejects.toBe(undo)
+        expect(await inputs()).toEqual([{ id, input: '1' }])
+        await open(replace)
+        expect(await inputs()).toEqual([{ id, input: '2' }])
       })
 
       it('follows nested transactions, and wakes the relay after the outermost COMMIT', async () => {

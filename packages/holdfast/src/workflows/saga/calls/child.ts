@@ -49,6 +49,7 @@ export function callChild(
     checkArguments(
       `child "${name}"`,
       saga !== undefined || 'the child must be a result of hf.saga',
+      saga?.options.debounce === undefined || 'the child must not have debounce',
       owner === undefined ||
         owner.store === run.env.store ||
         run.env.dry ||

@@ -155,6 +155,8 @@ export interface NewSaga {
   readonly input: string | null
   readonly continues: string | null
   readonly context: string | null
+  /** Set if the start replaces the waiting saga of this key. See debounce.ts. */
+  readonly debounce?: { readonly key: string; readonly timeoutMs: number | undefined }
 }
 
 export interface SagaChange {

@@ -30,12 +30,12 @@ export function startValues(saga: NewSaga): SqlValue[] {
   ]
 }
 
-const START_NAMES = sql.raw(
+export const START_NAMES = sql.raw(
   'id, incarnation, name, partition_name, state, held_epoch, begun, priority, started_at_ms, due_at_ms, deadline_at_ms, parent_id, parent_incarnation, flow_key, input_hash, input, continues, context',
 )
 
 /** Selects the rows of new sagas. The start time defaults to the current time on the store's clock. */
-function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
+export function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
   const startedAtMs = sql`coalesce(g.started_at_ms, ${nowMs})`
   return sql`select g.id, g.incarnation, g.name, g.partition_name, 'running', g.held_epoch,
     case when g.held_epoch is null then 0 else 1 end, g.priority, ${startedAtMs}, ${startedAtMs} + g.after_ms,

@@ -17,6 +17,7 @@ const AUTO_INCREMENT = {
  * - `held_epoch`: the lease epoch of the runner that has the saga in memory, or null.
  * - `context`: the value that the application's `context.capture` returned at the start, as JSON.
  * - `flow_key`: the saga's key if its definition has limits. Otherwise null.
+ * - `debounce_key`: set if the definition has `debounce`. See debounce.ts, also for the index `saga_debounce`.
  * - `urgency`: among due sagas, the highest value is loaded first. The index `saga_poll` has a condition on
  *   it that is always true, so that the planner does not prefer that index to `saga_urgency`.
  * - `poll_at_ms`: the time at which a runner must load the saga. Generated from the columns above.
@@ -53,6 +54,7 @@ export const sagaTables: TableSet = {
   partition_name text not null,
   parent_id text,
   flow_key text,
+  debounce_key text,
   input_hash text,
   input text,
   continues text,
@@ -91,6 +93,7 @@ export const sagaTables: TableSet = {
         `create index ${index('saga_flow_key')} on ${table('saga')} (name, flow_key) where flow_key is not null and held_epoch is not null`,
         `create index ${index('saga_urgency')} on ${table('saga')} (partition_name, urgency, poll_at_ms) where poll_at_ms is not null`,
         `create index ${index('saga_limited')} on ${table('saga')} (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null`,
+        `create unique index ${index('saga_debounce')} on ${table('saga')} (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null`,
         `create index ${index('saga_cause')} on ${table('saga')} (name, cause, started_at_ms, id) where cause is not null`,
         `create index ${index('saga_status')} on ${table('saga')} (status, name, started_at_ms, id) where status is not null`,
         `create index ${index('saga_ended')} on ${table('saga')} (ended_at_ms) where ended_at_ms is not null`,

@@ -8,6 +8,7 @@
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
+import { isFirstOfKey } from '../journal/debounce.ts'
 import { begunInWindow } from './rates.ts'
 import { type Candidate, freeSlots, type Usage } from './schedule.ts'
 
@@ -16,6 +17,8 @@ export interface Search {
   readonly room: number
   /** Sagas with this many crashes are left out. */
   readonly crashesRefused: number
+  /** True if a definition has `debounce`. Other runners are spared the condition. */
+  readonly hasDebounce: boolean
 }
 
 /** Reads the heads of all urgencies of these partitions. Pass `limited` if they belong to that definition. */
@@ -75,9 +78,11 @@ export function readHeadsOfKeys(
 const KEY_HEADS_MAX = 2_000
 
 /** Returns a FROM clause with the first due sagas of each lane, under the alias `s`. */
-function headsOf({ dialect, table }: Store, lanes: Sql, inLane: Sql, { room, crashesRefused }: Search): Sql {
+function headsOf(store: Store, lanes: Sql, inLane: Sql, { room, crashesRefused, hasDebounce }: Search): Sql {
+  const { dialect, table } = store
+  const isFirst = hasDebounce ? sql` and ${isFirstOfKey(store)}` : sql``
   // The subquery hides the limit. If the planner expected fewer rows than that, it would sort the whole lane.
-  const first = sql`from ${table('saga')} where ${inLane} and poll_at_ms <= (select ${dialect.nowMs}) and crashes < ${crashesRefused}
+  const first = sql`from ${table('saga')} as s where ${inLane} and poll_at_ms <= (select ${dialect.nowMs}) and crashes < ${crashesRefused}${isFirst}
     order by poll_at_ms limit (select cast(${room} as integer))`
   return dialect.lateral
     ? sql`${lanes} as lane cross join lateral (select * ${first}) as s`

@@ -1,5 +1,6 @@
 /** Loads the due sagas that the scheduler picks. No other row is written. */
 import { createHash } from 'node:crypto'
+import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
@@ -30,7 +31,9 @@ export function claim(store: Store, options: ClaimOptions): Promise<ClaimedSaga[
   return store.transaction(
     async (tx) => {
       const picked = await pick(tx, options)
-      const rows = picked.length === 0 ? [] : await markHeld(tx, picked, options)
+      if (picked.length === 0) return []
+      await failpoint('saga.picked')
+      const rows = await markHeld(tx, picked, options)
       if (rows.length === 0) return []
       const ids = new Set(rows.map(({ id }) => id))
       const begun = picked.filter(({ id, hasBegun, isCancelled }) => ids.has(id) && !hasBegun && !isCancelled)
@@ -55,7 +58,8 @@ export function claim(store: Store, options: ClaimOptions): Promise<ClaimedSaga[
 async function pick(tx: Transaction, options: ClaimOptions): Promise<readonly Candidate[]> {
   const { held, known, room, suspects } = options
   const capacity = { ...options, partitions: new Set(held.map(({ name }) => name)) }
-  const search = { room, crashesRefused: crashesRefused(suspects) }
+  const hasDebounce = [...known.values()].some((saga) => saga.options.debounce !== undefined)
+  const search = { room, crashesRefused: crashesRefused(suspects), hasDebounce }
   const definitionOf = (partition: string) =>
     known.get(partition.slice(0, partition.lastIndexOf('/'))) as AnySaga
   const unlimited = [...capacity.partitions].filter((partition) => !definitionOf(partition).isLimited)
@@ -91,8 +95,9 @@ async function lockLimits(tx: Transaction, sagas: readonly AnySaga[]): Promise<v
 }
 
 /**
- * Marks the sagas as held, and returns them in the given order. Skips locked rows. Locks the leases FOR KEY
- * SHARE, so that another runner cannot take over a partition during the load.
+ * Marks the sagas as held, and returns them in the given order. Skips locked rows, and sagas that a debounced
+ * start has postponed since they were picked. Locks the leases FOR KEY SHARE, so that another runner cannot
+ * take over a partition during the load.
  */
 async function markHeld(
   tx: Transaction,
@@ -114,7 +119,7 @@ async function markHeld(
     sql`update ${table('saga')} as s set begun = 1, events = 0,
         held_epoch = (select epoch from ${table('lease')} as l where l.scope = 'saga/' || s.name and l.name = s.partition_name),
         flow_key = case when ${dialect.isOneOf(sql`s.name`, 'text', limited)} then coalesce(flow_key, '') end
-      where id in (select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and poll_at_ms + 0 is not null
+      where id in (select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and poll_at_ms + 0 <= ${dialect.nowMs}
         ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}) returning ${SAGA_COLUMNS}`,
   )
   const byId = new Map(rows.map((row) => [row.id, toSagaRow(row)]))

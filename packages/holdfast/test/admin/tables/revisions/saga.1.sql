@@ -12,6 +12,7 @@ create table "holdfast_saga" (
   partition_name text not null,
   parent_id text,
   flow_key text,
+  debounce_key text,
   input_hash text,
   input text,
   continues text,
@@ -50,6 +51,7 @@ create index "holdfast_saga_poll" on "holdfast_saga" (partition_name, poll_at_ms
 create index "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
 create index "holdfast_saga_urgency" on "holdfast_saga" (partition_name, urgency, poll_at_ms) where poll_at_ms is not null;
 create index "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
+create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null;
 create index "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
 create index "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
 create index "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
@@ -102,6 +104,7 @@ create table "holdfast_saga" (
   partition_name text not null,
   parent_id text,
   flow_key text,
+  debounce_key text,
   input_hash text,
   input text,
   continues text,
@@ -140,6 +143,7 @@ create index "holdfast_saga_poll" on "holdfast_saga" (partition_name, poll_at_ms
 create index "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
 create index "holdfast_saga_urgency" on "holdfast_saga" (partition_name, urgency, poll_at_ms) where poll_at_ms is not null;
 create index "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
+create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null;
 create index "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
 create index "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
 create index "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
