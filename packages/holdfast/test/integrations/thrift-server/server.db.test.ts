@@ -66,7 +66,9 @@ it('hides other sagas, and rejects forged replies and integers that would be rou
     '['.repeat(200_000) + ']'.repeat(200_000),
   ])
     expect((await start(json)).invalid?.code).toBe('PAYLOAD_INVALID')
-  expect(await start('["\\"9007199254740993", 0.12345678901234567, 9007199254740991]')).toEqual({ success: 'a' })
+  expect(await start('["\\"9007199254740993", 0.12345678901234567, 9007199254740991]')).toEqual({
+    success: 'a',
+  })
   expect(await client.call(signalSaga, { id: 'a', name: 'reply:charge' })).toHaveProperty('invalid')
 })
 
