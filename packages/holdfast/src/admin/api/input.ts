@@ -141,7 +141,7 @@ const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, oth
   'two-phase.forget': [{ ids }],
   'sagas.fork': [
     { ...SAGAS, all },
-    { from: name, newId: v.optional(storedName(SAGA_ID_LENGTH_MAX)) },
+    { from: v.optional(name), newId: v.optional(storedName(SAGA_ID_LENGTH_MAX)) },
   ],
   'dead-letters.retry': [{ ...DEAD_LETTERS, all }],
   'dead-letters.purge': [{ ...DEAD_LETTERS, all }],

@@ -6,7 +6,9 @@ import { readSagaDetails } from '../../admin/api/queries/saga-details.ts'
 import { groupSagas, listSagas } from '../../admin/api/queries/sagas.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { hasUnsafeInteger } from '../../core/text/large-integers.ts'
+import { printable } from '../../core/text/printable.ts'
 import { checkUpgrade } from '../../workflows/saga/admin/check-upgrade.ts'
+import { actorOf } from '../actor.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
 import { printCauses } from '../error-text.ts'
@@ -137,6 +139,11 @@ const retry = bulkCommand({
   ],
 })
 
+const NAME_EFFECTS = {
+  type: 'boolean',
+  summary: 'name the effects that may be repeated or left, and change nothing',
+} as const
+
 const skipStepCommand: Command = {
   name: 'sagas skip-step',
   summary: 'mark the failed call of a stuck saga as done, and resume the saga',
@@ -144,6 +151,7 @@ const skipStepCommand: Command = {
   positionals: ['ID'],
   options: {
     ...STORE_OPTIONS,
+    'dry-run': NAME_EFFECTS,
     result: { type: 'string', value: 'JSON', summary: 'the result to record for the skipped step' },
   },
   examples: [
@@ -161,7 +169,7 @@ const forceCompensateCommand: Command = {
   summary: 'compensate a stuck saga, even if it has passed its pivot',
   description: 'The pivot and later steps have no compensation, so they keep their effects.',
   positionals: ['ID'],
-  options: STORE_OPTIONS,
+  options: { ...STORE_OPTIONS, 'dry-run': NAME_EFFECTS },
   examples: [
     { line: 'holdfast sagas force-compensate order-17', does: 'reverse all steps that have a compensation' },
   ],
@@ -174,7 +182,12 @@ const forkCommand: Command = {
   positionals: ['ID'],
   options: {
     ...STORE_OPTIONS,
-    from: { type: 'string', value: 'STEP', summary: 'the first step to run again' },
+    'dry-run': NAME_EFFECTS,
+    from: {
+      type: 'string',
+      value: 'STEP',
+      summary: 'the first step to run again; default: only compensated steps',
+    },
     to: {
       type: 'string',
       value: 'ID',
@@ -189,11 +202,11 @@ const forkCommand: Command = {
   ],
   async run(invocation) {
     const from = textValue(invocation, 'from')
-    if (from === undefined)
-      throw usageError('--from STEP is missing: see the steps with "holdfast sagas show"')
+
     const newId =
       textValue(invocation, 'to') ?? `${invocation.positionals[0]}/fork-${Date.now().toString(36)}`
-    await actOnOneSaga(invocation, { action: 'sagas.fork', from, newId }, 'forked')
+    const report = await actOnOneSaga(invocation, { action: 'sagas.fork', from, newId }, 'forked')
+    if (hasFlag(invocation, 'dry-run')) return report
     return { exitCode: EXIT.ok, text: [`started ${newId}`], data: { id: newId } }
   },
 }
@@ -276,6 +289,17 @@ function actOnOneSaga(
   const filter = { ids: [id] }
   return withAdmin(invocation, async (admin, store) => {
     await checkSelectedIds(store, request.action, filter)
+    const { warnings = [] } = await admin.run({ ...request, filter } as ActionRequest, {
+      actor: actorOf(invocation),
+      dryRun: true,
+    })
+    if (hasFlag(invocation, 'dry-run'))
+      return {
+        exitCode: EXIT.ok,
+        text: [...warnings, 'nothing was changed'],
+        data: { id, warnings, dryRun: true },
+      }
+    for (const warning of warnings) invocation.io.err(`${printable(warning)}\n`)
     const { ids, skipped } = await runAs(invocation, admin, { ...request, filter } as ActionRequest)
     if (ids.length === 0)
       throw new HoldfastError('SAGA_STATE', {
@@ -308,7 +332,11 @@ function bulkCommand({
           describeChange(invocation, done, ids.length, 'saga') + sample,
           ...skipped.map(({ id, reason }) => `  ${id}: ${reason}`),
         ]
-        return { exitCode: EXIT.ok, text, data: { count: ids.length, ids, dryRun } }
+        return {
+          exitCode: skipped.length > 0 ? EXIT.problem : EXIT.ok,
+          text,
+          data: { count: ids.length, ids, dryRun, ...(skipped.length > 0 && { skipped }) },
+        }
       })
     },
   }

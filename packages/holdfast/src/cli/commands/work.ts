@@ -46,7 +46,9 @@ const retryCommand: Command = {
         exitCode: skipped.length > 0 ? EXIT.problem : EXIT.ok,
         text: [
           ...(lines.length === 0
-            ? ['nothing was changed: nothing that matches is waiting for a retry']
+            ? [
+                `nothing was changed${skipped.length > 0 ? '' : ': nothing that matches is waiting for a retry'}`,
+              ]
             : lines),
           ...skipped.map(({ id, label = id, reason }) => `  ${label}: ${reason}`),
         ],

@@ -53,6 +53,8 @@ export interface StartOptions {
 }
 
 export interface CompensationContext<Input, Result> extends AttemptContext {
+  /** The `key` that the step itself received. Use it to find the step's effect if `result` is undefined. */
+  readonly stepKey: string
   /** The step's declared input, or undefined if it has none. */
   readonly input: Input
   /** The step's stored result. Undefined if neither the journal nor a barrier knows the step's outcome. */

@@ -12,8 +12,7 @@ import type { Transaction } from '../../store/store.ts'
 import type { AttemptPhase } from './attempts/single-attempt.ts'
 import type { PositionedCall } from './execution/branch-position.ts'
 import type { SagaRun } from './execution/saga-run.ts'
-import { parseIdentity } from './journal/rows.ts'
-import { insertSignal } from './journal/signals.ts'
+import { insertReply } from './journal/signals.ts'
 import { encodeSagaResult } from './journal/value.ts'
 
 /** The headers of a saga's message, and of the reply to it. */
@@ -97,7 +96,7 @@ export function replyMessage(replyTo: string, reply: unknown): OutboundMessage {
 
 /**
  * Delivers a reply to its saga in the consumer's transaction. Duplicate replies are ignored. Returns false if
- * the saga has ended or does not exist in this store.
+ * the saga has no use for it, or does not exist in this store.
  */
 export async function deliverReply(
   tx: Transaction,
@@ -109,11 +108,7 @@ export async function deliverReply(
     'a reply to a saga',
     type === 'reply' || 'the payload must be { "type": "reply", "data": … }',
   )
-  const identity = parseIdentity(saga)
-  return insertSignal(tx, {
-    sagaId: identity?.id ?? saga,
-    ...(identity !== undefined && { incarnation: identity.incarnation }),
-    name: `reply:${step}`,
+  return insertReply(tx, saga, step, {
     id: message.id,
     payload: encodeSagaResult('a reply', reviveResult(data)),
   })

@@ -14,12 +14,20 @@ import type { AnySaga } from './definition.ts'
 import { startDebounced } from './journal/debounce.ts'
 import type { Guard } from './journal/journal-statements.ts'
 import { ownedLeases } from './journal/owned-leases.ts'
-import { incarnationOfChild, isReady, type NewSaga, newIncarnation, SAGA_PARTITIONS } from './journal/rows.ts'
+import {
+  incarnationOfChild,
+  isReady,
+  type NewSaga,
+  newIncarnation,
+  SAGA_PARTITIONS,
+  type SagaRow,
+} from './journal/rows.ts'
 import { insertSaga } from './journal/start-statements.ts'
 import { encodeSagaValue, hashValue } from './journal/value.ts'
 import { runnersOf, wakeRunners } from './local-runners.ts'
 
 interface ResolvedStart {
+  readonly parent?: Pick<SagaRow, 'id' | 'incarnation' | 'context'>
   readonly id?: string | undefined
   readonly priority?: number | undefined
   readonly delayMs?: number | undefined
@@ -27,22 +35,20 @@ interface ResolvedStart {
 }
 
 /** Builds the row of a new saga that no runner holds yet. */
-export function newSaga(
+function newSaga(
   saga: AnySaga,
   id: string,
   input: string | null,
   about: Omit<ResolvedStart, 'id'> & {
-    readonly parentId?: string
-    readonly parentIncarnation?: number
     readonly key?: string | undefined
     readonly context: string | null
   },
 ): NewSaga {
-  const { parentId = null, parentIncarnation = null, priority = 0, delayMs = 0, key } = about
+  const { parent, priority = 0, delayMs = 0, key } = about
   const { timeoutMs = saga.options.timeoutMs } = about
   return {
     id,
-    incarnation: parentIncarnation === null ? newIncarnation() : incarnationOfChild(parentIncarnation, id),
+    incarnation: parent === undefined ? newIncarnation() : incarnationOfChild(parent.incarnation, id),
     name: saga.name,
     partition: `${saga.name}/${partitionOf(id, SAGA_PARTITIONS)}`,
     heldEpoch: null,
@@ -50,8 +56,8 @@ export function newSaga(
     startedAtMs: null,
     delayMs: Math.floor(delayMs),
     timeoutMs: timeoutMs === undefined ? null : Math.floor(timeoutMs),
-    parentId,
-    parentIncarnation,
+    parentId: parent?.id ?? null,
+    parentIncarnation: parent?.incarnation ?? null,
     flowKey: saga.isLimited ? (key ?? '') : null,
     inputHash: hashValue(input),
     input,
@@ -72,7 +78,7 @@ export function prepareStart(
 ): NewSaga | Promise<NewSaga> {
   const { schema, key, debounce } = saga.options
   const subject = `input of saga "${saga.name}"`
-  const context = captureContext(store.context)
+  const context = options.parent === undefined ? captureContext(store.context) : options.parent.context
   function make(input: unknown): NewSaga {
     const text = encodeSagaValue(subject, input)
     const row = newSaga(saga, id ?? randomUUID(), text, { ...options, key: key?.(input as never), context })

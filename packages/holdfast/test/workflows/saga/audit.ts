@@ -13,7 +13,7 @@ export interface Outcome {
 /**
  * Returns the rule violations of an ended program. Each effect must happen at most once. A call recorded as
  * `done` must keep its effect unless it was compensated. A completed saga must have confirmed all its
- * reservations. A failed or cancelled saga must leave no effects.
+ * reservations. A failed or cancelled saga must leave only the effects of steps without a compensation.
  */
 export function auditProgram(program: Program, { state, entries, effects }: Outcome): string[] {
   const problems: string[] = []
@@ -66,14 +66,18 @@ function auditStores({ kind, name }: Step, { has }: Facts): string[] {
   return problems
 }
 
-function auditStep(node: Node, { kind, name, fails }: Step, { state, has, isKept }: Facts): string[] {
+function auditStep(
+  node: Node,
+  { kind, name, fails, compensates }: Step,
+  { state, has, isKept }: Facts,
+): string[] {
   const problems: string[] = []
   const [done, undone] = [has(`do ${name}`), has(`compensate ${name}`)]
   const kept = isKept(node.kind === 'child' ? node.name : name)
-  if (kept && state !== 'completed') problems.push(`${name} keeps its effect`)
+  if (compensates && kept && state !== 'completed') problems.push(`${name} keeps its effect`)
   if (kept && !done) problems.push(`${name} is done, but has no effect`)
   if (kept && undone) problems.push(`${name} was compensated`)
-  if (!kept && done && !undone) problems.push(`${name} was done and not undone`)
+  if (compensates && !kept && done && !undone) problems.push(`${name} was done and not undone`)
   if (!done && undone && kind !== 'local') problems.push(`${name} was compensated and not done`)
   if (done && fails === 'refused') problems.push(`${name} was done, although it refuses`)
   return problems
@@ -109,8 +113,9 @@ function mustFail(node: Node): boolean {
 }
 
 /** The names of the steps that have no compensation. */
-export function afterPivot({ nodes }: Program): ReadonlySet<string> {
+export function withoutCompensation({ nodes }: Program): ReadonlySet<string> {
   const pivot = nodes.findIndex(({ kind }) => kind === 'pivot')
   const rest = pivot < 0 ? [] : nodes.slice(pivot)
-  return new Set(rest.flatMap((node) => [node.name, ...stepsOf(node).map(({ name }) => name)]))
+  const steps = nodes.flatMap(stepsOf).filter(({ compensates }) => !compensates)
+  return new Set([...rest, ...rest.flatMap(stepsOf), ...steps].map(({ name }) => name))
 }

@@ -25,6 +25,8 @@ export interface Step {
    * first attempt ignores its abort signal and takes effect after its timeout.
    */
   readonly fails: 'never' | 'once' | 'refused' | 'lost' | 'late'
+  /** If false, the step has no compensation, and keeps its effect in a saga that fails. */
+  readonly compensates: boolean
 }
 
 export type Node =
@@ -60,6 +62,8 @@ export interface ProgramStores {
   readonly own: Store
   readonly other: Store
   readonly twoPhase: TwoPhase | undefined
+  /** Simulates an outage that lasts until an operator acts. The step then fails, if possible after its effect. */
+  readonly isDown?: (id: string, step: string) => boolean
 }
 
 /** Generates a program. If `twoPhase` is true, the program may have steps that span both stores. */
@@ -74,7 +78,7 @@ export function makeProgram(seed: number, { twoPhase }: { readonly twoPhase: boo
     const fails = pivoted
       ? pick(['never', 'never', 'once'] as const)
       : pick(['never', 'never', 'never', 'once', 'late', 'refused'] as const)
-    return { kind: pick(kinds), name, fails }
+    return { kind: pick(kinds), name, fails, compensates: random() < 0.75 }
   }
   const sure = (): Step => ({ ...step(), fails: 'never' })
   const attempt = (): Node => {
@@ -92,7 +96,7 @@ export function makeProgram(seed: number, { twoPhase }: { readonly twoPhase: boo
   }
   const child = (): Node => {
     const inner = { ...step(), kind: 'other', fails: pick(['never', 'never', 'refused'] as const) } as const
-    return { kind: 'child', name: `k${++count}`, step: inner, reopens: random() < 0.5 }
+    return { kind: 'child', name: `k${++count}`, step: inner, reopens: random() < 0.5 || !inner.compensates }
   }
   const nodes: Node[] = []
   const length = 1 + Math.floor(random() * 5)
@@ -146,11 +150,8 @@ export function note(tx: OwnTransaction, id: string, what: string) {
   return tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
 }
 
-/** Records an effect unless it is already recorded. Used for compensations that can run twice. */
-function noteOnce(tx: OwnTransaction, id: string, what: string): Promise<number> {
-  return tx.execute(
-    sql`insert into effects (saga, what) select ${id}, ${what} where not exists (select 1 from effects where saga = ${id} and what = ${what})`,
-  )
+function failIfDown({ isDown }: ProgramStores, id: string, step: string): void {
+  if (isDown?.(id, step)) throw Object.assign(new Error('the service is down'), { final: true })
 }
 
 /**
@@ -158,8 +159,15 @@ function noteOnce(tx: OwnTransaction, id: string, what: string): Promise<number>
  * key has one effect. If its key changed, the audit would find two effects.
  */
 async function external(stores: ProgramStores, context: AttemptContext, what: string): Promise<void> {
-  const { saga: id, key } = context
-  await traceAttempt(stores.own, context)
+  await traceAttempt(stores.own, context, /^(?:compensate|confirm|cancel)/.exec(what)?.[0])
+  await noteOnce(stores, context, what)
+}
+
+async function noteOnce(
+  stores: ProgramStores,
+  { saga: id, key }: AttemptContext,
+  what: string,
+): Promise<void> {
   await stores.other.transaction(async (tx) => {
     const inserted = await tx.execute(
       sql`insert into calls (call_key) values (${key}) on conflict (call_key) do nothing`,
@@ -187,22 +195,26 @@ async function noteInBoth([own, other]: readonly OwnTransaction[], id: string, w
 
 /** Defines the child saga of programs. Its effects are recorded under the parent's id. */
 export function toChild(stores: ProgramStores): Saga<{ id: string; step: Step }, string> {
-  return saga<{ id: string; step: Step }, string>('child', async (s, { id, step: { name, fails } }) => {
-    await s.transaction(
-      name,
-      async (tx) => {
-        if (fails === 'refused') throw new HoldfastError('STEP_REFUSED', { reason: 'no' })
-        await note(tx, id, `do ${name}`)
-      },
-      {
-        on: database(stores.other),
-        retry: quick,
-        compensate: (tx) => note(tx, id, `compensate ${name}`),
-        compensateRetry: quick,
-      },
-    )
-    return 'done'
-  })
+  return saga<{ id: string; step: Step }, string>(
+    'child',
+    async (s, { id, step: { name, fails, compensates } }) => {
+      await s.transaction(
+        name,
+        async (tx) => {
+          if (fails === 'refused') throw new HoldfastError('STEP_REFUSED', { reason: 'no' })
+          await note(tx, id, `do ${name}`)
+        },
+        {
+          on: database(stores.other),
+          retry: quick,
+          ...(compensates && { compensate: (tx: OwnTransaction) => note(tx, id, `compensate ${name}`) }),
+          compensateRetry: quick,
+        },
+      )
+      if (stores.isDown) await s.transaction('check', () => failIfDown(stores, id, name), { compensate() {} })
+      return 'done'
+    },
+  )
 }
 
 /** Defines the saga that runs a random program. `version` 2 simulates changed code after a deploy. */
@@ -257,12 +269,11 @@ async function runNode(
       return undefined
     case 'child': {
       const { step } = node
-      const compensate = (): Promise<number> =>
-        stores.other.transaction((tx) => noteOnce(tx, id, `compensate ${step.name}`))
+      const compensate = (context: AttemptContext) => noteOnce(stores, context, `compensate ${step.name}`)
       await s.child(
         node.name,
         toChild(stores),
-        { id, step },
+        { id: id.replace(/\/fork.*/, ''), step },
         { compensate: node.reopens || compensate, compensateRetry: quick },
       )
       return undefined
@@ -289,10 +300,11 @@ async function runNode(
       )
       return undefined
     default: {
-      const { name, fails } = node
+      const { name, fails, compensates } = node
       const misbehave = (attempt: number): void => {
         if (fails === 'refused') throw new HoldfastError('STEP_REFUSED', { reason: 'no' })
         if (fails === 'once' && attempt === 1) throw new Error('once')
+        if (node.kind !== 'local') failIfDown(stores, id, name)
       }
       if (node.kind === 'local') {
         await s.step(
@@ -302,12 +314,15 @@ async function runNode(
             if (fails === 'late' && context.attempt === 1)
               await new Promise((resolve) => setTimeout(resolve, 60))
             await external(stores, context, `do ${name}`)
+            failIfDown(stores, id, name)
             if (fails === 'lost') throw new Error('the reply is lost')
           },
           {
             retry: fails === 'lost' ? { ...quick, maxAttempts: 2 } : quick,
             ...(fails === 'late' && { timeoutMs: 30 }),
-            compensate: (context) => external(stores, context, `compensate ${name}`),
+            ...(compensates && {
+              compensate: (context: AttemptContext) => external(stores, context, `compensate ${name}`),
+            }),
             compensateRetry: quick,
           },
         )
@@ -323,7 +338,10 @@ async function runNode(
           },
           {
             retry: quick,
-            compensate: (txs) => noteInBoth([txs.a, txs.b], id, `compensate ${name}`),
+            ...(compensates && {
+              compensate: (txs: Record<'a' | 'b', OwnTransaction>) =>
+                noteInBoth([txs.a, txs.b], id, `compensate ${name}`),
+            }),
             compensateRetry: quick,
           },
         )
@@ -340,7 +358,7 @@ async function runNode(
         {
           on: database(node.kind === 'own' ? stores.own : stores.other),
           retry: fails === 'lost' ? { ...quick, maxAttempts: 2 } : quick,
-          compensate: (tx) => note(tx, id, `compensate ${name}`),
+          ...(compensates && { compensate: (tx: OwnTransaction) => note(tx, id, `compensate ${name}`) }),
           compensateRetry: quick,
         },
       )

@@ -12,7 +12,7 @@ import { readUnsettled } from '../../../src/admin/api/queries/sagas-in-flight.ts
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import { sagaOperations } from './admin/operations.ts'
-import { afterPivot, auditProgram } from './audit.ts'
+import { auditProgram, withoutCompensation } from './audit.ts'
 import { checkTrace } from './model/trace.ts'
 import { idOf, makeProgram, type Program, type ProgramStores, signalsOf, stepsOf, toSaga } from './program.ts'
 import { isPostgres, openPrograms, type ProgramAddresses } from './program-stores.ts'
@@ -253,7 +253,7 @@ async function problemsOf(
       ...auditProgram(program, { state, entries, effects }),
       ...checkTrace(
         isTraced ? await readTrace(own, id) : [],
-        (step) => !afterPivot(program).has(step.slice(step.lastIndexOf('/') + 1)),
+        (step) => !withoutCompensation(program).has(step.slice(step.lastIndexOf('/') + 1)),
         (a, b) => areConcurrent(program, a, b),
       ),
     ]

@@ -26,9 +26,9 @@ export async function recordTrace(store: Store): Promise<void> {
 /** Records an attempt. Skips attempts with a stale epoch, because their participant rejects them. */
 export async function traceAttempt(
   store: Pick<Store, 'execute'>,
-  { saga, step, key, epoch }: AttemptContext,
+  { saga, step, epoch }: AttemptContext,
+  phase = 'do',
 ): Promise<void> {
-  const phase = /:(compensate|confirm|cancel)$/.exec(key)?.[1] ?? 'do'
   await store.execute(
     sql`insert into trace (incarnation, type, step, kind) select s.incarnation, 'attempt', ${step}, ${phase} from holdfast_saga as s
       join holdfast_lease as l on l.name = s.partition_name where s.id = ${saga} and l.epoch = ${epoch}`,

@@ -43,7 +43,12 @@ export async function planAction(
   actor: string,
 ): Promise<ActionPlan> {
   const targets = targetsOf(context, request, actor)
-  const { selection, count, sample, note } = await select(targets, context.store, request, COUNT_MAX)
+  const { selection, count, sample, note, refused, warned } = await select(
+    targets,
+    context.store,
+    request,
+    COUNT_MAX,
+  )
   const labels = await targets.labels?.(sample)
   return {
     id: await openEntry(context.store, entryOf(request, actor), JSON.stringify(selection)),
@@ -51,6 +56,8 @@ export async function planAction(
     count,
     sample: sample.map((id) => labels?.get(id) ?? id),
     note,
+    ...warned,
+    ...(refused.length > 0 && { refused: { count: refused.length, sample: refused.slice(0, 10) } }),
   }
 }
 
@@ -101,7 +108,7 @@ export async function runAction(
 ): Promise<ActionReport> {
   const { store } = context
   const targets = targetsOf(context, request, actor)
-  const { selection, isCut } = await select(
+  const { selection, isCut, refused, warned } = await select(
     targets,
     store,
     request,
@@ -113,7 +120,7 @@ export async function runAction(
       `more than ${maxItems.toLocaleString('en')} items match, so nothing was changed; select fewer, for example with --older-than`,
   )
   const id = dryRun ? undefined : await openEntry(store, entryOf(request, actor))
-  const [ids, skipped]: [string[], ItemResult[]] = [[], []]
+  const [ids, skipped]: [string[], ItemResult[]] = [[], refused.slice(0, SKIPPED_MAX)]
   for (let progress = START; ; ) {
     const batch = await nextBatch(targets, selection, progress)
     if (id === undefined) ids.push(...idsOf(batch.items))
@@ -126,20 +133,22 @@ export async function runAction(
         if (result.outcome === 'done') ids.push(result.id)
         else if (skipped.length < SKIPPED_MAX) skipped.push(result)
     }
-    if (batch.isDone) return { ids, skipped }
+    if (batch.isDone) return { ids, skipped, ...warned }
     progress = batch.progress
   }
 }
 
 async function select(targets: Targets, store: Store, request: ActionRequest, max: number) {
   const { nowMs: asOfMs } = await exactReader(store)
-  const { items, note } = await targets.select({ limit: max + 1 }, asOfMs)
+  const { items, note, refused = [], warnings = [] } = await targets.select({ limit: max + 1 }, asOfMs)
   const isOpen = items.length > max && targets.canContinue === true
-  const isCut = items.length > max && !isOpen
+  const isCut = items.length + refused.length > max && !isOpen
   return {
     selection: { request, asOfMs, items: isOpen ? null : items.slice(0, max) } satisfies ActionSelection,
     isCut,
-    count: capped(isCut ? max : items.length, max),
+    refused,
+    warned: warnings.length > 0 && { warnings },
+    count: capped(isCut ? Math.min(max, items.length) : items.length, max),
     sample: idsOf(items.slice(0, 10)),
     note: isCut ? `More items match. This action covers the oldest ${max.toLocaleString('en')}.` : note,
   }
@@ -235,7 +244,7 @@ function entryOf(request: ActionRequest, actor: string): NewEntry {
     filter: {
       ...request.filter,
       ...('name' in request && { signal: request.name }),
-      ...('from' in request && { from: request.from, newId: request.newId }),
+      ...(request.action === 'sagas.fork' && { from: request.from, newId: request.newId }),
     },
     value: 'payload' in request ? request.payload : 'result' in request ? request.result : undefined,
   }

@@ -13,6 +13,14 @@ import type { PageRequest } from '../paging/scan.ts'
  */
 export type Item = readonly [id: string, seen: string]
 
+export interface Selected {
+  readonly items: Item[]
+  readonly note: string | null
+  /** The matching items that the action would refuse. They are not among `items`. */
+  readonly refused?: readonly ItemResult[]
+  readonly warnings?: readonly string[]
+}
+
 export interface Targets {
   /** The number of items per call of `change`, and per batch. */
   readonly sizes: { readonly change: number; readonly batch: number }
@@ -22,7 +30,7 @@ export interface Targets {
    */
   readonly canContinue?: boolean
   /** Returns the items that were eligible for the action at the time `asOfMs`, oldest first. */
-  select(page: PageRequest, asOfMs: number): Promise<{ items: Item[]; note: string | null }>
+  select(page: PageRequest, asOfMs: number): Promise<Selected>
   change(items: readonly Item[]): Promise<ItemResult[]>
   /** Returns a readable name for each id. Needed only if the ids mean nothing to an operator. */
   labels?(ids: readonly string[]): Promise<ReadonlyMap<string, string> | null>

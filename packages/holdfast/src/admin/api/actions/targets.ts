@@ -28,6 +28,7 @@ import { isSelected, scanSagas } from '../queries/sagas.ts'
 import { readTransactions, recoverTransaction } from '../queries/two-phase.ts'
 import { resultsOf, type Targets } from './items.ts'
 import { sendSignal } from './named-sagas.ts'
+import { previewSagas } from './saga-previews.ts'
 import { failingMessages, fences, openDecisions, sessions, workers } from './waits.ts'
 
 export function targetsOf(context: Context, request: ActionRequest, actor: string): Targets {
@@ -141,7 +142,14 @@ function sagas(context: Context, request: SagaRequest): Targets {
     sizes: isPurge ? { change: 500, batch: 500 } : { change: 1, batch: 50 },
     async select(page) {
       const { rows, note } = await selectRows<SeenSaga>(context, 'saga', scan, columns, page)
-      return { items: rows.map((row) => [row.id, seenOf(row)]), note }
+      return {
+        ...(await previewSagas(
+          store,
+          request,
+          rows.map((row) => [row.id, seenOf(row)]),
+        )),
+        note,
+      }
     },
     async change(items) {
       const seen = new Map(items)

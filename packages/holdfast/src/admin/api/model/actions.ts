@@ -29,7 +29,8 @@ export type ActionRequest =
   | {
       readonly action: 'sagas.fork'
       readonly filter: ActionTarget<SagaSelection>
-      readonly from: string
+      /** Default: only the compensated calls run again. */
+      readonly from?: string | undefined
       readonly newId?: string
     }
   | {
@@ -64,6 +65,10 @@ export interface ActionPlan {
   readonly sample: readonly string[]
   /** A notice for the operator if the plan does not cover all matching items, otherwise null. */
   readonly note: string | null
+  /** The matching items that the action refuses, and the first ten reasons. `count` excludes them. */
+  readonly refused?: { readonly count: number; readonly sample: readonly ItemResult[] }
+  /** One line for each effect that a fork, a skipped step or a forced compensation may repeat or leave. */
+  readonly warnings?: readonly string[]
 }
 
 export interface ItemResult {
@@ -88,7 +93,7 @@ export interface ActionBatch {
   readonly isDone: boolean
 }
 
-export interface ActionReport {
+export interface ActionReport extends Pick<ActionPlan, 'warnings'> {
   /** The ids of the changed items, or of the selected items in a dry run. Empty if nothing was changed. */
   readonly ids: readonly string[]
   /** The first 100 items that were selected but not changed, with the reason. */

@@ -2,6 +2,8 @@ import { parseJsonOr } from '../../../core/validation/json.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { CompensationCause } from '../../../workflows/saga/execution/cancellation.ts'
 import type { StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
+import { readTrees } from '../../../workflows/saga/journal/journal-tree.ts'
+import { planRetry } from '../../../workflows/saga/journal/retry-plan.ts'
 import { type CallRow, parseIdentity, STAGE, sagaIdentity } from '../../../workflows/saga/journal/rows.ts'
 import { IS_APPLICATION_SIGNAL, readReceived } from '../../../workflows/saga/journal/signals.ts'
 import type { ContentOrigin, SagaAction, SagaDetailsView, SagaSummary, TimelineEntry } from '../model.ts'
@@ -58,10 +60,17 @@ async function readJournal(
   const waits = summary.state === 'running' ? (row.reason ?? '') : ''
   const awaitedSignals = [...waits.matchAll(/signal "(.*?)"(?:, |$)/g)].map(([, name = '']) => name)
   const error = row.reason?.startsWith('{') ? row.reason : calls.find(({ attempts }) => attempts > 0)?.error
+  const [tree] =
+    summary.state === 'failed' && summary.cause !== null
+      ? await readTrees({ store: reader.store, query: reader.store.read }, [id])
+      : []
+  const isRefused = tree !== undefined && planRetry(tree).refusal !== undefined
   return {
     ...summary,
     error: error && summary.state !== 'cancelled' ? toErrorView(reader, error, summary.name) : null,
-    actions: actionsOf(summary, row, stuck, awaitedSignals),
+    actions: actionsOf(summary, row, stuck, awaitedSignals).filter(
+      (action) => action !== 'sagas.retry' || !isRefused,
+    ),
     awaitedSignals,
     awaitedReplies: (summary.state === 'running' ? calls : [])
       .filter(({ kind, stage }) => kind === 'message' && Number(stage) === STAGE.begun)
@@ -91,7 +100,7 @@ async function readJournal(
           childId:
             call.kind === 'child' ? `${parseIdentity(call.caller ?? '')?.id ?? id}/${call.step}` : null,
           result:
-            cause || (call.kind === 'message' && call.outcome === null)
+            cause || (['message', 'child'].includes(call.kind) && call.outcome !== 'done')
               ? null
               : content(call.kind === 'receive' ? 'signal' : 'result', call.result),
         }

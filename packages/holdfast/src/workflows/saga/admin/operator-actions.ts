@@ -1,96 +1,25 @@
 /** Operator commands for stuck and failed sagas. Each command is one transaction. */
 
-import { parseError } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { BegunTransaction, Store } from '../../../store/store.ts'
 import type { CompensationCause } from '../execution/cancellation.ts'
 import type { StuckReason } from '../execution/saga-run.ts'
-import { insertCalls, insertDecision, readCalls } from '../journal/call-statements.ts'
-import {
-  type CallRow,
-  childOf,
-  newIncarnation,
-  parseIdentity,
-  type SagaRow,
-  STAGE,
-  sagaIdentity,
-} from '../journal/rows.ts'
-import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from '../journal/saga-columns.ts'
-import { IS_APPLICATION_SIGNAL } from '../journal/signals.ts'
-import { insertSagas } from '../journal/start-statements.ts'
+import { insertDecision, readCalls } from '../journal/call-statements.ts'
+import { type Found, findSagaRow, insertCopy, restart } from '../journal/copy-saga.ts'
+import { type CallRow, NOT_REACHED, newIncarnation, type SagaRow, STAGE } from '../journal/rows.ts'
 import { encodeSagaResult } from '../journal/value.ts'
-import { removeSagas } from '../runner/retention.ts'
-
-interface Found extends SagaRow {
-  readonly reason: string | null
-  readonly inputHash: string | null
-  readonly hasEnded: boolean
-  readonly hasGivenUp: boolean
-}
 
 /** Resumes a stuck saga and resets the attempt counts of its calls, or runs a failed saga again. */
 export function retrySaga(store: Store, id: string): Promise<void> {
   return change(store, async (tx) => {
     const saga = await lockSagaRow(tx, id)
     if (saga.state === 'stuck') return resume(tx, saga)
-    if (saga.state === 'failed' && saga.hasGivenUp) return restart(tx, saga)
-    throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" is ${saga.state}, and has not given up` })
+    if (saga.state !== 'failed' || !saga.hasGivenUp)
+      throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" is ${saga.state}, and has not given up` })
+    const refusal = await restart(tx, saga, { id, incarnation: newIncarnation() })
+    if (refusal !== undefined) throw new HoldfastError('SAGA_STATE', { reason: adviseFork(refusal) })
   })
-}
-
-/**
- * Runs a failed saga again under its id, as a new incarnation without a time limit. The calls that were
- * compensated or have ended the saga run again. All other calls keep their outcome.
- */
-async function restart(tx: BegunTransaction, saga: Found): Promise<void> {
-  const calls = await callsOf(tx, saga)
-  const { during } = parseError(saga.reason ?? '')
-  const failed = calls.find(({ step }) => during === `step "${step}"`)
-  const failedAtMs = failed?.settledAtMs ?? Infinity
-  const isAround = ({ step }: CallRow) => failed?.step.startsWith(`${step}/`) === true
-  const kept = calls.flatMap((row): CallRow[] => {
-    if (row.kind === 'compensate' || row.stage === STAGE.compensated) return []
-    const isLater = row.beginOrder > (failed?.beginOrder ?? Infinity) && row.beganAtMs >= failedAtMs
-    if (isLater) return [] // the code made this call because of the failure
-    const hasFailedToo = row.outcome !== 'done' && (row.settledAtMs ?? Infinity) >= failedAtMs
-    if (!hasFailedToo && !isAround(row)) return [row]
-    // A step that may have taken effect keeps its idempotency key. An `s.all` or `s.race` is open again.
-    const again = { stage: STAGE.begun, result: null, settledAtMs: null, deliveryOrder: 0 }
-    if (isAround(row)) return [{ ...row, ...again, outcome: null }]
-    return row.kind === 'step' && row.outcome === 'failed' ? [{ ...row, ...again }] : []
-  })
-  const keptSteps = new Set(kept.map(({ step }) => step))
-  const { table } = tx.store
-  await removeChildren(
-    tx,
-    saga,
-    calls.filter(({ step }) => !keptSteps.has(step)),
-  )
-  await tx.execute(sql`delete from ${table('saga')} where id = ${saga.id}`)
-  const incarnation = await insertCopy(tx, saga, saga.id, calls, kept)
-  await tx.execute(
-    sql`update ${table('saga_signal')} set incarnation = ${incarnation}, unread_in = null
-      where incarnation = ${saga.incarnation} and ${IS_APPLICATION_SIGNAL} and name not like 'reply:%'`,
-  )
-  await tx.execute(sql`delete from ${table('saga_signal')} where incarnation = ${saga.incarnation}`)
-  await tx.execute(sql`delete from ${table('saga_call')} where incarnation = ${saga.incarnation}`)
-}
-
-/** Deletes the children of these calls with their descendants, so that their ids can be used again. */
-async function removeChildren(
-  tx: BegunTransaction,
-  parent: SagaRow,
-  calls: readonly CallRow[],
-): Promise<void> {
-  for (const id of childIdsOf(parent, calls)) {
-    const child = await findSagaRow(tx, id)
-    if (child?.parentId !== parent.id) continue
-    if (!child.hasEnded)
-      throw new HoldfastError('SAGA_STATE', { reason: `the child saga "${id}" has not ended` })
-    await removeChildren(tx, child, await callsOf(tx, child))
-    await removeSagas(tx, [child])
-  }
 }
 
 /** Resumes a stuck saga as if the failed call had succeeded. */
@@ -142,7 +71,7 @@ export function forceCompensate(store: Store, id: string): Promise<void> {
 export function fork(
   store: Store,
   id: string,
-  { from, newId }: { from: string; newId: string },
+  { from, newId }: { from?: string | undefined; newId: string },
 ): Promise<void> {
   return change(store, async (tx) => {
     const saga = await lockSagaRow(tx, id)
@@ -166,17 +95,19 @@ export function fork(
       throw new HoldfastError('SAGA_STATE', {
         reason: `saga "${id}" cannot be forked before its parent "${saga.parentId}" has ended`,
       })
-    const first = calls.find(({ step }) => step === from)
-    if (first === undefined) throw noStep(id, from, calls)
-    // If only single calls were compensated, such as the losers of `s.race`, keep their rows. The replay
-    // needs these rows to take the same path through the code.
-    const kept = calls.filter(
-      ({ beginOrder, stage, kind }) =>
-        beginOrder < first.beginOrder &&
-        !(hasCompensated && stage === STAGE.compensated) &&
-        kind !== 'compensate',
+    if (from !== undefined && !calls.some(({ step }) => step === from)) throw noStep(id, from, calls)
+    const kept = keptByFork(calls, from)
+    // The recorded order ends at the first delivery that the new saga has to make again.
+    const untilOrder = Math.min(
+      ...calls.filter((row) => !kept.has(row)).map((row) => row.deliveryOrder || Infinity),
     )
-    await insertCopy(tx, saga, newId, calls, kept)
+    const copies = [...kept].map((row) => ({
+      ...row,
+      deliveryOrder: row.deliveryOrder < untilOrder ? row.deliveryOrder : 0,
+      // A stuck saga may still owe the compensation of a call, so its code must reach that call.
+      madeAfter: hasCompensated && row.madeAfter >= untilOrder ? NOT_REACHED : row.madeAfter,
+    }))
+    await insertCopy(tx, saga, { id: newId, incarnation: newIncarnation() }, copies)
     const reason = JSON.stringify({ name: 'Fork', message: `continued as "${newId}"`, continuedAs: newId })
     const { table, dialect } = store
     await tx.execute(
@@ -186,73 +117,25 @@ export function fork(
   })
 }
 
-/** Inserts a saga that continues `saga` with the calls `kept`. Returns its incarnation. */
-async function insertCopy(
-  tx: BegunTransaction,
-  saga: Found,
-  id: string,
-  calls: readonly CallRow[],
-  kept: readonly CallRow[],
-): Promise<number> {
-  const incarnation = newIncarnation()
-  const identity = sagaIdentity(saga.id, saga.incarnation)
-  const inserted = await insertSagas(tx, [
-    {
-      ...saga,
-      id,
-      incarnation,
-      heldEpoch: null,
-      delayMs: 0,
-      timeoutMs: null,
-      parentId: null,
-      parentIncarnation: null,
-      continues: saga.continues ?? identity,
-    },
-  ])
-  if (inserted.size === 0) throw new HoldfastError('SAGA_STATE', { reason: `a saga "${id}" already exists` })
-  // The recorded order ends at the first delivery that the new saga has to make again.
-  const isKept = new Set(kept)
-  const untilOrder = Math.min(
-    ...calls.filter((row) => !isKept.has(row)).map((row) => row.deliveryOrder || Infinity),
+export function keptByFork(calls: readonly CallRow[], from: string | undefined): Set<CallRow> {
+  const hasCompensated = calls.some(({ kind }) => kind === 'compensate')
+  const first = calls.find(({ step }) => step === from)?.beginOrder ?? Infinity
+  // If only single calls were compensated, such as the losers of `s.race`, keep their rows. The replay
+  // needs these rows to take the same path through the code.
+  return new Set(
+    calls.filter(
+      ({ beginOrder, stage, kind }) =>
+        beginOrder < first && !(hasCompensated && stage === STAGE.compensated) && kind !== 'compensate',
+    ),
   )
-  const copies = kept.map((row) => ({
-    ...row,
-    caller: row.caller ?? identity,
-    deliveryOrder: row.deliveryOrder < untilOrder ? row.deliveryOrder : 0,
-  }))
-  await insertCalls(tx, incarnation, copies)
-  await adoptChildren(tx, saga, { id, incarnation }, copies)
-  return incarnation
+}
+
+export function adviseFork(refusal: string): string {
+  return `cannot be retried: ${refusal}; "holdfast sagas fork" can continue it`
 }
 
 async function callsOf(tx: BegunTransaction, { incarnation }: SagaRow): Promise<CallRow[]> {
   return (await readCalls(tx, [incarnation])).get(incarnation) ?? []
-}
-
-function childIdsOf(parent: SagaRow, calls: readonly CallRow[]): string[] {
-  return calls
-    .filter(({ kind }) => kind === 'child')
-    .map(({ caller, step }) => childOf(parseIdentity(caller ?? '') ?? parent, step).id)
-}
-
-/** Makes a fork the parent of the children whose calls it has copied, and passes on the news of their ends. */
-async function adoptChildren(
-  tx: BegunTransaction,
-  original: SagaRow,
-  { id, incarnation }: Pick<SagaRow, 'id' | 'incarnation'>,
-  copies: readonly CallRow[],
-): Promise<void> {
-  const { table, dialect } = tx.store
-  const children = childIdsOf(original, copies)
-  if (children.length === 0) return
-  await tx.execute(
-    sql`update ${table('saga')} set parent_id = ${id}, parent_incarnation = ${incarnation}
-      where ${dialect.isOneOf(sql`id`, 'text', children)} and parent_incarnation = ${original.incarnation}`,
-  )
-  await tx.execute(
-    sql`update ${table('saga_signal')} set saga_id = ${id}, incarnation = ${incarnation}, unread_in = null
-      where incarnation = ${original.incarnation} and name like '/child/%'`,
-  )
 }
 
 const change = (store: Store, work: (tx: BegunTransaction) => Promise<void>): Promise<void> =>
@@ -262,24 +145,6 @@ async function lockSagaRow(tx: BegunTransaction, id: string): Promise<Found> {
   const saga = await findSagaRow(tx, id)
   if (saga === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
   return saga
-}
-
-/** Locks the saga's row if it exists. */
-async function findSagaRow(tx: BegunTransaction, id: string): Promise<Found | undefined> {
-  const { table, dialect } = tx.store
-  const [row] = await tx.query<
-    StoredSaga & { reason: string | null; input_hash: string | null; ended_at_ms: unknown; cause: unknown }
-  >(
-    sql`select ${SAGA_COLUMNS}, reason, input_hash, ended_at_ms, cause from ${table('saga')} where id = ${id}${dialect.forUpdate()}`,
-  )
-  if (row === undefined) return undefined
-  return {
-    ...toSagaRow(row),
-    reason: row.reason,
-    inputHash: row.input_hash,
-    hasEnded: row.ended_at_ms !== null,
-    hasGivenUp: row.cause !== null,
-  }
 }
 
 async function isUnfinished(tx: BegunTransaction, id: string): Promise<boolean> {

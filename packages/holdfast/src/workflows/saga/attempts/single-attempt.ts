@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { createHash } from 'node:crypto'
 import { channels } from '../../../core/diagnostics/channels.ts'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
@@ -13,7 +14,7 @@ export interface AttemptContext {
    */
   readonly caller: string
   readonly step: string
-  /** The idempotency key. All attempts of a call share it. The call's compensation has a different key. */
+  /** The idempotency key, a UUID. All attempts of a call share it. Its compensation has a different key. */
   readonly key: string
   /** The epoch of the runner's lease. Attempts made after a takeover have a higher epoch. */
   readonly epoch: bigint
@@ -24,9 +25,26 @@ export interface AttemptContext {
 
 export type AttemptPhase = 'do' | 'compensate' | 'try' | 'confirm' | 'cancel'
 
-/** Returns the last part of the idempotency key, such as `charge` or `charge:compensate`. */
-export function phaseKeyName(step: string, phase: AttemptPhase): string {
-  return phase === 'do' || phase === 'try' ? step : `${step}:${phase}`
+/** The key is a hash, because services limit the length and the characters of idempotency keys. */
+export function idempotencyKey(caller: string, step: string, phase: AttemptPhase): string {
+  return toUuid(
+    createHash('sha256')
+      .update(`${caller}\n${step}\n${phase === 'try' ? 'do' : phase}`)
+      .digest(),
+  )
+}
+
+/** Builds the context of a compensation, a confirmation or a cancellation. */
+export function laterContext<Input>(context: AttemptContext, input: Input, result: unknown) {
+  return { ...context, stepKey: idempotencyKey(context.caller, context.step, 'do'), input, result }
+}
+
+/** Formats the bytes as a version 8 UUID (RFC 9562). */
+export function toUuid(bytes: Buffer): string {
+  bytes[6] = ((bytes[6] as number) & 0x0f) | 0x80
+  bytes[8] = ((bytes[8] as number) & 0x3f) | 0x80
+  const hex = bytes.toString('hex')
+  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-${hex.slice(12, 16)}-${hex.slice(16, 20)}-${hex.slice(20, 32)}`
 }
 
 /** The async context of a running step. Used to reject saga calls that are nested inside a step. */

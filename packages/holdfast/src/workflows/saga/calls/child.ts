@@ -11,12 +11,15 @@ import type { AnySaga, ChildOptions, ChildSaga } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import type { BranchPosition, PositionedCall } from '../execution/branch-position.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
-import { type CallRow, childOf, type NewSaga, parseIdentity, type SagaEnd, STAGE } from '../journal/rows.ts'
+import { findSagaRow, restart } from '../journal/copy-saga.ts'
+import { NEVER_STARTED } from '../journal/journal-tree.ts'
+import { RETRY_CHILD } from '../journal/retry-plan.ts'
+import { type CallRow, childOf, childOfCall, type NewSaga, type SagaEnd, STAGE } from '../journal/rows.ts'
 import { endOfChild, insertSignal } from '../journal/signals.ts'
 import { insertSagas } from '../journal/start-statements.ts'
 import { encodeSagaValue, hashValue } from '../journal/value.ts'
 import { wakeRunners } from '../local-runners.ts'
-import { newSaga } from '../start.ts'
+import { prepareStart } from '../start.ts'
 import {
   COMPENSATION_ATTEMPTS,
   checkNames,
@@ -56,39 +59,86 @@ export function callChild(
         'the child must be defined with the same hf as its parent',
       ['boolean', 'function'].includes(typeof compensate) || 'compensate must be a function or a boolean',
     )
-    // If the child was started before a fork, its id comes from the original saga.
-    const child = childOf((call.row?.caller && parseIdentity(call.row.caller)) || run.row, call.step)
+    let { row } = call
+    const isRetried = row?.stage === STAGE.begun && row.result === RETRY_CHILD
+    const child = row === undefined || isRetried ? childOf(run.row, call.step) : childOfCall(run.row, row)
     const text = encodeSagaValue(`input of saga "${child.id}"`, input)
     if (!branch.isSameInput(call, hashValue(text))) return never()
+    if (isRetried) row = await retryChild(branch, row as CallRow, child)
     const instead = typeof compensate === 'function' ? wrapCompensation(compensate, input) : undefined
     run.reversals.set(call.position, {
       policy: resolvePolicy(compensateRetry, COMPENSATION_ATTEMPTS),
       timeoutMs: STEP_TIMEOUT_MS,
       compensateLater,
       lacksBarrier: false,
+      keepsResult: compensate === false,
       phase: 'compensate',
       compensate: async (context, result, row) => instead?.(context, result, row),
       prepare: (row) => reverseChild(run, child, row, { reopens: compensate === true }),
     })
-    let { row } = call
-    if (row === undefined) {
-      const start = newSaga(saga as AnySaga, child.id, text, {
-        parentId: run.id,
-        parentIncarnation: run.row.incarnation,
-        key: saga?.options.key?.(input as never),
-        context: run.row.context,
-      })
-      await mayBegin(branch)
-      row = run.put(branch.newRow(call, { inputHash: hashValue(text) }))
-      run.addStatement((tx) => startChild(tx, run, start))
-      await run.durable()
-      wakeRunners(run.env.store)
-    }
+    row ??= await beginChild(branch, call, {
+      saga: saga as AnySaga,
+      id: child.id,
+      input,
+      inputHash: hashValue(text),
+    })
     if (row.stage === STAGE.begun) row = await awaitEnd(branch, call, child, row)
     if (row.outcome === 'done') return decodeResult(row.result)
     await compensateFirst(branch, call, [row])
     throw branch.failure(row)
   })
+}
+
+/** Records a refusal if the input is invalid, so that a replay does not depend on the schema. */
+async function beginChild(
+  branch: BranchPosition,
+  call: PositionedCall,
+  { saga, id, input, inputHash }: { saga: AnySaga; id: string; input: unknown; inputHash: string | null },
+): Promise<CallRow> {
+  const { run } = branch
+  let start: NewSaga | { readonly error: unknown }
+  try {
+    start = await prepareStart(run.env.store, saga, input, { id, parent: run.row })
+  } catch (error) {
+    start = { error }
+  }
+  await mayBegin(branch)
+  const row = branch.newRow(call, { inputHash })
+  if (!('error' in start)) return commitWith(run, row, (tx) => startChild(tx, run, start))
+  if (!branch.forward)
+    return run.put({ ...settledAs(branch, row, 'refused', start.error), result: NEVER_STARTED })
+  run.stuck(start.error, undefined)
+  return never()
+}
+
+/** Retries a child that has left effects. That happens only now, because the parent's earlier calls come first. */
+async function retryChild(branch: BranchPosition, row: CallRow, child: Child): Promise<CallRow> {
+  const { run } = branch
+  const former = childOfCall(run.row, row)
+  await mayBegin(branch)
+  // The journal accepts the write only with a higher number of attempts.
+  return commitWith(run, { ...row, result: null, caller: null, attempts: row.attempts + 1 }, async (tx) => {
+    if ((await findSagaRow(tx, child.id))?.incarnation === child.incarnation) return // the batch was resent
+    const found = await findSagaRow(tx, former.id)
+    const reason =
+      found?.incarnation === former.incarnation
+        ? await restart(tx, found, { ...child, parentId: run.id, parentIncarnation: run.row.incarnation })
+        : 'it was deleted'
+    if (reason !== undefined)
+      throw new HoldfastError('UNSUPPORTED', { reason: `cannot retry saga "${former.id}": ${reason}` })
+  })
+}
+
+async function commitWith(
+  run: SagaRun,
+  given: CallRow,
+  work: (tx: Transaction) => Promise<void>,
+): Promise<CallRow> {
+  const row = run.put(given)
+  run.addStatement(work)
+  await run.durable()
+  wakeRunners(run.env.store)
+  return row
 }
 
 /** If the id is taken, the parent receives that as the failure of its child. */
@@ -98,7 +148,7 @@ async function startChild(tx: Transaction, { row }: SagaRun, child: NewSaga): Pr
     sagaId: child.id,
     reason: 'another saga already uses the id of this child saga',
   })
-  const end: SagaEnd = { state: 'failed', output: null, reason: errorJson(error) }
+  const end: SagaEnd = { state: 'failed', output: NEVER_STARTED, reason: errorJson(error) }
   const name = endOfChild(child.incarnation)
   await insertSignal(tx, { sagaId: row.id, name, id: end.state, payload: JSON.stringify(end) })
 }
@@ -125,5 +175,5 @@ async function awaitEnd(
   if (end.state === 'completed') return run.put({ ...settledAs(branch, row, 'done'), result: end.output })
   // The child has compensated its own effects.
   const { error, ...settled } = settledAs(branch, row, 'refused', undefined)
-  return run.put({ ...settled, error: end.reason ?? error })
+  return run.put({ ...settled, result: end.output, error: end.reason ?? error })
 }

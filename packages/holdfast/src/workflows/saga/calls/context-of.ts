@@ -1,3 +1,4 @@
+import { toUuid } from '../attempts/single-attempt.ts'
 import type { ForwardContext, SagaContext } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
 import { callAll, callRace } from './branches.ts'
@@ -40,12 +41,4 @@ export function contextOf(branch: BranchPosition): SagaContext & ForwardContext 
     context[name] = (...given: never[]) =>
       (call as (branch: BranchPosition, ...given: never[]) => unknown)(branch, ...given)
   return context as unknown as SagaContext & ForwardContext
-}
-
-/** Formats the bytes as a version 8 UUID (RFC 9562). */
-function toUuid(bytes: Buffer): string {
-  bytes[6] = ((bytes[6] as number) & 0x0f) | 0x80
-  bytes[8] = ((bytes[8] as number) & 0x3f) | 0x80
-  const hex = bytes.toString('hex')
-  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-${hex.slice(12, 16)}-${hex.slice(16, 20)}-${hex.slice(20, 32)}`
 }

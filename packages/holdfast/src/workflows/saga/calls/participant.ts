@@ -1,6 +1,5 @@
 import { resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { callStep } from '../../participant/http/call-step.ts'
-import { encodeHeader } from '../../participant/http/wire.ts'
 import type { StepCall } from '../../participant/step.ts'
 import { callThriftStep, TlsOption } from '../../participant/thrift/call-thrift-step.ts'
 import type { AttemptContext } from '../attempts/single-attempt.ts'
@@ -54,7 +53,7 @@ async function sendHttp(http: HttpCall<unknown>, phase: Phase, context: AttemptC
   const { url, headers, fetch } = http
   const { result } = await callStep(url, {
     ...attemptOf(http, phase, context),
-    headers: { ...headers, 'idempotency-key': encodeHeader(context.key) },
+    headers: { ...headers, 'idempotency-key': context.key },
     ...(fetch !== undefined && { fetch }),
   })
   return result

@@ -23,7 +23,7 @@ import {
   resolvePolicy,
   retryPolicy,
 } from '../attempts/retry-policy.ts'
-import type { AttemptContext, AttemptPhase } from '../attempts/single-attempt.ts'
+import { type AttemptContext, type AttemptPhase, laterContext } from '../attempts/single-attempt.ts'
 import type { CompensationContext } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import { type BranchPosition, isDelivered, type PositionedCall } from '../execution/branch-position.ts'
@@ -300,7 +300,7 @@ export function wrapCompensation(
 ): StepSpec['compensate'] {
   if (compensate === undefined) return undefined
   return async (context, result) => {
-    await compensate({ ...context, input: input as never, result })
+    await compensate(laterContext(context, input as never, result))
     return undefined
   }
 }

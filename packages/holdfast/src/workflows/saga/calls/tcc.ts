@@ -1,4 +1,5 @@
 import { checkArguments, isFunction } from '../../../core/validation/arguments.ts'
+import { laterContext } from '../attempts/single-attempt.ts'
 import type { Tcc } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
 import { commonSpec, perform, wrapCompensation } from './perform.ts'
@@ -16,7 +17,7 @@ export function callTcc(branch: BranchPosition, name: string, phases: Tcc<unknow
       lacksBarrier: true,
       attempt: async (context) => phases.try(context),
       compensate: wrapCompensation(phases.cancel as never, undefined),
-      confirm: (context, result) => phases.confirm({ ...context, input: undefined, result }),
+      confirm: (context, result) => phases.confirm(laterContext(context, undefined, result)),
     })
   })
 }

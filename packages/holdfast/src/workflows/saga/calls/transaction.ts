@@ -5,7 +5,7 @@ import type { BegunTransaction, Store } from '../../../store/store.ts'
 import { checkStepCall } from '../../participant/call-options.ts'
 import type { Participant } from '../../participant/participant.ts'
 import type { StepCall } from '../../participant/step.ts'
-import type { AttemptContext } from '../attempts/single-attempt.ts'
+import { type AttemptContext, laterContext } from '../attempts/single-attempt.ts'
 import type { TransactionStepOptions } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
 import { finishedAs } from '../execution/compensate.ts'
@@ -46,7 +46,7 @@ export function callTransaction(
         ? undefined
         : (result: unknown): TransactionFunction =>
             async (tx, context) =>
-              options.compensate?.(applicationTx(tx), { ...context, input: undefined, result })
+              options.compensate?.(applicationTx(tx), laterContext(context, undefined, result))
     if (store !== run.env.store) {
       const barrier = run.env.barriers.of(store)
       return perform(branch, call, {

@@ -5,7 +5,7 @@ import { ISOLATION_LEVELS } from '../../../store/transaction/transaction-options
 import { checkStepCall } from '../../participant/call-options.ts'
 import type { Participant } from '../../participant/participant.ts'
 import type { TwoPhase } from '../../two-phase/two-phase.ts'
-import type { AttemptContext, AttemptPhase } from '../attempts/single-attempt.ts'
+import { type AttemptContext, type AttemptPhase, laterContext } from '../attempts/single-attempt.ts'
 import type { StepCoordinator, TwoPhaseStepOptions } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
 import { commonSpec, perform } from './perform.ts'
@@ -60,7 +60,7 @@ export function callTwoPhase(
         compensate &&
         (async (context, _result, { outcome }) => {
           const reverse: TwoPhaseFunction = async (txs, _context, result) => {
-            await compensate(named(txs), { ...context, input: undefined, result })
+            await compensate(named(txs), laterContext(context, undefined, result))
           }
           await run('compensate', context, reverse, outcome === 'done')
           return undefined

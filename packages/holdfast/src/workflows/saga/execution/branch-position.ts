@@ -14,6 +14,7 @@ export interface PositionedCall {
   readonly step: string
   readonly position: string
   readonly idsDrawn: number
+  readonly madeAfter: number
   /** The recorded row if the call is being replayed. Undefined for a new call. */
   readonly row: CallRow | undefined
 }
@@ -102,6 +103,11 @@ export class BranchPosition {
       return rejected
     }
     if (call.row !== undefined && !this.#matchesRow(call, call.row)) return never()
+    if (call.row === undefined && run.calls.unreached.has(call.step) && !this.signal.aborted) {
+      // The code has taken another path since a retry. As a new call, this one would repeat its effect.
+      this.#changed(call, `"${call.step}" at another position`, `${kind} "${call.step}"`)
+      return never()
+    }
     if (call.row === undefined && run.calls.size >= CALLS_MAX && !this.#isEnding && !run.env.dry) {
       // Mark the saga as stuck instead of throwing, because a loop that catches the error would never end.
       run.stuck(new HoldfastError('SAGA_TOO_LONG', { maxCalls: CALLS_MAX }), undefined)
@@ -207,7 +213,15 @@ export class BranchPosition {
     const position = `${this.path}${this.#number}`
     this.#number += 1
     const step = `${this.path}${count === 1 ? name : `${name}#${count}`}`
-    return { kind, step, position, idsDrawn: this.#drawn, row: this.run.calls.replay(position) }
+    const madeAfter = this.run.timeline.lastDelivered
+    return {
+      kind,
+      step,
+      position,
+      idsDrawn: this.#drawn,
+      madeAfter,
+      row: this.run.calls.reach(position, madeAfter),
+    }
   }
 
   #matchesRow(call: PositionedCall, row: CallRow): boolean {
@@ -243,6 +257,7 @@ export class BranchPosition {
       position,
       beginOrder: this.run.calls.nextOrder(),
       deliveryOrder: 0,
+      madeAfter: call.madeAfter,
       stage: STAGE.begun,
       kind,
       step,
@@ -285,7 +300,14 @@ export class BranchPosition {
       return true
     }
     if (this.#isReplayed() || this.signal.aborted || run.env.dry) return run.env.dry && !this.#isReplayed()
-    const call: PositionedCall = { kind: 'patch', step, position, idsDrawn: this.#drawn, row: undefined }
+    const call: PositionedCall = {
+      kind: 'patch',
+      step,
+      position,
+      idsDrawn: this.#drawn,
+      row: undefined,
+      madeAfter: run.timeline.lastDelivered,
+    }
     run.put(this.newRow(call, { stage: STAGE.settled, outcome: 'done' }))
     this.#number += 1
     return true

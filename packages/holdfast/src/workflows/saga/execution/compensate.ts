@@ -29,7 +29,7 @@ import { setMaxListeners } from 'node:events'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { abandonedAttempts } from '../attempts/late-attempts.ts'
-import { attemptOnce, phaseKeyName } from '../attempts/single-attempt.ts'
+import { attemptOnce, idempotencyKey } from '../attempts/single-attempt.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
 import type { CompensationCause } from './cancellation.ts'
@@ -157,6 +157,7 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
     result: row.outcome === 'done' ? decodeResult(row.result) : undefined,
   }
   if (found !== false) {
+    if (reversal.keepsResult) return true
     const tried = await attemptWithRetries(
       run,
       row,
@@ -199,7 +200,7 @@ async function compensateAgain(
   )
   const { step } = row
   const caller = row.caller ?? identity
-  const key = `${caller}/${phaseKeyName(step, phase)}`
+  const key = idempotencyKey(caller, step, phase)
   env.log.warn('a step ended after its compensation; compensating again', { saga: id, step })
   await attemptOnce(
     { saga: id, sagaName: run.row.name, step, caller, phase, key, epoch: env.guard.epoch, attempt: 1 },

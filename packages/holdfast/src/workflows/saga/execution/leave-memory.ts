@@ -1,6 +1,6 @@
 /** The last write of a run, after which the runner removes the saga from memory. */
 
-import { type ErrorRecord, recordError, restoreError } from '../../../core/error-record.ts'
+import { type ErrorRecord, isRefusal, recordError, restoreError } from '../../../core/error-record.ts'
 import type { OpenAttempts } from '../attempts/late-attempts.ts'
 import { markUnknown } from '../journal/call-statements.ts'
 import {
@@ -10,6 +10,8 @@ import {
   type PendingWrites,
   WriteOutcomeUnknown,
 } from '../journal/journal.ts'
+import { withChildren } from '../journal/journal-tree.ts'
+import { planRetry } from '../journal/retry-plan.ts'
 import type { SagaChange, SagaEnd, SagaRow } from '../journal/rows.ts'
 import { announceEnd } from '../journal/signals.ts'
 import type { RecordedCalls } from './recorded-calls.ts'
@@ -64,6 +66,29 @@ export async function writeStuck(run: LeavingRun, error: unknown): Promise<void>
 export function logStuck({ env, row }: LeavingRun, record: ErrorRecord): void {
   const fields = { saga: row.id, name: row.name, reason: record.headline, error: restoreError(record) }
   env.log.error('saga is stuck', fields)
+}
+
+/** Advises a retry only if it would be accepted. */
+export async function logFailed(
+  { env: { log, store }, row, calls }: LeavingRun,
+  record: ErrorRecord,
+): Promise<void> {
+  const fields = { saga: row.id, name: row.name, reason: record.headline }
+  // The parent receives the failure of a child, and may handle it.
+  if (isRefusal(record) || row.parentId !== null) return log.debug('saga was compensated', fields)
+  const plan = await withChildren({ store, query: store.read }, { ...row, state: 'failed' }, [...calls]).then(
+    planRetry,
+    () => undefined,
+  )
+  const advice =
+    plan?.refusal === undefined
+      ? '"holdfast status" shows how to retry it'
+      : 'only "holdfast sagas fork" can continue it'
+  log.error(`saga failed and gave up${plan ? `; ${advice}` : ''}`, {
+    ...fields,
+    ...(plan?.refusal && { obstacle: plan.refusal }),
+    error: restoreError(record),
+  })
 }
 
 function writeChange(

@@ -1,17 +1,20 @@
-import { type CallRow, STAGE } from '../journal/rows.ts'
+import { type CallRow, NOT_REACHED, STAGE } from '../journal/rows.ts'
 
 /** The in-memory copy of one saga's call rows, by position. Includes rows that are not durable yet. */
 export class RecordedCalls {
   readonly #rows = new Map<string, CallRow>()
   /** The positions of loaded calls that the replay has not reached yet. */
   readonly #unreplayed = new Set<string>()
+  /** The calls that a retry has kept, by name. The code need not reach them, because an earlier call may fail. */
+  readonly unreached = new Map<string, CallRow>()
   #lastOrder = 0
 
   constructor(loaded: readonly CallRow[]) {
     for (const row of loaded) {
       this.set(row)
       this.#lastOrder = Math.max(this.#lastOrder, row.beginOrder)
-      if (row.kind !== 'compensate' && row.kind !== 'confirm') this.#unreplayed.add(row.position)
+      if (row.madeAfter === NOT_REACHED) this.unreached.set(row.step, row)
+      else if (row.kind !== 'compensate' && row.kind !== 'confirm') this.#unreplayed.add(row.position)
     }
   }
 
@@ -46,6 +49,14 @@ export class RecordedCalls {
     return this.#rows.get(position)
   }
 
+  /** Like `replay`. A call that a retry has kept gets its place among the new calls, with its next write. */
+  reach(position: string, madeAfter: number): CallRow | undefined {
+    const row = this.replay(position)
+    return row?.madeAfter === NOT_REACHED
+      ? this.set({ ...row, madeAfter, beginOrder: this.nextOrder() })
+      : row
+  }
+
   /** Returns the first call under `path` that was not replayed. Ignores compensated and confirmed calls. */
   firstUnreplayed(path: string, { isNested = true } = {}): CallRow | undefined {
     for (const position of this.#unreplayed) {
@@ -67,6 +78,7 @@ export class RecordedCalls {
       position: `#${kind}`,
       beginOrder: this.nextOrder(),
       deliveryOrder: 0,
+      madeAfter: 0,
       stage: STAGE.settled,
       kind,
       step: '',

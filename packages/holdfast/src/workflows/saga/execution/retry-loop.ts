@@ -13,7 +13,7 @@ import {
   type AttemptContext,
   type AttemptPhase,
   attemptOnce,
-  phaseKeyName,
+  idempotencyKey,
 } from '../attempts/single-attempt.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
@@ -55,7 +55,7 @@ export async function attemptWithRetries<T>(
     caller,
     step,
     phase,
-    key: `${caller}/${phaseKeyName(step, phase)}`,
+    key: idempotencyKey(caller, step, phase),
   }
   let row = given
   const rules = row.stage === STAGE.begun ? stepRules(run, row) : compensationRules(run, row, phase)

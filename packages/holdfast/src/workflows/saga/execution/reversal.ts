@@ -10,6 +10,8 @@ export interface Reversal {
   readonly compensateLater: boolean
   /** True if no barrier protects the call. A late attempt can then take effect after the compensation. */
   readonly lacksBarrier: boolean
+  /** If true, a call for which `prepare` finds a result keeps its effect, and does not count as compensated. */
+  readonly keepsResult?: boolean
   readonly phase: 'compensate' | 'cancel'
   /**
    * The call's compensation, if it has one. `result` is undefined if the call's outcome is unknown. If the

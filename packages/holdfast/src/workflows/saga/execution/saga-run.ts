@@ -23,13 +23,7 @@
 
 import { restoreContext } from '../../../core/context/carrier.ts'
 import { asApplicationWork } from '../../../core/diagnostics/channels.ts'
-import {
-  type ErrorRecord,
-  isRefusal,
-  parseError,
-  recordError,
-  restoreError,
-} from '../../../core/error-record.ts'
+import { type ErrorRecord, parseError, recordError } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { abandonAttempt, OpenAttempts } from '../attempts/late-attempts.ts'
 import type { AttemptPhase } from '../attempts/single-attempt.ts'
@@ -45,7 +39,7 @@ import {
 import { CANCEL, readUnreadOf, type Signal } from '../journal/signals.ts'
 import { ActiveCalls, never } from './active-calls.ts'
 import { Cancellation } from './cancellation.ts'
-import { drop, isLost, leaveMemory, logStuck, writeStuck } from './leave-memory.ts'
+import { drop, isLost, leaveMemory, logFailed, logStuck, writeStuck } from './leave-memory.ts'
 import { Mailbox } from './mailbox.ts'
 import { RecordedCalls } from './recorded-calls.ts'
 import { retryStatement } from './retry-statement.ts'
@@ -349,16 +343,8 @@ export class SagaRun {
     if (this.#over) return
     const change = { ...ended, held: false, dueAtMs: null, endedAtMs: this.env.nowMs() }
     // Often nobody awaits the result, so a bug in the saga's code would otherwise go unnoticed.
-    if (!(await this.#leaveWith(change, ended)) || ended.state !== 'failed') return
-    const record = parseError(ended.reason ?? '')
-    const fields = { saga: this.id, name: this.row.name, reason: record.headline }
-    // The parent receives the failure of a child, and may handle it.
-    if (isRefusal(record) || this.row.parentId !== null) this.env.log.debug('saga was compensated', fields)
-    else
-      this.env.log.error('saga failed and gave up; "holdfast status" shows how to retry it', {
-        ...fields,
-        error: restoreError(record),
-      })
+    if ((await this.#leaveWith(change, ended)) && ended.state === 'failed')
+      await logFailed(this, parseError(ended.reason ?? ''))
   }
 
   /** Runs application code with the context that the saga was started in, and with no other context. */

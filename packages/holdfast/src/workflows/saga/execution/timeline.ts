@@ -86,6 +86,11 @@ export class Timeline {
     return this.#lastOrder
   }
 
+  /** The number of the last outcome that the code has received in this run. */
+  get lastDelivered(): number {
+    return (this.awaited?.deliveryOrder ?? this.#lastOrder + 1) - 1
+  }
+
   nextOrder(): number {
     this.#lastOrder += 1
     return this.#lastOrder

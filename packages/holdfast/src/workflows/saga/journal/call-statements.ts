@@ -5,7 +5,7 @@ import { columns, columnsOf } from './columns.ts'
 import { type CallRow, STAGE } from './rows.ts'
 
 export const CALL = columns(
-  'incarnation position begin_order delivery_order stage kind step input_hash ids_drawn outcome result error attempts failures due_at_ms began_at_ms settled_at_ms finished_at_ms caller',
+  'incarnation position begin_order delivery_order stage kind step input_hash ids_drawn outcome result error attempts failures due_at_ms began_at_ms settled_at_ms finished_at_ms caller made_after',
 )
 
 export function callValues(incarnation: number, row: CallRow): SqlValue[] {
@@ -29,6 +29,7 @@ export function callValues(incarnation: number, row: CallRow): SqlValue[] {
     row.settledAtMs,
     row.finishedAtMs,
     row.caller,
+    row.madeAfter,
   ]
 }
 
@@ -46,6 +47,7 @@ export function upsertCallsFrom(store: Store, from: Sql): Sql {
     on conflict (incarnation, position) do update set stage = excluded.stage, outcome = excluded.outcome,
     result = excluded.result, error = excluded.error, attempts = excluded.attempts, failures = excluded.failures, due_at_ms = excluded.due_at_ms,
     input_hash = excluded.input_hash, settled_at_ms = excluded.settled_at_ms, finished_at_ms = excluded.finished_at_ms,
+    begin_order = excluded.begin_order, made_after = excluded.made_after, caller = excluded.caller,
     delivery_order = ${store.dialect.greatest}(current.delivery_order, excluded.delivery_order)
     where (current.stage, current.attempts, current.delivery_order) < (excluded.stage, excluded.attempts, excluded.delivery_order)`
 }
@@ -89,6 +91,7 @@ interface StoredCall {
   readonly position: string
   readonly begin_order: unknown
   readonly delivery_order: unknown
+  readonly made_after: unknown
   readonly stage: unknown
   readonly kind: CallRow['kind']
   readonly step: string
@@ -127,6 +130,7 @@ export async function readCalls(
       position: row.position,
       beginOrder: Number(row.begin_order),
       deliveryOrder: Number(row.delivery_order),
+      madeAfter: Number(row.made_after),
       stage: Number(row.stage) as CallRow['stage'],
       kind: row.kind,
       step: row.step,

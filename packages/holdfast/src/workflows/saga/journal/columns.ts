@@ -3,9 +3,17 @@ import type { Dialect, InsertColumn } from '../../../store/sql/dialect.ts'
 import { Sql, type SqlPart, type SqlValue, sql } from '../../../store/sql/sql.ts'
 
 const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries([
-  ...['begin_order', 'delivery_order', 'stage', 'ids_drawn', 'attempts', 'failures', 'priority', 'begun'].map(
-    (name) => [name, 'integer'],
-  ),
+  ...[
+    'begin_order',
+    'delivery_order',
+    'made_after',
+    'stage',
+    'ids_drawn',
+    'attempts',
+    'failures',
+    'priority',
+    'begun',
+  ].map((name) => [name, 'integer']),
   ...['incarnation', 'parent_incarnation', 'held_epoch', 'guard_epoch'].map((name) => [name, 'bigint']),
   ...['after_ms', 'timeout_ms', 'started_at_ms', 'due_at_ms', 'ended_at_ms'].map((name) => [name, 'bigint']),
   ...['began_at_ms', 'settled_at_ms', 'finished_at_ms'].map((name) => [name, 'bigint']),

@@ -61,6 +61,9 @@ export const STAGE = {
 } as const
 export type Stage = (typeof STAGE)[keyof typeof STAGE]
 
+/** Marks a call that a retry has kept, until the code makes it again. */
+export const NOT_REACHED = -1
+
 /**
  * The journal row of one call, such as `s.step(…)`. The row is durable before the call can have an effect.
  * For a transaction step on the journal's store, the row and the effect commit together.
@@ -72,6 +75,8 @@ export interface CallRow {
   readonly beginOrder: number
   /** Outcomes are numbered in the order in which the code receives them. 0 until then. See timeline.ts. */
   readonly deliveryOrder: number
+  /** The last delivery before the code made this call, or `NOT_REACHED`. See retry-plan.ts. */
+  readonly madeAfter: number
   readonly stage: Stage
   readonly kind: CallKind
   /** The call's name, prefixed with the path of its branch: `book/flight/reserve`. */
@@ -103,7 +108,7 @@ export interface CallRow {
   readonly settledAtMs: number | null
   /** When the call was compensated or confirmed. */
   readonly finishedAtMs: number | null
-  /** Set if this row was copied by a fork. Identifies the saga that originally made the call. */
+  /** Set if this row was copied by a fork or a retry. Identifies the saga that originally made the call. */
   readonly caller: string | null
 }
 
@@ -209,4 +214,12 @@ export function parseIdentity(
 /** Whether a new saga may begin immediately. */
 export function isReady({ flowKey, delayMs }: NewSaga): boolean {
   return flowKey === null && delayMs === 0
+}
+
+/** Identifies the child of a call. If a fork or a retry has copied the call, the original saga has started it. */
+export function childOfCall(
+  parent: Pick<SagaRow, 'id' | 'incarnation'>,
+  { caller, step }: Pick<CallRow, 'caller' | 'step'>,
+): Pick<SagaRow, 'id' | 'incarnation'> {
+  return childOf(parseIdentity(caller ?? '') ?? parent, step)
 }

@@ -5,7 +5,7 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
-import type { SagaEnd, SagaRow } from './rows.ts'
+import { parseIdentity, type SagaEnd, type SagaRow, STAGE } from './rows.ts'
 
 export interface Signal {
   /**
@@ -44,17 +44,39 @@ interface NewSignal {
 /** Stores a signal. Returns false if the saga does not exist or has ended. */
 export async function insertSignal(
   tx: Transaction,
-  signal: NewSignal & {
-    readonly sagaId: string
-    /** Set this to keep the signal from reaching a later saga with the same id. */
-    readonly incarnation?: number
-  },
+  signal: NewSignal & { readonly sagaId: string },
 ): Promise<boolean> {
-  const { sagaId, incarnation } = signal
-  const isSame = incarnation === undefined ? sql`` : sql` and incarnation = ${incarnation}`
-  const receiver = sql`id = ${sagaId} and ended_at_ms is null${isSame}`
+  return insertOrFind(tx, sql`id = ${signal.sagaId} and ended_at_ms is null`, signal)
+}
+
+async function insertOrFind(tx: Transaction, receiver: Sql, signal: NewSignal): Promise<boolean> {
   if ((await insertFor(tx, receiver, signal)) > 0) return true
   return (await tx.query(sql`select 1 from ${tx.store.table('saga')} where ${receiver}`)).length > 0
+}
+
+/**
+ * Stores the reply to a command of `caller`. It reaches no later saga with the same id, except for a retry that
+ * has kept the call. A failed saga stores it too, because the participant will not reply again.
+ */
+export async function insertReply(
+  tx: Transaction,
+  caller: string,
+  step: string,
+  reply: Omit<NewSignal, 'name'>,
+): Promise<boolean> {
+  const { table } = tx.store
+  const { id = caller, incarnation } = parseIdentity(caller) ?? {}
+  const isCaller = incarnation === undefined ? sql`1 = 1` : sql`incarnation = ${incarnation}`
+  const isAwaited = sql`exists (select 1 from ${table('saga_call')} as c where c.incarnation = ${table('saga')}.incarnation
+    and c.step = ${step} and c.stage < ${STAGE.compensated} and (c.caller = ${caller} or ${isCaller}))`
+  return insertOrFind(
+    tx,
+    sql`id = ${id} and state <> 'completed' and ((ended_at_ms is null and ${isCaller}) or ${isAwaited})`,
+    {
+      ...reply,
+      name: `reply:${step}`,
+    },
+  )
 }
 
 /** Each request has a random id. With a fixed id, it would wait for an open transaction with another one. */

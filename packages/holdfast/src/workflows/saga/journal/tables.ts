@@ -102,6 +102,7 @@ export const sagaTables: TableSet = {
   began_at_ms ${bigint} not null,
   begin_order integer not null,
   ids_drawn integer not null,
+  made_after integer not null default 0,
   position text not null,
   kind text not null,
   step text not null,

@@ -9,7 +9,8 @@ import { postgres } from '../../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
-import { STEP_HEADERS } from '../../../../src/workflows/participant/http/wire.ts'
+import { readStepHeaders, STEP_HEADERS } from '../../../../src/workflows/participant/http/wire.ts'
+import { idempotencyKey } from '../../../../src/workflows/saga/attempts/single-attempt.ts'
 import type { HttpCall, SagaContext } from '../../../../src/workflows/saga/definition.ts'
 import {
   accountStep,
@@ -58,6 +59,13 @@ const pay = (name: string, url: string, second: Partial<HttpCall<unknown>> = {})
     return first.balance
   })
 
+/** Names the call to which the idempotency key of a request belongs. */
+function nameOfKey(headers: Headers): string {
+  const { saga, step, phase } = readStepHeaders((name) => headers.get(name) ?? undefined)
+  if (headers.get('idempotency-key') !== idempotencyKey(saga, step, phase)) return 'another key'
+  return `${saga.replace(/~\w+$/, '')}/${step}${phase === 'do' ? '' : `:${phase}`}`
+}
+
 const amounts = async (id: string) => [
   (await readAccount(accounts, `${id} 1`)).balance,
   (await readAccount(accounts, `${id} 2`)).balance,
@@ -86,7 +94,7 @@ function network(lose: { readonly answers?: number; readonly requests?: number }
   const send: typeof fetch = async (url, init) => {
     const headers = new Headers(init?.headers)
     sent.push({
-      key: decodeURIComponent(headers.get('idempotency-key') ?? '').replace(/~\w+\//, '/'),
+      key: nameOfKey(headers),
       epoch: headers.get(STEP_HEADERS.epoch),
       authorization: headers.get('authorization'),
     })

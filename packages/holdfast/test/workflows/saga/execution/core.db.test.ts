@@ -10,6 +10,8 @@ import { effectsOf, journalOf, quick, startRunner } from '../stores.ts'
 const note = (tx: OwnTransaction, id: string, what: string) =>
   tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
 
+const A_KEY = expect.stringMatching(/^[\da-f-]{36}$/)
+
 describe.each(stores)('sagas on $name', ({ open }) => {
   it('run their steps in order, pass results between steps, and return an output', async () => {
     await using opened = await open()
@@ -28,7 +30,8 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     })
     await using _runner = await startRunner(store, [add])
     expect(await add.run(store, { a: 1 }, { id: 'x' })).toBe(30)
-    expect(keys).toEqual([expect.stringMatching(/^x~\w+\/first$/), expect.stringMatching(/^x~\w+\/second$/)])
+    expect(keys).toEqual([A_KEY, A_KEY])
+    expect(keys[0]).not.toBe(keys[1])
     expect(await journalOf(store, 'x')).toEqual(['first done', 'second done'])
     const again = await add.start(store, { a: 1 }, { id: 'x' })
     expect(await again.result()).toBe(30)
@@ -81,7 +84,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
       code: 'SAGA_FAILED',
       message: expect.stringContaining('none left'),
     })
-    expect(undone).toEqual([[expect.stringMatching(/^trip~\w+\/flight:compensate$/), { seat: 7 }]])
+    expect(undone).toEqual([[A_KEY, { seat: 7 }]])
     expect(await effectsOf(store, 'trip')).toEqual(['room', 'no room'])
     expect(await handle.state()).toBe('failed')
     expect(await journalOf(store, 'trip')).toEqual([
@@ -318,7 +321,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     await using _runner = await startRunner(store, [book])
     const handle = await book.start(store, undefined, { id: 'both' })
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
-    expect(undone).toEqual([[expect.stringMatching(/^both~\w+\/both\/card\/charge:compensate$/), undefined]])
+    expect(undone).toEqual([[A_KEY, undefined]])
   })
 
   it('compensate the losing branches of s.race before they continue', async () => {

@@ -60,7 +60,7 @@ function ValuesForm({ intent, onClose, onValues }: Props & { onValues: (values: 
     }
     try {
       const value = json.trim() === '' ? undefined : JSON.parse(json)
-      onValues(isFork ? { from: name } : isSignal ? { name, payload: value } : { result: value })
+      onValues(isFork ? { from: name || undefined } : isSignal ? { name, payload: value } : { result: value })
     } catch {
       setProblem('This is not valid JSON. Put text in double quotes.')
     }
@@ -69,8 +69,8 @@ function ValuesForm({ intent, onClose, onValues }: Props & { onValues: (values: 
     <form onSubmit={submit}>
       {(isSignal || isFork) && (
         <label>
-          {isFork ? 'First step to run again' : 'Name of the signal'}{' '}
-          <input required value={name} onInput={(event) => setName(event.currentTarget.value)} />
+          {isFork ? 'First step to run again (optional)' : 'Name of the signal'}{' '}
+          <input required={isSignal} value={name} onInput={(event) => setName(event.currentTarget.value)} />
         </label>
       )}
       {!isFork && (
@@ -127,6 +127,20 @@ function ConfirmationStep({
           {plan.sample.join('\n')}
           {plan.count.value > plan.sample.length && '\n…'}
         </pre>
+      )}
+      {plan?.refused && (
+        <>
+          <p class="notice warn">
+            Refused for {formatCounted({ value: plan.refused.count, isCapped: false }, noun)}:
+          </p>
+          <pre>{plan.refused.sample.map(({ id, reason }) => `${id} ${reason}`).join('\n')}</pre>
+        </>
+      )}
+      {plan?.warnings && (
+        <>
+          <p class="notice warn">Check these effects first:</p>
+          <pre>{plan.warnings.join('\n')}</pre>
+        </>
       )}
       <footer>
         <button type="button" onClick={onClose}>

@@ -1,0 +1,65 @@
+/** Tells an operator beforehand which sagas an action refuses, and which effects it may repeat or leave. */
+import type { Store } from '../../../store/store.ts'
+import { adviseFork, keptByFork } from '../../../workflows/saga/admin/operator-actions.ts'
+import type { StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
+import { readTrees } from '../../../workflows/saga/journal/journal-tree.ts'
+import { effectsOf, type JournalTree, planRetry } from '../../../workflows/saga/journal/retry-plan.ts'
+import { type CallRow, STAGE } from '../../../workflows/saga/journal/rows.ts'
+import type { ActionRequest, ItemResult } from '../model.ts'
+import type { Item, Selected } from './items.ts'
+
+const PREVIEWED = ['sagas.retry', 'sagas.fork', 'sagas.skip', 'sagas.compensate']
+const JOURNALS_PER_READ = 100
+
+export async function previewSagas(
+  store: Store,
+  request: ActionRequest,
+  items: Item[],
+): Promise<Omit<Selected, 'note'>> {
+  if (!PREVIEWED.includes(request.action)) return { items }
+  const refused = new Map<string, ItemResult>()
+  const warnings: string[] = []
+  for (let i = 0; i < items.length; i += JOURNALS_PER_READ) {
+    const ids = items.slice(i, i + JOURNALS_PER_READ).map(([id]) => id)
+    for (const tree of await readTrees({ store, query: store.read }, ids)) {
+      const { id, state } = tree
+      const refusal = request.action === 'sagas.retry' && state === 'failed' && planRetry(tree).refusal
+      if (refusal) refused.set(id, { id, outcome: 'skipped', reason: adviseFork(refusal) })
+      const riskOf = risksOf(request, tree, state === 'stuck' ? JSON.parse(tree.reason ?? '{}') : {})
+      for (const row of tree.calls) {
+        const risk = riskOf(row)
+        if (risk) warnings.push(...effectsOf(tree, row).map((step) => `${id}: "${step}" ${risk}`))
+      }
+    }
+  }
+  return { items: items.filter(([id]) => !refused.has(id)), refused: [...refused.values()], warnings }
+}
+
+function risksOf(
+  request: ActionRequest,
+  { calls }: JournalTree,
+  { position, phase }: Partial<StuckReason>,
+): (row: CallRow) => string | false {
+  switch (request.action) {
+    case 'sagas.fork': {
+      const kept = keptByFork(calls, request.from)
+      return (row) => !kept.has(row) && 'was not compensated, and may take effect a second time'
+    }
+    case 'sagas.skip': {
+      const risk =
+        phase === 'do' || phase === 'try'
+          ? 'counts as done, whether or not it took effect'
+          : `keeps its effect, without its ${phase}`
+      return (row) => row.position === position && risk
+    }
+    case 'sagas.compensate': {
+      const pivot = calls.find(({ kind, outcome }) => kind === 'pivot' && outcome !== 'refused')
+      return ({ beginOrder, stage }) =>
+        beginOrder >= (pivot?.beginOrder ?? Infinity) || stage === STAGE.confirmed
+          ? 'keeps its effect'
+          : 'keeps its effect unless it has a compensation'
+    }
+    default:
+      return () => false
+  }
+}
